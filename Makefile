@@ -134,13 +134,17 @@ tutorials: $(READY) ## Run the commands of the README and of each tutorial as pr
 conformance: $(READY) ## Replay the recorded responses (needs ../shared/conformance, or SHARED=directory)
 	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 4 --dist worksteal -m "slow or not slow" -rs -k "$(CONFORMANCE_TESTS)" $(ARGS) tests/compat/test_conformance.py
 
+.PHONY: conformance-namespaces
+conformance-namespaces: $(READY) ## Replay every area inside a namespace, by header and by path (`conformance` replays a sample)
+	@STRONGROOM_NAMESPACES_FULL=1 $(MAKE) conformance CONFORMANCE_TESTS=in_a_namespace
+
 .PHONY: interop
 interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vault, Kubernetes, databases (needs micromamba)
 	@$(BIN)/pytest -n 2 --dist worksteal -m interop -rs $(ARGS) tests/interop
 
 # At most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
-  test_agent.py test_agent_templates.py test_proxy.py test_client.py test_import.py \
+  test_agent.py test_agent_templates.py test_proxy.py test_client.py test_import.py test_namespaces.py \
   test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_database_redis.py test_seal_pkcs11.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
 
 .PHONY: interop-ci
@@ -276,7 +280,7 @@ bench-full: $(READY) ## Run every benchmark, with a million records of each kind
 	@$(BENCH) compare --plan certificates
 	@$(BENCH) authority
 	@$(BENCH) databases
-	@for name in agent templates client ui search usage move verify import; do $(BENCH) $$name; done
+	@for name in agent templates client ui search usage move namespaces verify import; do $(BENCH) $$name; done
 
 .PHONY: bench-check
 bench-check: $(READY) ## Fail if a request costs much more than in the committed result

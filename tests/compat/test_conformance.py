@@ -5,16 +5,19 @@ The recordings live outside this repository: in the folder that `STRONGROOM_SHAR
 
 import itertools
 import json
+import os
 import re
 import subprocess
 import sys
+from collections.abc import Sequence
 from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from support.cluster import PATIENT, SHAMIR, Cluster, running_cluster
+from support.namespaces import with_small_cache
 from support.postgres import running_postgres
-from support.server import DEV_COMMAND, ROOT_TOKEN, clean_environment
+from support.server import DEV_COMMAND, ROOT_TOKEN, clean_environment, running_dev
 from support.slapd import running_slapd
 from support.upstream import RECORDINGS, running_upstream
 from support.working import only_workers, workers
@@ -69,7 +72,7 @@ def known(heading: str) -> dict[str, str]:
     return {row["scenario"]: row["reason"] for row in ROW.finditer(section)}
 
 
-def replay(area: str, report: Path, *server: str) -> None:
+def replay(area: str, report: Path, *server: str, launcher: Sequence[str | Path] = ()) -> None:
     """Run an area against a server, and compare what differs with what is known to."""
     with (
         running_upstream() if area in CALLS_OUT else nullcontext() as upstream,
@@ -79,6 +82,7 @@ def replay(area: str, report: Path, *server: str) -> None:
         answer = subprocess.run(
             [
                 sys.executable,
+                *launcher,
                 RUNNER,
                 "check",
                 *server,
@@ -106,6 +110,8 @@ def replay(area: str, report: Path, *server: str) -> None:
     listed = {scenario for scenario in known("Every server") if scenario.startswith(f"{area}/")}
     if report.stem == "standby":
         listed |= {scenario for scenario in known("A standby") if scenario.startswith(f"{area}/")}
+    if launcher:
+        listed |= {scenario for scenario in known("In a namespace") if scenario.startswith(f"{area}/")}
     lines = [f"{scenario}: {difference}" for scenario, differences in found.items() for difference in differences]
     excused = {entry: [line for line in lines if line.startswith((f"{entry}:", f"{entry} "))] for entry in listed}
     unexpected = [line for line in lines if not any(line in known_lines for known_lines in excused.values())]
@@ -168,6 +174,24 @@ def test_recorded_answers_of_workers(area: str, tmp_path: Path) -> None:
         replay(area, tmp_path / "worker.json", "--addr", cluster["n0"].address, "--token", ROOT_TOKEN)
 
 
+ROOT_ONLY_AREAS = frozenset({"audit", "sys-misc"})
+NAMESPACE_CASES = (
+    list(itertools.product([area for area in AREAS if area not in ROOT_ONLY_AREAS], ("header", "path")))
+    if os.environ.get("STRONGROOM_NAMESPACES_FULL")
+    else [("acl", "path"), ("identity", "header"), ("kv1", "path"), ("tokens", "header"), ("wrapping", "path")]
+)
+
+
+@needs_recordings
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize(("area", "addressing"), NAMESPACE_CASES)
+def test_recorded_responses_in_a_namespace(area: str, addressing: str, tmp_path: Path) -> None:
+    """The server keeps only two namespaces open, and each request is preceded by two that evict `a/b`."""
+    with running_dev(binary=with_small_cache(tmp_path)) as server:
+        launcher = (Path(__file__).with_name("in_namespace.py"), addressing)
+        replay(area, tmp_path / "namespace.json", "--addr", server.address, "--token", ROOT_TOKEN, launcher=launcher)
+
+
 def as_development(cluster: Cluster) -> None:
     """Give a cluster what a development server has: its root token, and KV at `secret/`."""
     first = cluster["n0"]
@@ -177,7 +201,7 @@ def as_development(cluster: Cluster) -> None:
 
 
 def test_every_known_difference_names_an_area_we_run() -> None:
-    scenarios = {**known("Every server"), **known("A standby")}
+    scenarios = {**known("Every server"), **known("A standby"), **known("In a namespace")}
     assert scenarios
     strangers = [scenario for scenario in scenarios if scenario.partition("/")[0] not in AREAS]
     assert not strangers

@@ -2,7 +2,10 @@
 
 from pathlib import Path
 
+import pytest
 from support.cluster import running_cluster
+from support.namespace_suite import check_namespaces
+from support.working import only_workers, workers
 
 
 def test_namespaces_work_on_every_node_and_survive_the_leader(tmp_path: Path) -> None:
@@ -35,3 +38,11 @@ def test_namespaces_work_on_every_node_and_survive_the_leader(tmp_path: Path) ->
             cluster.root(standby, "DELETE", path)
             cluster.wait(lambda path=path: standby.ask("GET", path, token=cluster.token).status == 404, "it is deleted")
         assert standby.ask("GET", "auth/token/lookup-self", token=token).status == 403
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_namespaces_survive_a_restore_and_a_failover_through_workers(tmp_path: Path) -> None:
+    with running_cluster(tmp_path, binary=only_workers(tmp_path)) as cluster:
+        cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
+        check_namespaces(cluster)

@@ -11,12 +11,12 @@ PLACEHOLDER = "123456789012"  # valid as a name, a number and an AWS account
 _SINGLETONS = {"cubbyhole", "token"}
 
 
-async def mount_everything(node) -> None:
-    """Mount each type under its own name. KV version 2 is at `secret/` already."""
+async def mount_everything(node, prefix: str = "") -> None:
+    """Mount each type under its own name, in the namespace at `prefix`. KV version 2 is at `secret/` already."""
     for name in engine_registry.BUILTIN.keys() - _SINGLETONS:
-        await node.ask("update", f"sys/mounts/{name}", type=name)
+        await node.ask("update", f"{prefix}sys/mounts/{name}", type=name)
     for name in auth_registry.BUILTIN.keys() - _SINGLETONS:
-        await node.ask("update", f"sys/auth/{name}", type=name)
+        await node.ask("update", f"{prefix}sys/auth/{name}", type=name)
 
 
 def list_paths(node) -> Iterator[tuple[str, Path]]:

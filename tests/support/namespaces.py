@@ -1,5 +1,7 @@
 """Namespaces on an in-process node: creating them, their administrators, and an engine with external accounts."""
 
+import pathlib
+import sys
 from dataclasses import dataclass, field
 
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
@@ -41,6 +43,17 @@ async def run_due_work(node, seconds: float = 0.0) -> None:
 def list_keys(node, prefix: str = "") -> list[str]:
     """Return the store's keys below a prefix."""
     return node.core.store.barrier.whole.walk(prefix)
+
+
+def with_small_cache(folder: pathlib.Path) -> pathlib.Path:
+    """Return a `strongroom` command whose server keeps only two namespaces open."""
+    program = folder / "small-cache"
+    program.write_text(
+        f"#!{sys.executable}\nimport sys\nfrom strongroom_node.cli.main import main\n"
+        "from strongroom_node.namespaces import tree\ntree.OPEN_NAMESPACES_MAX = 2\nsys.exit(main())\n"
+    )
+    program.chmod(0o700)
+    return program
 
 
 @dataclass

@@ -40,7 +40,7 @@ EXCLUSIONS = {
         ),
     ],
     "features of Vault Enterprise": [
-        *("config_ui_custom_message", "egp_policy", "managed_keys", "mfa_*", "namespace*", "quota_lease_count"),
+        *("config_ui_custom_message", "egp_policy", "managed_keys", "mfa_*", "quota_lease_count"),
         *("rgp_policy", "rotation_policy", "secrets_sync_*", "transit_cmac", "pki_secret_backend_cert_metadata"),
         *("pki_secret_backend_config_cmpv2", "pki_secret_backend_config_est", "pki_secret_backend_config_scep"),
     ],

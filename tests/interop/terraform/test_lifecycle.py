@@ -9,7 +9,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 
 CONFIGURATIONS = sorted(Path(__file__).with_name("configurations").glob("*.tf"))
 
-NEED_VAULT_ENTERPRISE = {"snapshots"}
+NEED_VAULT_ENTERPRISE = {"namespaces", "snapshots"}
 
 CHANGED_ONLY_IN = {
     "vault_auth_backend": "mounts",
@@ -51,6 +51,7 @@ IMPORT_IDS = {
     "vault_password_policy": "{name}",
     "vault_quota_config": "sys/quotas/config",
     "vault_sys_config_cors": "sys/config/cors",
+    "vault_namespace": "{path}",
 }
 """The identifier for an import, as a template over the attributes, where it is not `{id}`."""
 
@@ -127,6 +128,7 @@ def assert_import_restores_state(terraform, resources):
         address: IMPORT_IDS.get(parse_type(address), "{id}").format_map(attributes)
         for address, attributes in resources.items()
         if parse_type(address) not in WITHOUT_IMPORTER
+        and not attributes.get("namespace")  # an import takes its namespace from the environment, one for all
     }
     imported = terraform.plan_imports(identifiers)
     assert imported.keys() == identifiers.keys()

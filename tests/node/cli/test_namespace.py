@@ -64,4 +64,4 @@ def test_the_hint_after_a_denial_names_the_namespace(command):
     command.environment["VAULT_TOKEN"] = command("token create -policy=default -field=token")
     hint = command("read sys/mounts", 2).partition("To see why: strongroom ")[2].splitlines()[0]
     assert hint.split()[:3] == ["policy", "explain", f"-namespace={name}"]
-    assert "no rule matches" in command(hint, 2)
+    assert "no rule matches" in command(hint, 3)

@@ -1,0 +1,18 @@
+"""Namespaces on each database storage: through standbys and workers, across a restore and a failover."""
+
+import pytest
+from support.database_cluster import DATABASES, running_database, running_database_cluster
+from support.namespace_suite import check_namespaces
+from support.working import only_workers, workers
+
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
+
+
+@pytest.mark.parametrize("name", DATABASES)
+def test_namespaces_work_on_a_database(name, tmp_path):
+    with (
+        running_database(name) as database,
+        running_database_cluster(tmp_path, database.url, binary=only_workers(tmp_path)) as cluster,
+    ):
+        cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
+        check_namespaces(cluster)
