@@ -25,8 +25,7 @@ export function formatRoute(path, query = {}) {
 
 const VAULT_ROUTES = [
 	[/^secrets(?:-engines)?\/([^/]+)\/(?:kv\/)?list(?:\/(.*))?$/, (mount, folder = "") => `${mount}/${folder}`],
-	[/^secrets(?:-engines)?\/([^/]+)\/show\/(.+)$/, (mount, name) => `${mount}/${name}`],
-	[/^secrets(?:-engines)?\/([^/]+)\/kv\/([^/]+)/, (mount, name) => `${mount}/${name}`],
+	[/^secrets(?:-engines)?\/([^/]+)\/(?:show\/(.+)|kv\/([^/]+))/, (mount, v1, v2) => `${mount}/${v1 ?? v2}`],
 	[/^secrets(?:-engines)?\/([^/]+)/, (mount) => `${mount}/`],
 	[/^policies/, () => "sys/policies/acl/"],
 	[/^policy\/acl\/([^/]+)/, (name) => `sys/policies/acl/${name}`],

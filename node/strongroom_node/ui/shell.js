@@ -2,7 +2,7 @@
 
 import { getToken } from "./api.js";
 import { catalog, findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
-import { Button, Icon } from "./components/basics.js";
+import { Button, Icon, VERBATIM } from "./components/basics.js";
 import { closeDialog, confirmAction, DialogLayer, openDialog } from "./components/dialog.js";
 import { Empty, Failure, Page, Placeholder, Time } from "./components/page.js";
 import { maskAll } from "./components/secret_value.js";
@@ -166,7 +166,7 @@ function TopBar(state) {
 		h("form", { class: "search", role: "search", onsubmit: submitSearch },
 			Icon("search"),
 			h("input", { id: "search", "aria-label": "Search or go to a path", placeholder: "Search or go to a path",
-				autocomplete: "off", autocapitalize: "off", spellcheck: "false", "aria-keyshortcuts": "/" }),
+				...VERBATIM, "aria-keyshortcuts": "/" }),
 			h("kbd", { "aria-hidden": true }, "/")),
 		h("div", { class: "widgets" }, state.widgets.map((view) => view())),
 		Button({ kind: "quiet account", icon: "user", onclick: openAccount },

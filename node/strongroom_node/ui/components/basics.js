@@ -64,14 +64,16 @@ export const Badge = (tone, text) => h("span", { class: `badge ${tone}` }, tone 
 export const Notice = (tone, ...content) =>
 	h("div", { class: `notice ${tone}`, role: tone === "danger" ? "alert" : null }, Icon(tone), h("div", null, content));
 
+/** Stops the browser from completing or correcting what is typed. */
+export const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+
 /** Draw a control with its label above, and its error and help below. Other properties go to the control. */
 export function Field({ id, label, help, error, tag = "input", ...props }, ...children) {
 	const described = [error && `${id}-error`, help && `${id}-help`].filter(Boolean).join(" ");
-	const defaults = { id, autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
 	const aria = { "aria-invalid": error ? true : null, "aria-describedby": described || null };
 	return h("div", { class: props.type === "checkbox" ? "field checkbox" : "field", key: id },
 		h("label", { for: id }, label),
-		h(tag, { ...defaults, ...aria, ...props }, children),
+		h(tag, { id, ...VERBATIM, ...aria, ...props }, children),
 		error && h("p", { class: "error", id: `${id}-error`, role: "alert" }, error),
 		help && h("p", { class: "help", id: `${id}-help` }, help));
 }

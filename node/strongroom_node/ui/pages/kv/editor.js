@@ -1,7 +1,7 @@
 // Create or edit a secret, as rows or as JSON. A change is shown as a diff before it is saved.
 
 import { read } from "../../api.js";
-import { Button, Field, focus, Notice } from "../../components/basics.js";
+import { Button, Field, focus, Notice, VERBATIM } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { SecretDiff } from "../../components/diff.js";
 import { Page, splitCrumbs, WhyDenied } from "../../components/page.js";
@@ -130,15 +130,14 @@ function DataEditor(state) {
 }
 
 function Row(state, row, number) {
-	const plain = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
 	function removeRow() {
 		Object.assign(state, { rows: state.rows.filter((each) => each !== row), isEdited: true });
 		document.getElementById("add-key").focus();
 	}
 	return h("div", { class: "pair", key: row },
-		h("input", { ...plain, class: "mono", "aria-label": `Key ${number}`, placeholder: "Key", value: row.key,
+		h("input", { ...VERBATIM, class: "mono", "aria-label": `Key ${number}`, placeholder: "Key", value: row.key,
 			oncreate: row.isAdded ? focus : null, oninput: (event) => (row.key = event.target.value) }),
-		h("textarea", { ...plain, class: isRevealed(row) || !row.text ? null : "masked", rows: 1, "aria-label": `Value ${number}`,
+		h("textarea", { ...VERBATIM, class: isRevealed(row) || !row.text ? null : "masked", rows: 1, "aria-label": `Value ${number}`,
 			placeholder: "Value", value: row.text, oninput: (event) => (row.text = event.target.value) }),
 		RevealButton(row, `value ${number}`),
 		Button({ kind: "quiet", icon: "trash", label: `Remove row ${number}`, onclick: removeRow }));
