@@ -108,6 +108,7 @@ def _build_fields(destination: Destination, association: Association, namespace:
 
 
 def _split_secret(body: bytes, granularity: str) -> list[SecretCopy]:
+    body = msgspec.json.format(body, indent=-1)  # the store has the writer's white space, which counts against limits
     if granularity == SECRET_PATH:
         return [SecretCopy("", body.decode())]
     values = msgspec.json.decode(body, type=dict[str, msgspec.Raw])  # numbers keep their digits

@@ -46,6 +46,10 @@ def test_other_values_keep_their_json():
     }
 
 
+def test_white_space_between_json_tokens_is_not_synced():
+    assert plan(b'{\n "a": [1, 2.50],\n "b": "x y"\n}', "app", "secret-path") == {"app": '{"a":[1,2.50],"b":"x y"}'}
+
+
 def test_the_template_has_vaults_fields():
     fields = "DestinationType DestinationName NamespacePath NamespaceBaseName NamespaceID MountPath MountBaseName"
     template = "+".join(f"{{{{ .{name} }}}}" for name in f"{fields} MountAccessor SecretPath SecretBaseName".split())
