@@ -22,6 +22,7 @@ PROGRAMS = {
     "move": "benchmarks.macro.move",
     "namespaces": "benchmarks.macro.namespaces",
     "search": "benchmarks.macro.search",
+    "sync": "benchmarks.macro.sync",
     "usage": "benchmarks.macro.usage",
     "soak": "benchmarks.macro.soak",
     "storages": "benchmarks.macro.storages",
