@@ -216,6 +216,10 @@ drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --t
 drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft, PostgreSQL and MariaDB
 	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/test_drill.py
 
+.PHONY: sync-full
+sync-full: $(READY) ## Sync 200 changes of 50 secrets to three fake clouds, through an outage and a failover
+	@STRONGROOM_SYNC_SECRETS=50 $(BIN)/pytest $(ARGS) tests/faults/test_sync.py
+
 .PHONY: import-full
 import-full: $(READY) ## Import 500 secrets from OpenBao, with three interruptions and concurrent writes
 	@STRONGROOM_IMPORT_SECRETS=500 $(BIN)/pytest -rs -k three_kills $(ARGS) tests/compat/test_import.py
@@ -280,7 +284,7 @@ bench-full: $(READY) ## Run every benchmark, with a million records of each kind
 	@$(BENCH) compare --plan certificates
 	@$(BENCH) authority
 	@$(BENCH) databases
-	@for name in agent templates client ui search usage move namespaces verify import; do $(BENCH) $$name; done
+	@for name in agent templates client ui search usage move namespaces verify import sync; do $(BENCH) $$name; done
 
 .PHONY: bench-check
 bench-check: $(READY) ## Fail if a request costs much more than in the committed result

@@ -3,7 +3,7 @@
 import json
 import urllib.error
 import urllib.request
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from fnmatch import fnmatchcase
 
 from support.fake_azure import TENANT, FakeAzure
@@ -11,7 +11,9 @@ from support.fake_azure_secrets import StoredSecret
 from support.fake_cloud import CloudClock, CloudProxy, CloudResponse, FakeCloud
 from support.gcp import FakeGCP
 from support.gcp.secret_manager import SecretVersion
-from support.moto import CALL_SECONDS_MAX, REGION
+from support.moto import CALL_SECONDS_MAX, REGION, running_moto
+
+from strongroom_client.clock import SystemClock
 
 TYPES = ("aws-sm", "azure-kv", "gcp-sm")
 GCP_PERMISSIONS = ("secrets.create", "secrets.delete", "secrets.update", "versions.add", "versions.destroy")
@@ -186,3 +188,13 @@ def running_stores(moto, types=TYPES, clock=None):
     finally:
         for name in list(stores["aws-sm"].cloud.arns) if "aws-sm" in stores else ():
             stores["aws-sm"].erase(name)
+
+
+@contextmanager
+def running_stores_for_servers(types=TYPES):
+    """Yield the environment for server processes, and the stores on the real clock."""
+    with (
+        running_moto() if "aws-sm" in types else nullcontext() as moto,
+        running_stores(moto, types, SystemClock()) as (proxy, stores),
+    ):
+        yield proxy.environment | {"AWS_EC2_METADATA_DISABLED": "true"}, stores

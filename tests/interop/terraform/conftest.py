@@ -27,6 +27,7 @@ from support.managed_directory import create_managed_tree
 from support.mariadb import running_mariadb
 from support.postgres import running_postgres
 from support.real_services import running_kubernetes
+from support.sync_clouds import running_stores_for_servers
 from support.terraform import Terraform
 
 
@@ -203,6 +204,28 @@ def gcp_key_variable():
     """A service account's key file. The configurations only store it, and the servers are offline."""
     iam = FakeGCP().iam
     return iam.add_key(iam.add_account("terraform")).file
+
+
+@pytest.fixture
+def sync_stores():
+    with running_stores_for_servers() as (environment, stores):
+        yield environment, stores
+        assert [store.read_values() for store in stores.values()] == [{}, {}, {}], "destroy left remote secrets"
+        assert all(store.cloud.find_requests(store.create_call) for store in stores.values())
+
+
+@pytest.fixture
+def sync_variable(sync_stores):
+    """The settings of each type of sync destination."""
+    return {kind: store.settings for kind, store in sync_stores[1].items()}
+
+
+@pytest.fixture
+def sync_target(tmp_path, sync_stores):
+    """One node that reaches the fake clouds."""
+    (folder := tmp_path / "node").mkdir()
+    with running_cluster(folder, 1, environment=sync_stores[0] | PATIENT) as cluster:
+        yield Target("strongroom", cluster, cluster.leader())
 
 
 @pytest.fixture

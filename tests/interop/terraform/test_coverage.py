@@ -41,12 +41,13 @@ EXCLUSIONS = {
     ],
     "features of Vault Enterprise": [
         *("config_ui_custom_message", "egp_policy", "managed_keys", "mfa_*", "quota_lease_count"),
-        *("rgp_policy", "rotation_policy", "secrets_sync_*", "transit_cmac", "pki_secret_backend_cert_metadata"),
+        *("rgp_policy", "rotation_policy", "transit_cmac", "pki_secret_backend_cert_metadata"),
         *("pki_secret_backend_config_cmpv2", "pki_secret_backend_config_est", "pki_secret_backend_config_scep"),
     ],
     "every write or read calls GCP, which the servers of these tests cannot reach": [
         *("gcp_secret_roleset", "gcp_secret_*_account", "gcp_oauth2_access_token", "gcp_service_account_key"),
     ],
+    "Strongroom does not sync to GitHub or Vercel": ["secrets_sync_g[hi]*", "secrets_sync_vercel_*"],
     "external Go plugins, which Strongroom does not run": ["plugin", "plugin_pinned_version", "plugin_runtime*"],
     "they call Azure, which is a fake only in the engine's own tests": [
         "azure_secret_backend_role",

@@ -9,7 +9,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 
 CONFIGURATIONS = sorted(Path(__file__).with_name("configurations").glob("*.tf"))
 
-NEED_VAULT_ENTERPRISE = {"namespaces", "snapshots"}
+NEED_VAULT_ENTERPRISE = {"namespaces", "secrets_sync", "snapshots"}
 
 CHANGED_ONLY_IN = {
     "vault_auth_backend": "mounts",
@@ -95,6 +95,9 @@ NOT_IMPORTED = {
         "username_template",
         "verify_connection",
     },
+    "vault_secrets_sync_aws_destination": {"access_key_id", "secret_access_key"},
+    "vault_secrets_sync_azure_destination": {"client_secret"},
+    "vault_secrets_sync_gcp_destination": {"credentials"},
     "vault_ssh_secret_backend_ca": {"generate_signing_key", "key_bits", "key_type"},
     "vault_token": {"client_token", "explicit_max_ttl", "role_name", "ttl"},
 }
@@ -146,6 +149,8 @@ def assert_import_restores_state(terraform, resources):
 def test_lifecycle(configuration, target, initialized_terraform, tmp_path, request):
     if target.name == "vault" and configuration.stem in NEED_VAULT_ENTERPRISE:
         pytest.skip("Vault Community lacks this feature")
+    if configuration.stem == "secrets_sync":
+        target = request.getfixturevalue("sync_target")
     terraform = initialized_terraform.copy(tmp_path / "work", [configuration], target.environment)
     for name in re.findall(r'^variable "(\w+)"', configuration.read_text(), re.MULTILINE):
         terraform.variables[name] = request.getfixturevalue(f"{name}_variable")
