@@ -268,23 +268,24 @@ fuzz: $(READY) ## Run the fuzzers, and Schemathesis against our OpenAPI document
 
 BENCH := PYTHONPATH=tests $(BIN)/python -m benchmarks
 
+# Runs each benchmark of a list, even after one has missed a target, and fails at the end.
+run_benchmarks = failed=; for name in $(1); do $(BENCH) $$name || failed="$$failed [$$name]"; done; \
+  test -z "$$failed" || { echo "failed, or missed a target:$$failed"; exit 1; }
+FEATURE_BENCHMARKS := move verify import usage sync namespaces storages
+
 .PHONY: bench
-bench: $(READY) ## Run the microbenchmarks and the comparison with OpenBao (at most eight minutes)
-	@test -n "$(ARGS)" || $(BENCH) micro
+bench: $(READY) ## Compare with OpenBao and Vault, and one process with two (about six minutes; needs micromamba)
 	@$(BENCH) compare $(ARGS)
-	@test -n "$(ARGS)" || $(BENCH) databases --users 50 --leases 100
+	@test -n "$(ARGS)" || $(BENCH) workers
+
+.PHONY: bench-features
+bench-features: $(READY) ## Run the benchmarks of single features, or only some: B="move verify"
+	@$(call run_benchmarks,$(or $(B),$(FEATURE_BENCHMARKS)))
 
 .PHONY: bench-full
-bench-full: $(READY) ## Run every benchmark, with a million records of each kind (at most an hour)
-	@$(BENCH) micro
-	@$(BENCH) compare --plan full
-	@$(BENCH) storm
-	@$(BENCH) failover
-	@$(BENCH) scale
-	@$(BENCH) compare --plan certificates
-	@$(BENCH) authority
-	@$(BENCH) databases
-	@for name in agent templates client ui search usage move namespaces verify import sync; do $(BENCH) $$name; done
+bench-full: $(READY) ## Run every benchmark, with a million records of each kind (over an hour)
+	@$(call run_benchmarks,micro "compare --plan full" workers storm failover scale "compare --plan certificates" \
+	  authority databases agent templates client ui search $(FEATURE_BENCHMARKS))
 
 .PHONY: bench-check
 bench-check: $(READY) ## Fail if a request costs much more than in the committed result

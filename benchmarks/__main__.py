@@ -28,6 +28,7 @@ PROGRAMS = {
     "storages": "benchmarks.macro.storages",
     "storm": "benchmarks.macro.storm",
     "templates": "benchmarks.micro.templates",
+    "workers": "benchmarks.macro.workers",
     "verify": "benchmarks.macro.verify",
     "ui": "benchmarks.macro.ui",
 }

@@ -27,7 +27,7 @@ def describe_machine() -> dict[str, Any]:
         "cores": os.cpu_count(),
         "memory_gib": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30, 1),
         "kernel": platform.release().split("-")[0],
-        "python": platform.python_version(),
+        "python": f"{platform.python_version()} ({platform.python_compiler().strip()})",
         "load_before": round(os.getloadavg()[0], 2),
     }
 
@@ -73,10 +73,7 @@ def newest(kind: str) -> Result | None:
     return json.loads(files[-1].read_text()) if files else None
 
 
-def load_current_run() -> dict[str, Result]:
-    """Return, by kind, the results that were measured at the same commit as the latest comparison."""
-    latest = {
-        result["kind"]: result for result in (json.loads(file.read_text()) for file in sorted(FOLDER.glob("*.json")))
-    }
-    commit = latest["compare"]["versions"]["commit"]
-    return {kind: result for kind, result in latest.items() if result["versions"]["commit"] == commit}
+def load_latest_results() -> dict[str, Result]:
+    """Return the latest result of each kind, whichever commit it was measured at."""
+    results = (json.loads(file.read_text()) for file in sorted(FOLDER.glob("*.json")))
+    return {result["kind"]: result for result in results}

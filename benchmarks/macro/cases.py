@@ -14,6 +14,9 @@ CLOSED, OPEN = "closed", "open"
 HEAVY = ("kv-read", "kv-write", "encrypt", "token-lookup")
 """What most requests of most installations are."""
 
+COMMON = (*HEAVY, "kv-mixed", "kv-list", "decrypt", "sign", "token-create", "login")
+"""The workloads that are also compared with Vault."""
+
 
 @dataclass(frozen=True, slots=True)
 class Case:
@@ -26,7 +29,7 @@ class Case:
     value_bytes: int = 1024
     tls: bool = False
     audit: bool = False
-    """A file device, on ours only: the peer enables none over the API."""
+    """Whether every server has a file audit device."""
     loop: str = CLOSED
 
     @property
@@ -36,7 +39,17 @@ class Case:
         usual = {field.name: field.default for field in fields(self) if field.default is not MISSING}
         return {name: value for name, value in given.items() if name not in usual or value != usual[name]}
 
+    @property
+    def is_production(self) -> bool:
+        return self in PRODUCTION
+
+    @property
+    def includes_vault(self) -> bool:
+        return self.is_production or (self.workload in COMMON and self == Case(self.workload))
+
     def __str__(self) -> str:
+        if self.is_production:
+            return f"{self.workload}, production"
         words = [self.workload]
         words += [f"{self.nodes} nodes, {self.to}"] if self.nodes > 1 else []
         words += (
@@ -47,6 +60,12 @@ class Case:
         words += ["open loop"] if self.loop == OPEN else []
         return ", ".join(words)
 
+
+PRODUCTION = tuple(Case(name, nodes=3, to="all", tls=True, audit=True) for name in ("kv-read", "kv-write", "encrypt"))
+"""The configuration that people run: three nodes, TLS, a file audit device, and clients on all nodes."""
+
+PRODUCTION_ROUNDS_MIN, PRODUCTION_SECONDS_MIN = 3, 1.5
+"""The README quotes these cases, so even the short plan measures them for this long."""
 
 SECONDS_MIN: Mapping[str, float] = {"login": 5.0}
 """How long a window must be at least. A server that works on all logins at once answers them together, about once a
@@ -118,20 +137,13 @@ def missed(case: Case, row: Mapping[str, Any]) -> str:
 
 
 def short() -> Iterator[Case]:
-    """What matters most."""
-    for name in WORKLOADS:
-        yield Case(name)
-        yield Case(name, loop=OPEN)
-    for name in HEAVY:
-        yield Case(name, tls=True)
-        yield Case(name, audit=True)
-    for name in ("kv-read", "kv-write"):
-        yield from (Case(name, connections=count) for count in (1, 256))
-        yield from (Case(name, nodes=3, to=to) for to in ("leader", "standby", "all"))
-    for name, to in (("kv-read", "standby"), ("kv-write", "leader")):
-        yield from (Case(name, nodes=3, to=to, connections=count) for count in (1, 256))
-        yield Case(name, nodes=3, to=to, value_bytes=4096)
-    yield from (Case("kv-mixed", nodes=3, to="all", connections=count) for count in (32, 256))
+    """Yield the cases that the README, the summary of the report and the sizing page need."""
+    yield from map(Case, (*COMMON, "kv-read-new"))
+    yield from (Case(name, loop=OPEN) for name in ("kv-read", "kv-write", "encrypt"))
+    yield from (Case(name, audit=True) for name in ("kv-read", "encrypt"))
+    yield from (Case(name, nodes=3, to="all") for name in ("kv-read", "kv-write", "kv-mixed"))
+    yield Case("kv-write", nodes=3, connections=256)
+    yield from PRODUCTION
 
 
 def full() -> Iterator[Case]:
@@ -147,6 +159,9 @@ def full() -> Iterator[Case]:
         yield Case(name, nodes=3, to="all", loop=OPEN)
     for name in ("kv-read", "kv-write", "encrypt"):
         yield from (Case(name, value_bytes=size) for size in (256, 4096, 16384, 65536))
+    for name, to in (("kv-read", "standby"), ("kv-write", "leader")):
+        yield from (Case(name, nodes=3, to=to, connections=count) for count in (1, 256))
+    yield from PRODUCTION
 
 
 def certificates() -> Iterator[Case]:
@@ -166,7 +181,7 @@ class Plan:
 
 
 PLANS = {
-    "short": Plan(short, 0.6),
+    "short": Plan(short, 0.6, rounds=2),
     "full": Plan(full, 1.5),
     "certificates": Plan(certificates, 1.5, "certificates", rounds=7),  # single rounds of `sign` differ by a fifth
 }

@@ -12,7 +12,7 @@ from pathlib import Path
 from benchmarks import results
 from benchmarks.macro import rounds
 from benchmarks.macro.cases import HEAVY, Case
-from benchmarks.macro.peers import Peer, both
+from benchmarks.macro.peers import OURS, THEIRS, Peer, start_peers
 from benchmarks.progress import Progress
 
 SHARE_MIN = 0.5
@@ -27,7 +27,7 @@ def best_ratio(ours: Peer, theirs: Peer, case: Case, wanted: float) -> float:
     """The best of all rounds. Each attempt takes longer than the one before; the first that reaches what is wanted is the last."""
     best = 0.0
     for attempt in range(1, ATTEMPTS + 1):
-        row = rounds.compare(ours, theirs, case, ROUNDS, SECONDS * attempt)
+        row = rounds.compare((ours, theirs), case, ROUNDS, SECONDS * attempt)
         best = max(best, row["cpu_ratios"][-1])
         if best >= wanted:
             break
@@ -50,7 +50,7 @@ def main(arguments: Sequence[str]) -> int:
     with (
         tempfile.TemporaryDirectory(prefix="strongroom-check-") as folder,
         Progress(len(chosen)) as progress,
-        both(Path(folder), 1) as (ours, theirs),
+        start_peers((OURS, THEIRS), Path(folder), 1) as (ours, theirs),
     ):
         for case in chosen:
             progress.step(str(case))

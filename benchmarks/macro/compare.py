@@ -1,6 +1,6 @@
-"""Strongroom beside OpenBao on one machine: CPU time a request over all processes, throughput and latency, as ratios of one run.
+"""Compare Strongroom with OpenBao and Vault on one machine: CPU time per request, throughput and latency.
 
-Both are started with the same configuration and get the same requests from the same generator, in alternating rounds.
+All servers have the same configuration, and get the same requests from the same generator in alternating rounds.
 """
 
 import argparse
@@ -12,10 +12,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from support.conda import ENVIRONMENTS
+
 from benchmarks import processes, results
 from benchmarks.macro import cases, rounds
 from benchmarks.macro.cases import EVERY, Case
-from benchmarks.macro.peers import AuditMissing, Peer, add_configuration, both
+from benchmarks.macro.peers import OURS, THEIRS, VAULT, AuditMissing, Peer, add_configuration, start_peers
 from benchmarks.progress import Progress
 
 STARTS = 3
@@ -23,11 +25,12 @@ HEADING = f"{'':<38} {'CPU us':>8} {'OpenBao':>8} {'cheaper':>8} {'req/s':>8} {'
 
 
 def as_text(case: Case, row: dict[str, Any]) -> str:
-    ours, theirs = row["strongroom"], row["openbao"]
+    ours, theirs, vault = row[OURS], row[THEIRS], row.get(VAULT)
+    suffix = f"   Vault: {vault['cpu_ratio']:.1f}x cheaper, {vault['speed_ratio']:.1f}x faster" if vault else ""
     return (
         f"{case!s:<38} {ours['cpu_us']:>8.0f} {theirs['cpu_us']:>8.0f} {row['cpu_ratio']:>7.1f}x"
         f" {ours['per_second']:>8.0f} {theirs['per_second']:>8.0f} {row['speed_ratio']:>6.1f}x"
-        f" {ours['p99_us']:>8.0f} {theirs['p99_us']:>9.0f}"
+        f" {ours['p99_us']:>8.0f} {theirs['p99_us']:>9.0f}{suffix}"
     )
 
 
@@ -44,26 +47,27 @@ class Comparison:
     def run(self, chosen: Sequence[Case]) -> None:
         """All cases, those of one number of nodes after the other."""
         for nodes in sorted({case.nodes for case in chosen}):
-            with tempfile.TemporaryDirectory(prefix="strongroom-bench-") as folder:
-                self._progress.label(f"starting {nodes} of each")
-                with both(Path(folder), nodes, self._options.configure) as (ours, theirs):
-                    if self._options.footprint:
-                        self._add_footprints(nodes, ours, theirs)
-                    for case in chosen:
-                        if case.nodes == nodes:
-                            self._add(case, ours, theirs)
+            group = [case for case in chosen if case.nodes == nodes]
+            needs_vault = self._options.vault and any(case.includes_vault for case in group)
+            names = (OURS, THEIRS, VAULT) if needs_vault else (OURS, THEIRS)
+            self._progress.label(f"starting {nodes} of each")
+            with (
+                tempfile.TemporaryDirectory(prefix="strongroom-bench-") as folder,
+                start_peers(names, Path(folder), nodes, self._options.configure) as peers,
+            ):
+                if self._options.footprint:
+                    self._add_footprints(nodes, *peers)
+                for case in group:
+                    self._add(case, [peer for peer in peers if peer.name != VAULT or case.includes_vault])
 
-    def _add(self, case: Case, ours: Peer, theirs: Peer) -> None:
+    def _add(self, case: Case, peers: Sequence[Peer]) -> None:
         self._progress.step(str(case))
         try:
             with ExitStack() as stack:
-                if case.audit:
-                    stack.enter_context(ours.audited())
-                row = rounds.compare(ours, theirs, case, self._options.rounds, self._options.seconds)
-        except AuditMissing:
-            self._progress.say(f"{case!s:<38} left out: this server has no audit devices")
-            return
-        except rounds.BadAnswers as error:
+                for peer in peers if case.audit else ():
+                    stack.enter_context(peer.audited())
+                row = rounds.compare(peers, case, self._options.rounds, self._options.seconds)
+        except (AuditMissing, rounds.BadAnswers) as error:
             self.missed.append(str(error))
             self._progress.say(str(error))
             return
@@ -87,6 +91,9 @@ def footprint(peer: Peer, seconds: float) -> dict[str, float]:
     time.sleep(seconds)
     idle = (peer.cpu_seconds() - before) / seconds / count
     resident = sum(map(processes.resident_bytes, peer.pids)) / count
+    usage = {"idle_core_share": round(idle, 4), "resident_mib": round(resident / 2**20, 1)}
+    if peer.name == VAULT:  # it does not unseal itself, so its startup time is not comparable
+        return usage
     starts = []
     node = peer.cluster.standbys()[0] if count > 1 else peer.cluster.leader()
     for _ in range(STARTS):
@@ -95,11 +102,7 @@ def footprint(peer: Peer, seconds: float) -> dict[str, float]:
         peer.cluster.start(node)
         peer.cluster.wait(lambda: peer.cluster.health(node) in {200, 429}, f"{node.name} serves")
         starts.append(time.perf_counter() - began)
-    return {
-        "idle_core_share": round(idle, 4),
-        "resident_mib": round(resident / 2**20, 1),
-        "start_seconds": round(statistics.median(starts), 2),
-    }
+    return usage | {"start_seconds": round(statistics.median(starts), 2)}
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -112,6 +115,8 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument(
         "--no-footprint", dest="footprint", action="store_false", help="leave out what a node takes at rest"
     )
+    parser.add_argument("--production", action="store_true", help="of them, only the production configuration")
+    parser.add_argument("--no-vault", dest="vault", action="store_false", help="omit Vault, which needs micromamba")
     parser.add_argument("--no-write", action="store_true", help="print only")
     add_configuration(parser)
     options = parser.parse_args(arguments)
@@ -120,7 +125,9 @@ def main(arguments: Sequence[str]) -> int:
     chosen = [
         case
         for case in plan.cases()
-        if (not options.only or case.workload in options.only) and options.nodes in {None, case.nodes}
+        if (not options.only or case.workload in options.only)
+        and options.nodes in {None, case.nodes}
+        and (case.is_production or not options.production)
     ]
     machine = results.describe_machine()
     print(HEADING, flush=True)
@@ -135,8 +142,10 @@ def main(arguments: Sequence[str]) -> int:
             "order": "alternating rounds; a ratio is the median of the rounds' ratios",
             "cpu": "user and system time of all threads of all nodes",
             "configured": options.configure,
-            "storage": "raft on one disk, static seal, mutual TLS between nodes",
+            "storage": "raft on one disk, mutual TLS between nodes",
         }
+        if any(VAULT in row for row in comparison.rows):
+            method[VAULT] = ENVIRONMENTS["vault"][0].partition("=")[2]
         results.write(
             plan.kind, machine, method, rows=comparison.rows, footprints=comparison.footprints, missed=comparison.missed
         )

@@ -19,7 +19,7 @@ from support.database_server import ADMIN, ADMIN_PASSWORD
 from support.postgres import Postgres, running_postgres
 
 from benchmarks import results
-from benchmarks.macro.peers import Peer, both
+from benchmarks.macro.peers import OURS, THEIRS, Peer, start_peers
 from benchmarks.macro.workloads import as_text
 from benchmarks.progress import Progress
 from benchmarks.report.sections import users_table
@@ -104,7 +104,7 @@ def run(users: int, count: int, progress: Progress) -> dict[str, float]:
         running_postgres(fsync="on") as first,
         running_postgres(fsync="on") as second,
         running_postgres(fsync="on") as alone,  # each has as many users: a grant costs more with each of them
-        both(Path(folder), 1) as peers,
+        start_peers((OURS, THEIRS), Path(folder), 1) as peers,
     ):
         databases = dict(zip((peer.name for peer in peers), (first, second), strict=True))
         for peer in peers:

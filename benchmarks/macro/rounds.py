@@ -1,6 +1,7 @@
-"""Measures a case on both servers in turn. A ratio is the median of the rounds' ratios, so that a slow minute of the machine hits both."""
+"""Measures a case on each server in turn. A ratio is the median of the rounds' ratios, so that a slow minute of the machine hits both."""
 
 import json
+import math
 import statistics
 import subprocess
 import sys
@@ -10,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from benchmarks.macro.cases import EVERY, OPEN, SECONDS_MIN, Case
-from benchmarks.macro.peers import Peer
+from benchmarks.macro.cases import EVERY, OPEN, PRODUCTION_ROUNDS_MIN, PRODUCTION_SECONDS_MIN, SECONDS_MIN, Case
+from benchmarks.macro.peers import OURS, THEIRS, VAULT, Peer
 
 GENERATOR = Path(__file__).with_name("generator.py")
 WARM_SECONDS = 0.3
@@ -100,32 +101,40 @@ def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0) -> Measur
         raise BadAnswers(f"{case}, {peer.name}: {error}") from error
 
 
-def compare(ours: Peer, theirs: Peer, case: Case, rounds: int, seconds: float) -> dict[str, Any]:
-    """The row of a case, from alternating rounds. Raises BadAnswers.
+def compare(peers: Sequence[Peer], case: Case, rounds: int, seconds: float) -> dict[str, Any]:
+    """Measure a case in alternating rounds on Strongroom, OpenBao and, if given, Vault. Raises BadAnswers.
 
-    In an open loop both get half of what the peer can do, in rounds twice as long, for a percentile needs many requests.
+    An open loop runs at half of OpenBao's throughput, in rounds twice as long, because a percentile needs many requests.
     """
-    rate, whole = 0.0, max(seconds, SECONDS_MIN.get(case.workload, 0.0))
+    rate, window = 0.0, max(seconds, SECONDS_MIN.get(case.workload, 0.0))
     if case.loop == OPEN:
-        rate = measure(theirs, case, whole)["per_second"] / 2
+        rate = measure(peers[1], case, window)["per_second"] / 2
         rounds, seconds = max(1, rounds * 2 // 3), seconds * 2
+    elif case.is_production:
+        rounds, seconds = max(rounds, PRODUCTION_ROUNDS_MIN), max(seconds, PRODUCTION_SECONDS_MIN)
     else:
-        seconds = whole
-    return as_row(
-        case, [(measure(ours, case, seconds, rate), measure(theirs, case, seconds, rate)) for _ in range(rounds)]
-    )
+        rounds, seconds = math.ceil(rounds * (seconds / window)), window
+    return as_row(case, [[measure(peer, case, seconds, rate) for peer in peers] for _ in range(rounds)])
 
 
-def as_row(case: Case, pairs: Sequence[tuple[Measured, Measured]]) -> dict[str, Any]:
-    """What a result file keeps of rounds, each ours and theirs. `cpu_ratios` has the smallest and the largest."""
-    ratios = sorted(theirs["cpu_us"] / ours["cpu_us"] for ours, theirs in pairs)
+def as_row(case: Case, rounds: Sequence[Sequence[Measured]]) -> dict[str, Any]:
+    """Summarize rounds, each with the figures of Strongroom, OpenBao and optionally Vault, as a row of a result file."""
+    series = dict(zip((OURS, THEIRS, VAULT), zip(*rounds, strict=True), strict=False))
+    row = {"case": case.differences, **compute_ratios(series[OURS], series[THEIRS])}
+    row |= {name: medians(list(measured)) for name, measured in series.items()}
+    if VAULT in series:
+        row[VAULT] |= compute_ratios(series[OURS], series[VAULT])
+    return row
+
+
+def compute_ratios(ours: Sequence[Measured], theirs: Sequence[Measured]) -> dict[str, Any]:
+    """Return the median ratios of the rounds. `cpu_ratios` holds the smallest and the largest."""
+    pairs = list(zip(ours, theirs, strict=True))
+    ratios = sorted(other["cpu_us"] / own["cpu_us"] for own, other in pairs)
     return {
-        "case": case.differences,
         "cpu_ratio": round(statistics.median(ratios), 2),
         "cpu_ratios": [round(ratios[0], 2), round(ratios[-1], 2)],
-        "speed_ratio": round(statistics.median(ours["per_second"] / theirs["per_second"] for ours, theirs in pairs), 2),
-        "strongroom": medians([ours for ours, _ in pairs]),
-        "openbao": medians([theirs for _, theirs in pairs]),
+        "speed_ratio": round(statistics.median(own["per_second"] / other["per_second"] for own, other in pairs), 2),
     }
 
 

@@ -1,4 +1,4 @@
-"""Generate docs/performance.md, its plots, and a self-contained HTML page from the results of the current run."""
+"""Generate docs/performance.md, its plots, a self-contained HTML page, and the README's headline from the latest results."""
 
 import argparse
 import base64
@@ -7,15 +7,17 @@ import re
 from collections.abc import Mapping, Sequence
 
 from benchmarks.report.plots import draw
-from benchmarks.report.sections import Part, Plot, Section, Table, sections
-from benchmarks.results import PROJECT
+from benchmarks.report.sections import Part, Plot, Section, Table, build_sections, tabulate_production
+from benchmarks.results import PROJECT, Result, load_latest_results
 
 PAGE = PROJECT / "docs" / "performance.md"
 PLOTS = PROJECT / "docs" / "performance"
+README = PROJECT / "README.md"
+HEADLINE = re.compile(r"(?<=<!-- make bench-report -->\n).*?(?=<!-- end -->)", re.DOTALL)
 HTML = PROJECT / "run" / "performance.html"
 
 INTRODUCTION = (
-    "`make bench-report` generates this page from the results of one commit. "
+    "`make bench-report` generates this page from the latest results. A section that was measured at another commit than the summary names that commit. "
     "On a shared virtual machine, single figures vary widely between runs; ratios vary less. "
     "Run a command with `PYTHONPATH=tests` and the Python of `.venv`. "
     "[benchmarks/README.md](../benchmarks/README.md) describes the method and the targets."
@@ -64,9 +66,16 @@ def page(found: Sequence[Section], images: Mapping[str, bytes]) -> str:
     return f'<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Performance</title><style>{STYLE}</style>\n<h1>Performance</h1>\n{body}\n</html>\n'
 
 
+def replace_headline(readme: str, comparison: Result) -> str:
+    """Return the README with the production rows of a comparison between its markers, if the comparison has any."""
+    tables = tabulate_production(comparison)
+    return HEADLINE.sub(lambda _: f"\n{as_markdown(tables[0])}\n\n", readme) if tables else readme
+
+
 def main(arguments: Sequence[str]) -> int:
     argparse.ArgumentParser(prog="report", description=__doc__).parse_args(arguments)
-    found = sections()
+    latest = load_latest_results()
+    found = build_sections(latest)
     images = {part.name: draw(part.name) for section in found for part in section.parts if isinstance(part, Plot)}
     PLOTS.mkdir(exist_ok=True)
     for old in PLOTS.glob("*.png"):
@@ -75,6 +84,7 @@ def main(arguments: Sequence[str]) -> int:
         (PLOTS / f"{name}.png").write_bytes(image)
     text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in found)
     PAGE.write_text(f"# Performance\n\n{INTRODUCTION}\n\n{text}\n")
+    README.write_text(replace_headline(README.read_text(), latest["compare"]))
     HTML.parent.mkdir(exist_ok=True)
     HTML.write_text(page(found, images))
     print(f"written: {PAGE.relative_to(PROJECT)}, {len(images)} plots, {HTML.relative_to(PROJECT)}")

@@ -1,11 +1,12 @@
 """What the report says: sections made of results, the same for the Markdown and the HTML page. No number is typed."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from benchmarks.macro.cases import CLOSED, EVERY, OPEN, Case, cpu_wanted
-from benchmarks.results import Result, load_current_run
+from benchmarks.macro.cases import CLOSED, EVERY, OPEN, PRODUCTION, Case, cpu_wanted
+from benchmarks.macro.peers import LABELS, OURS, VAULT
+from benchmarks.results import Result
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,7 @@ class Section:
 def describe_conditions(result: Result) -> str:
     machine, versions = result["machine"], result["versions"]
     peer = f", OpenBao {versions['openbao']}" if "openbao" in versions else ""
+    peer += f", Vault {result['method'][VAULT]}" if VAULT in result["method"] else ""
     return (
         f"Measured {result['date']} at commit {versions['commit']} on {machine['cpu']}, {machine['cores']} cores, "
         f"{machine['memory_gib']} GiB, load average {machine['load_before']} at the start; Linux {machine['kernel']}, "
@@ -82,6 +84,18 @@ def closed_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
     return Table(lines)
 
 
+def report_vault_comparison(result: Result) -> list[Part]:
+    lines = [["", "CPU us", "Vault", "CPU ratio", "requests/s", "Vault", "speedup", "p99 ms", "Vault"]]
+    for row in result["rows"]:
+        if VAULT in row:
+            ours, vault = row[OURS], row[VAULT]
+            cells = [f"{ours['cpu_us']:,.0f}", f"{vault['cpu_us']:,.0f}", f"{vault['cpu_ratio']:.1f}x"]
+            cells += [f"{ours['per_second']:,.0f}", f"{vault['per_second']:,.0f}", f"{vault['speed_ratio']:.1f}x"]
+            cells += [f"{ours['p99_us'] / 1000:.1f}", f"{vault['p99_us'] / 1000:.1f}"]
+            lines.append([str(Case(**row["case"])), *cells])
+    return ["This is Vault's community edition, whose standbys forward every request.", Table(lines)]
+
+
 def open_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
     lines = [["", "requests/s", "p50 ms", "OpenBao", "p99 ms", "OpenBao"]]
     for case, row in rows:
@@ -97,9 +111,8 @@ def footprints(found: Sequence[dict[str, Any]]) -> Table:
     lines = [["", "CPU, share of a core", "resident MiB", "startup s"]]
     for one in found:
         name = f"{one['peer']}, one of {one['nodes']}" if one["nodes"] > 1 else one["peer"]
-        lines.append(
-            [name, f"{one['idle_core_share']:.1%}", f"{one['resident_mib']:.0f}", f"{one['start_seconds']:.1f}"]
-        )
+        startup = f"{one['start_seconds']:.1f}" if "start_seconds" in one else ""
+        lines.append([name, f"{one['idle_core_share']:.1%}", f"{one['resident_mib']:.0f}", startup])
     return Table(lines)
 
 
@@ -215,28 +228,54 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
 )
 
 
-HEADLINE = (Case("kv-read"), Case("kv-write"), Case("encrypt"), Case("login"))
+SINGLE_NODE = (Case("kv-read"), Case("kv-write"), Case("encrypt"), Case("login"))
 
 
-def build_headline(run: dict[str, Result]) -> Section:
-    rows = {Case(**row["case"]): row for row in run["compare"]["rows"]}
-    lines = [["", "Strongroom", "OpenBao"]]
-    for case in HEADLINE:
-        rates = (f"{rows[case][peer]['per_second']:,.0f}" for peer in ("strongroom", "openbao"))
-        lines.append([f"`{case.workload}` on one node, requests/s", *rates])
-    if "failover" in run:
-        medians = {row["peer"]: f"{row['median_ms']:,.0f}" for row in run["failover"]["rows"] if not row["secrets"]}
-        lines.append(["Failover of three nodes, median ms", medians["strongroom"], medians["openbao"]])
-    missed = sum(len(result.get("missed", ())) for result in run.values())
-    verdict = "Each section lists the targets that it missed." if missed else "All targets were met."
-    return Section("Summary", [Table(lines), describe_conditions(run["compare"]), verdict])
+def tabulate_throughput(result: Result, cases: Sequence[Case], title: str) -> list[Part]:
+    """Return a table of requests per second on each server, or nothing if the result has none of the cases."""
+    rows = {case: row for row in result["rows"] if (case := Case(**row["case"])) in cases}
+    peers = [peer for peer in LABELS if all(peer in row for row in rows.values())]
+    lines = [
+        [f"`{case.workload}`", *(f"{rows[case][peer]['per_second']:,.0f}" for peer in peers)]
+        for case in cases
+        if case in rows
+    ]
+    return [Table([[title, *(LABELS[peer] for peer in peers)], *lines])] if lines else []
 
 
-def sections() -> list[Section]:
-    """Build the summary, and a section for each result of the current run."""
-    run = load_current_run()
-    kinds = [(run[kind], title, build) for kind, title, build in KINDS if kind in run]
-    kinds += [(result, result["title"], tabulate_figures) for result in run.values() if "title" in result]
-    details = [Section(title, [f"Command: `{result['command']}`", *build(result)]) for result, title, build in kinds]
+def tabulate_production(result: Result) -> list[Part]:
+    """Return the headline of the report and of the README."""
+    return tabulate_throughput(result, PRODUCTION, "Requests/s on three nodes with TLS and auditing")
+
+
+def build_summary(latest: Mapping[str, Result]) -> Section:
+    comparison = latest["compare"]
+    parts = [*tabulate_production(comparison), *tabulate_throughput(comparison, SINGLE_NODE, "Requests/s on one node")]
+    parts.append(describe_conditions(comparison))
+    if tabulate_production(comparison):
+        parts.append(
+            "The three-node rows are called *production* below: a file audit device, TLS, and 32 connections spread over "
+            "all nodes. The nodes and the load generator share this machine's cores."
+        )
+    missed = any(result.get("missed") for result in latest.values())
+    return Section(
+        "Summary", [*parts, "Each section lists the targets that it missed." if missed else "All targets were met."]
+    )
+
+
+def describe_origin(result: Result, comparison: Result) -> list[Part]:
+    """Return a result's command, and its conditions if it comes from another commit than the summary."""
+    is_current = result["versions"]["commit"] == comparison["versions"]["commit"]
+    return [f"Command: `{result['command']}`", *([] if is_current else [describe_conditions(result)])]
+
+
+def build_sections(latest: Mapping[str, Result]) -> list[Section]:
+    """Build the summary, and a section for the latest result of each kind."""
+    comparison = latest["compare"]
+    kinds = [(latest[kind], title, build) for kind, title, build in KINDS if kind in latest]
+    if any(VAULT in row for row in comparison["rows"]):
+        kinds.insert(1, (comparison, "Comparison with Vault", report_vault_comparison))
+    kinds += [(result, result["title"], tabulate_figures) for _, result in sorted(latest.items()) if "title" in result]
+    details = [Section(title, [*describe_origin(result, comparison), *build(result)]) for result, title, build in kinds]
     workloads = [["workload", "request"], *([one.name, one.summary] for one in EVERY.values())]
-    return [build_headline(run), *details, Section("Workloads", [Table(workloads)])]
+    return [build_summary(latest), *details, Section("Workloads", [Table(workloads)])]

@@ -85,6 +85,17 @@ def clean_environment(home: Path, extra: Mapping[str, str] | None = None) -> dic
 
 
 @contextmanager
+def create_offline_environment() -> Iterator[dict[str, str]]:
+    """Yield variables with which HTTP clients reach only loopback: their proxy is a port that accepts no connection."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        proxy = f"http://127.0.0.1:{reserved.getsockname()[1]}"
+        proxies = {"HTTP_PROXY": proxy, "HTTPS_PROXY": proxy, "NO_PROXY": "127.0.0.1"}
+        lower_case = {name.lower(): value for name, value in proxies.items()}
+        yield {**proxies, **lower_case, "AWS_EC2_METADATA_DISABLED": "true", "CHECKPOINT_DISABLE": "1"}
+
+
+@contextmanager
 def running_dev(environment: Mapping[str, str] | None = None, binary: Path = BINARY) -> Iterator[Server]:
     """An unsealed in-memory server with the root token `root`, for the length of the block."""
     with (

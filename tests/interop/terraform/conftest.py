@@ -4,7 +4,6 @@ A configuration that declares `variable "aws"` receives the value of the fixture
 """
 
 import asyncio
-import socket
 import time
 from contextlib import closing
 from dataclasses import dataclass
@@ -27,6 +26,7 @@ from support.managed_directory import create_managed_tree
 from support.mariadb import running_mariadb
 from support.postgres import running_postgres
 from support.real_services import running_kubernetes
+from support.server import create_offline_environment
 from support.sync_clouds import running_stores_for_servers
 from support.terraform import Terraform
 
@@ -58,13 +58,8 @@ class Target:
 
 @pytest.fixture(scope="session")
 def offline_environment():
-    """An environment in which HTTP clients reach only loopback: their proxy is a port that accepts no connection."""
-    with socket.socket() as reserved:
-        reserved.bind(("127.0.0.1", 0))
-        proxy = f"http://127.0.0.1:{reserved.getsockname()[1]}"
-        proxies = {"HTTP_PROXY": proxy, "HTTPS_PROXY": proxy, "NO_PROXY": "127.0.0.1"}
-        lower_case = {name.lower(): value for name, value in proxies.items()}
-        yield {**proxies, **lower_case, "AWS_EC2_METADATA_DISABLED": "true", "CHECKPOINT_DISABLE": "1"}
+    with create_offline_environment() as environment:
+        yield environment
 
 
 @pytest.fixture(scope="session")
