@@ -5,7 +5,8 @@ stored until the cloud accepts the new one; then it is written to the configurat
 node may stop after any step: a task resumes from the stored record.
 
 An engine subclasses `RootRotation` with the calls of its cloud, keeps one instance as `root_rotation`, lists `TASKS`
-in its type, and awaits `engine.root_rotation.rotate()` in the handler of `rotate-root`.
+in its type, and awaits `engine.root_rotation.rotate()` in the handler of `rotate-root`. With `overlap_seconds`, its
+type's `tear_down` must also await the one in this module.
 """
 
 import asyncio
@@ -14,8 +15,10 @@ from abc import ABC, abstractmethod
 from enum import StrEnum
 from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
 
+import structlog
+
 from strongroom_node.sdk.engine import Engine
-from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.errors import RequestError, Unavailable
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
@@ -26,6 +29,8 @@ LOST_KEY_SECONDS: Final = 600.0
 """The delay after which a key whose secret was never stored is deleted. By then the cloud lists the key."""
 
 Change = TypeVar("Change")
+
+_log = structlog.get_logger("rotation")
 
 
 class KeyNotPropagated(Unavailable):
@@ -40,7 +45,10 @@ class RootKey(StrEnum):
 
 
 class RootRotation(ABC, Generic[Change]):
-    """The root rotation of one mount. `Change` is the cloud's stored record of the old and the new key."""
+    """The root rotation of one mount. `Change` is the cloud's stored record of the old and the new key.
+
+    The `repr` of a `Change` is logged, so it must omit the secrets.
+    """
 
     cloud: ClassVar[str]
     """The cloud's name in messages."""
@@ -54,6 +62,7 @@ class RootRotation(ABC, Generic[Change]):
         self._pending = Records("root-rotation", change_type)
         self._deletions = Records("root-key-deletion/", change_type)
         self._attempt = ""
+        self._mount_path = engine.mount.path
 
     @abstractmethod
     def find_configured_key(self, change: Change) -> RootKey | None:
@@ -129,6 +138,21 @@ class RootRotation(ABC, Generic[Change]):
                 self._deletions.put(tx, name, change, None)
             await tx.commit()
 
+    async def delete_unneeded_keys(self) -> None:
+        """Abandon a pending rotation, and run all scheduled deletions now. Log the keys that remain.
+
+        Disabling a mount cancels its tasks, which would leave a key valid that the operator believes to be retired.
+        """
+        async with self.lock:
+            if (pending := self._pending.get(self.view)) is not None:
+                await self._clear(pending, self._select_unneeded_key(pending), LOST_KEY_SECONDS)
+        for name, change in self._deletions.all(self.view).items():
+            try:
+                await self.run_deletion(name)
+            except RequestError as error:
+                details = {"key": name.partition("-")[0], "rotation": repr(change), "error": str(error)}
+                _log.error("root key of a disabled mount remains", path=self._mount_path, **details)
+
     async def _start(self) -> Change:
         self._attempt = ""
         change = await self.create_key()
@@ -152,12 +176,15 @@ class RootRotation(ABC, Generic[Change]):
             with self.view.transaction() as tx:
                 self.configure_new_key(tx, change)
             await tx.commit()
-        # If an operator has configured another key in the meantime, the new key is the one to delete.
-        unneeded = RootKey.OLD if self.find_configured_key(change) is RootKey.NEW else RootKey.NEW
+        unneeded = self._select_unneeded_key(change)
         if not self.overlap_seconds:
             await self.system.require_active()
             await self.delete_key(change, unneeded)
         await self._clear(change, unneeded, self.overlap_seconds)
+
+    def _select_unneeded_key(self, change: Change) -> RootKey:
+        """Return the key to delete. It is the new one unless that is configured: an operator may have set another."""
+        return RootKey.OLD if self.find_configured_key(change) is RootKey.NEW else RootKey.NEW
 
     async def _clear(self, change: Change, unneeded: RootKey, delay_seconds: float) -> None:
         """Delete the pending record. With a delay, also schedule the deletion of the unneeded key."""
@@ -182,6 +209,11 @@ class RootRotationEngine(Protocol):
     @property
     def root_rotation(self) -> RootRotation[Any]:
         """Return the mount's rotation."""
+
+
+async def tear_down(engine: RootRotationEngine) -> None:
+    """Delete the keys that rotations have replaced or abandoned, because the mount is being disabled."""
+    await engine.root_rotation.delete_unneeded_keys()
 
 
 async def _resume_rotation(engine: RootRotationEngine, _name: str) -> None:

@@ -4,6 +4,7 @@ An engine with a `root_rotation` (see `sdk/root_rotation.py`) stores a `RootSche
 as `root_schedule`, declares `FIELDS`, lists `TASK` in its type, and calls `schedule_root_rotation` when it writes it.
 """
 
+from itertools import pairwise
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -21,6 +22,8 @@ from strongroom_storage.transaction import Transaction
 
 PERIOD_SECONDS_MIN: Final = 600
 """A replaced key remains for ten minutes, so a shorter period would accumulate keys up to the cloud's limit."""
+INTERVALS_CHECKED: Final = 12
+"""Covers the weekend of a daily schedule, and every month of a monthly one."""
 
 FIELDS: Final[dict[str, Field]] = {
     "rotation_period": Duration("Interval between root rotations, at least ten minutes; 0 for none."),
@@ -50,6 +53,15 @@ class RootSchedule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     def is_enabled(self) -> bool:
         """Return whether any rotation is scheduled."""
         return bool(self.times.period or self.times.schedule)
+
+    def compute_longest_interval(self, now: float) -> float:
+        """Return the most seconds between two of the next `INTERVALS_CHECKED` rotations; 0 if none is scheduled."""
+        if not self.is_enabled:
+            return 0.0
+        times = [self.times.compute_next(now)]
+        for _ in range(INTERVALS_CHECKED):
+            times.append(self.times.compute_next(times[-1]))
+        return max(later - earlier for earlier, later in pairwise(times))
 
     def describe(self) -> dict[str, Any]:
         """Return the fields of a read response."""

@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.azure import config, login, roles
 from strongroom_node.auth.azure.engine import AzureAuthEngine
+from strongroom_node.sdk import root_rotation
 from strongroom_node.sdk.cloud import azure_rotation
 from strongroom_node.sdk.engine import EngineType
 
@@ -11,6 +12,7 @@ ENGINE = EngineType(
     make=AzureAuthEngine,
     paths=(*config.PATHS, *azure_rotation.PATHS, *roles.PATHS, *login.PATHS),
     tasks=azure_rotation.TASKS,
+    tear_down=root_rotation.tear_down,
     is_auth=True,
     login_path="login",
     role_of_login=login.resolve_login_role,

@@ -2,6 +2,7 @@
 
 from strongroom_node.auth.gcp import config, login, roles
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
+from strongroom_node.sdk import root_rotation
 from strongroom_node.sdk.cloud import gcp_mount
 from strongroom_node.sdk.engine import EngineType
 
@@ -11,6 +12,7 @@ ENGINE = EngineType(
     make=GCPAuthEngine,
     paths=(*config.PATHS, gcp_mount.ROTATE_ROOT, *roles.PATHS, *login.PATHS),
     tasks=gcp_mount.TASKS,
+    tear_down=root_rotation.tear_down,
     is_auth=True,
     login_path="login",
     role_of_login=login.resolve_login_role,

@@ -13,6 +13,7 @@ from strongroom_node.engines.azure import applications, cleanup
 from strongroom_node.engines.azure.engine import APPLICATIONS, CONFIG, ROLES, Application, AzureSecretsEngine, Role
 from strongroom_node.engines.azure.lookups import resolve_role
 from strongroom_node.engines.azure.role_fields import FIELDS, describe_role, update_role
+from strongroom_node.sdk import root_rotation
 from strongroom_node.sdk.errors import RequestError, UpstreamFailed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -90,7 +91,15 @@ async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response
         return None if application is None else await _clean_up(engine, application.name, "application is")
 
 
-async def delete_applications(engine: AzureSecretsEngine) -> None:
+async def tear_down(engine: AzureSecretsEngine) -> None:
+    """Delete the applications and then the replaced client secrets, because the mount is being disabled."""
+    try:
+        await _delete_applications(engine)
+    finally:
+        await root_rotation.tear_down(engine)
+
+
+async def _delete_applications(engine: AzureSecretsEngine) -> None:
     """Delete every recorded application. A role with `persist_app` creates a new one when it is next written."""
     failures = []
     for name, application in APPLICATIONS.all(engine.view).items():
@@ -107,6 +116,9 @@ async def delete_applications(engine: AzureSecretsEngine) -> None:
                 await cleanup.clean_up(engine, name)
             except RequestError as error:
                 failures.append(f"{name} ({error})")
+            else:
+                if APPLICATIONS.get(engine.view, name) is not None:  # no task will repeat the deletion
+                    failures.append(f"{name} (Azure did not confirm its deletion)")
     if failures:
         raise UpstreamFailed(f"delete these applications in Azure: {', '.join(failures)}")
 

@@ -17,6 +17,7 @@ from strongroom_node.engines.gcp.bindings import canonicalize_bindings, merge_bi
 from strongroom_node.engines.gcp.engine import REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
 from strongroom_node.engines.gcp.records import LEDGERS, ROLESETS, Bindings, Ledger, ManagedAccount
 from strongroom_node.engines.gcp.resources import parse_resource
+from strongroom_node.sdk import root_rotation
 from strongroom_node.sdk.cloud import gcp_iam
 from strongroom_node.sdk.cloud.gcp_iam import AccountName, KeyResource, is_not_found
 from strongroom_node.sdk.cloud.rest import CloudError
@@ -237,6 +238,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
             if any(garbage := find_garbage(engine.get_ledger(ledger.name), {})):
                 remains = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.has_account}
                 _log.error("objects remain in gcp", mount=engine.mount.path, account=email, reason=reason, **remains)
+    await root_rotation.tear_down(engine)
 
 
 async def _run_task(engine: GCPSecretsEngine, email: str) -> float | None:

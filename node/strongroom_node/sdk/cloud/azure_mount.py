@@ -102,6 +102,10 @@ def _apply_fields(before: Config, request: Request, now: float) -> Config:
     AzureCredentials(find_environment(config.environment), config.tenant_id)  # validates both
     if config.schedule.is_enabled and not config.client_secret:
         raise BadRequest("scheduled root rotation needs client_secret: the node's own identity cannot be rotated")
+    interval = config.schedule.compute_longest_interval(now)
+    if interval >= (config.root_password_ttl or ROOT_PASSWORD_TTL_SECONDS):
+        # An expired secret cannot rotate itself, so the mount would be locked out.
+        raise BadRequest(f"root_password_ttl must be longer than the {interval:.0f} seconds between root rotations")
     if (config.client_id, config.client_secret) != (before.client_id, before.client_secret):
         return replace(config, rotated=None)
     return config

@@ -3,6 +3,7 @@
 import itertools
 
 import pytest
+from structlog.testing import capture_logs
 from support.fake_azure import TENANT, advance
 from support.fake_azure_graph import ALL_APPLICATIONS, OWNED_APPLICATIONS, Password
 from support.node import running_node
@@ -29,6 +30,9 @@ class Mount:
 
     async def rotate(self):
         return await self.node.ask("update", f"{self.path}/rotate-root")
+
+    async def disable(self):
+        await self.node.ask("delete", "sys/auth/azure" if "/" in self.path else "sys/mounts/azure")
 
     @property
     def engine(self):
@@ -112,6 +116,47 @@ async def test_a_pending_secret_of_a_replaced_application_is_removed(mount, azur
     await mount.configure(OWNED_APPLICATIONS)
     await advance(mount.node, 61, 601)
     assert [password.name for password in passwords] == ["initial", "of the seal"]
+
+
+async def test_disabling_the_mount_removes_the_replaced_secret_at_once(mount):
+    await mount.rotate()
+    new_secret = mount.secret
+    await mount.disable()
+    assert {password.secret for password in mount.passwords} == {new_secret, "=seal"}
+
+
+async def test_disabling_the_mount_abandons_a_pending_rotation(mount, azure):
+    azure.lag_seconds = 60
+    await mount.rotate()
+    azure.lag_seconds = 0
+    await mount.disable()
+    assert [password.name for password in mount.passwords] == ["initial", "of the seal"]
+
+
+async def test_disabling_the_mount_during_an_outage_logs_the_replaced_secret(mount, azure):
+    await mount.rotate()
+    azure.is_down = True
+    with capture_logs() as logs:
+        await mount.disable()
+    (line,) = (line for line in logs if line["event"] == "root key of a disabled mount remains")
+    assert (line["key"], mount.application.client_id in line["rotation"]) == ("old", True)
+    assert mount.application.client_secret not in str(logs)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"rotation_period": "8760h"},
+        {"rotation_period": "24h", "root_password_ttl": "24h"},
+        {"rotation_schedule": "0 0 1 1 *"},
+        {"rotation_schedule": "0 0 * * 1-5", "root_password_ttl": "48h"},
+    ],
+    ids=["default-ttl", "equal", "yearly", "weekend"],
+)
+async def test_a_secret_may_not_expire_before_its_rotation(mount, fields):
+    with pytest.raises(BadRequest, match="root_password_ttl must be longer"):
+        await mount.write(**fields)
+    await mount.write(**fields, disable_automated_rotation=True)
 
 
 async def test_a_period_rotates_the_secret(mount):

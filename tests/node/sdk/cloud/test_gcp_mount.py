@@ -74,6 +74,16 @@ async def test_the_new_key_is_deleted_if_an_operator_configures_another_account(
     assert (list(account.keys), await read_key_id(node)) == ([old], other_key.id)
 
 
+@pytest.mark.parametrize(("mount", "path"), [("sys/auth/other", "auth/other"), ("sys/mounts/other", "other")])
+async def test_disabling_the_mount_deletes_the_replaced_key_at_once(node, gcp, account, mount, path):
+    foreign = await read_key_id(node)
+    await node.ask("update", mount, type="gcp")
+    await node.ask("update", f"{path}/config", credentials=gcp.iam.add_key(account).file)
+    new = (await node.ask("update", f"{path}/config/rotate-root")).data["private_key_id"]
+    await node.ask("delete", mount)
+    assert set(account.keys) == {foreign, new}
+
+
 async def test_a_period_rotates_the_key_until_it_is_disabled(node, account):
     first = await read_key_id(node)
     await node.ask("update", CONFIG, rotation_period="30m")
