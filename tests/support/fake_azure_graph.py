@@ -65,6 +65,8 @@ class FakeGraph:
         self.permissions: dict[str, set[str]] = {}
         self.objects_max = 50_000
         self.passwords_max = 1000
+        self.replication_errors: dict[str, CloudResponse] = {}
+        """By the last segment of a path: the response of a replica that has only part of a new object, used once."""
         self.concurrency_violations = 0
         """How many of the next password changes fail with a 409."""
         self._azure = azure
@@ -102,6 +104,8 @@ class FakeGraph:
         caller = self._azure.authenticate(request, "https://graph.microsoft.com")
         if caller is None:
             raise self._azure.reject(401, "InvalidAuthenticationToken", "Access token validation failure.")
+        if error := self.replication_errors.pop(request.path.rpartition("/")[2], None):
+            raise error
         routes = (
             ("PATCH", r"/v1.0/applications\(uniqueName='([^']+)'\)", self._upsert_application),
             ("PATCH", "/v1.0/applications/([^/]+)", self._update_application),
@@ -262,6 +266,8 @@ class FakeGraph:
         self._authorize(caller, "groups")
         group = self._require("groups", group_id)
         if member_id not in group.members:
-            raise self._reject_missing(member_id)
+            self._require("servicePrincipals", member_id)
+            message = "One or more removed object references do not exist for the following modified properties."
+            raise self._azure.reject(400, "Request_BadRequest", message)
         group.members.remove(member_id)
         return CloudResponse(204)

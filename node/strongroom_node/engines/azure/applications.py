@@ -22,6 +22,9 @@ AUTHORIZATION: Final = "/providers/Microsoft.Authorization"
 AUTHORIZATION_API_VERSION: Final = "2022-04-01"
 
 _QUOTA_EXCEEDED: Final = "Directory_QuotaExceeded"
+# Graph reports both of these with the general code Request_BadRequest.
+_UNKNOWN_REFERENCE: Final = "one of the objects being referenced don't exist"
+_NOT_A_MEMBER: Final = "removed object references do not exist"
 
 
 class SendChange(Protocol):
@@ -131,9 +134,7 @@ async def remove_grants(client: AzureClient, application: Application) -> bool:
     """Delete the role assignments and group memberships, and return whether Azure confirmed all of them."""
     removals = {each: partial(_delete_assignment, client, each) for each in application.assignment_ids}
     for group_id in application.group_ids if application.principal_id else ():
-        # Without `/$ref`, this call would delete the member itself.
-        path = f"/groups/{quote_segment(group_id)}/members/{quote_segment(application.principal_id)}/$ref"
-        removals[group_id] = partial(_delete_object, client, path, "remove a group member")
+        removals[group_id] = partial(_remove_member, client, application, group_id)
     is_complete = True
     for grant_id, remove in removals.items():
         try:
@@ -159,7 +160,16 @@ async def delete_application(client: AzureClient, application: Application) -> D
 
 def is_replicating(error: CloudError) -> bool:
     """Return whether a call failed because a new object is not visible yet, or is being changed concurrently."""
-    return error.code in {"Request_ResourceNotFound", "PrincipalNotFound"} or azure_passwords.is_conflict(error)
+    is_unknown = error.code in {"Request_ResourceNotFound", "PrincipalNotFound"} or _UNKNOWN_REFERENCE in error.reason
+    return is_unknown or azure_passwords.is_conflict(error)
+
+
+def is_ownership_replicating(error: CloudError) -> bool:
+    """Return whether a change of an application that we have just created may succeed later.
+
+    With `Application.ReadWrite.OwnedBy`, a replica that lacks the application's owner denies the change.
+    """
+    return is_replicating(error) or error.code == "Authorization_RequestDenied"
 
 
 def _is_application_unknown(error: CloudError) -> bool:
@@ -200,6 +210,18 @@ async def _add_member(client: AzureClient, application: Application, group_id: s
     except CloudError as error:
         if error.status != 400 or "already exist" not in error.reason:
             raise
+
+
+async def _remove_member(client: AzureClient, application: Application, group_id: str) -> bool:
+    """Remove the service principal from a group, and return whether it was a member."""
+    # Without `/$ref`, this call would delete the member itself.
+    path = f"/groups/{quote_segment(group_id)}/members/{quote_segment(application.principal_id)}/$ref"
+    try:
+        return await _delete_object(client, path, "remove a group member")
+    except CloudError as error:
+        if _NOT_A_MEMBER not in error.reason:
+            raise
+        return False
 
 
 async def _delete_objects(client: AzureClient, application: Application) -> Deletion:

@@ -98,8 +98,9 @@ async def _create_objects(
                 async with engine.get_password_lock(object_id):
                     return await creation.send(add)
 
-            is_new = application is not None or role.persist_app
-            is_pending = applications.is_replicating if is_new else azure_passwords.is_conflict
+            is_pending = applications.is_replicating if role.persist_app else azure_passwords.is_conflict
+            if application is not None:
+                is_pending = applications.is_ownership_replicating
             try:
                 password = await client.rest.retry_until_consistent(add_password, is_pending=is_pending)
             except CloudError as error:

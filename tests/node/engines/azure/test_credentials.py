@@ -5,6 +5,7 @@ import itertools
 import math
 
 import pytest
+from structlog.testing import capture_logs
 from support.fake_azure import TENANT, advance
 from support.fake_azure_graph import ALL_APPLICATIONS, Password
 
@@ -144,6 +145,39 @@ async def test_what_was_deleted_by_hand_counts_as_revoked(mount, azure):
     await advance(mount.node, 121)
     await mount.revoke(lease)
     await mount.assert_nothing_remains()
+
+
+async def test_a_member_that_was_removed_by_hand_counts_as_removed(mount):
+    await mount.write_role(groups=["ops"])
+    lease = await mount.issue()
+    mount.groups["ops"].members.clear()
+    await mount.revoke(lease)
+    await mount.write_role(groups=["ops", "dev"], persist_app=True)
+    mount.groups["ops"].members.clear()
+    assert await mount.write_role(groups=["dev"]) is None
+    await mount.node.ask("delete", "azure/roles/app")
+    await mount.assert_nothing_remains()
+
+
+async def test_every_form_of_a_replication_error_is_retried(mount, azure):
+    await mount.write_role(groups=["ops"])
+    unknown_member = "The source resource object or one of the objects being referenced don't exist."
+    azure.graph.replication_errors = {
+        "$ref": azure.reject(400, "Request_BadRequest", unknown_member),
+        "addPassword": azure.reject(403, "Authorization_RequestDenied", "Insufficient privileges."),
+    }
+    lease = await mount.issue()
+    assert (mount.can_log_in(lease), mount.list_access(lease.data["client_id"])) == (True, ["ops"])
+    assert not azure.graph.replication_errors
+
+
+async def test_disabling_the_mount_names_an_application_whose_deletion_is_unconfirmed(mount, azure):
+    await mount.write_role(["Reader"], persist_app=True)
+    azure.lag_seconds = 60
+    with capture_logs() as logs:
+        await mount.node.ask("delete", "sys/mounts/azure")
+    (error,) = (line["error"] for line in logs if line["event"] == "external objects of a disabled mount remain")
+    assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 
 
 async def test_foreign_objects_with_our_names_remain(mount, azure):
