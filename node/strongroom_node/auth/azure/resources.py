@@ -61,10 +61,9 @@ async def verify_resource(
     confirmed = _check_named_fields(role, claims, named)
     client = engine.get_client()
     is_group_allowed = is_allowed(named.resource_group_name, role.bound_resource_groups)
-    resource = await _fetch_named_resource(engine, client, named)
+    # Azure's errors would show a caller which resources exist in the other resource groups.
+    resource = await _fetch_named_resource(engine, client, named) if is_group_allowed else None
     if resource is not None and await _has_principal(client, resource, claims.oid):
-        if not is_group_allowed:
-            raise BadRequest("resource group not authorized")
         _check_location(role, resource.location)
         return confirmed if named.vm_name or named.vmss_name else named
     # A pod's workload identity is attached to no resource. Only its own resource group and location are known.

@@ -11,6 +11,9 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
+_WHOLE_TENANT: Final = (
+    "every application and user of the tenant can log in, including guests; bind specific IDs or a resource group"
+)
 _BINDINGS: Final = {
     "bound_service_principal_ids": StringList(
         'Object IDs of the principals that may log in; "*" for all.', common=True
@@ -38,7 +41,11 @@ def _update_role(before: Role | None, request: Request) -> Role:
 async def _write_role(engine: AzureAuthEngine, request: Request) -> Response | None:
     """Store a role. As in Vault, it may lack a principal and a group, but then no login succeeds."""
     role = await ROLES.change(engine, request, _update_role)
-    return None if role.binds_identity else Response(warnings=[f"every login will fail: {UNBOUND_IDENTITY}"])
+    if not role.binds_identity:
+        return Response(warnings=[f"every login will fail: {UNBOUND_IDENTITY}"])
+    if (*role.bound_service_principal_ids, *role.bound_group_ids) == ("*",) and not role.binds_resource:
+        return Response(warnings=[_WHOLE_TENANT])
+    return None
 
 
 PATHS = ROLES.paths(

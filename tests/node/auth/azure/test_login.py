@@ -116,6 +116,23 @@ async def test_a_role_for_the_whole_tenant_admits_no_login(node, azure, vm, both
         await log_in(node, azure.issue_token(vm), vm_name="web")
 
 
+@pytest.mark.parametrize("field", ["bound_service_principal_ids", "bound_group_ids"])
+async def test_a_wildcard_without_another_binding_is_warned_about(node, field):
+    assert "guests" in (await node.ask("update", "auth/azure/role/app", **{field: "*"})).warnings[0]
+    assert await node.ask("update", "auth/azure/role/app", bound_resource_groups="web") is None
+
+
+async def test_a_login_reads_no_resource_outside_the_bound_resource_groups(node, azure, vm, permit):
+    permit("*/read")
+    await write_role(node, bound_resource_groups="web")
+    azure.add_resource("payroll", "Microsoft.Web/sites", "exists")
+    for name in ("exists", "missing"):
+        resource_id = azure.arm.build_id("payroll", "Microsoft.Web/sites", name)
+        with pytest.raises(BadRequest, match=r"^resource group not authorized$"):
+            await log_in(node, azure.issue_token(vm), "payroll", resource_id=resource_id)
+    assert not azure.find_requests("payroll")
+
+
 async def test_metadata_has_only_what_the_token_confirms(node, azure, vm):
     await write_role(node)
     token = azure.issue_token(vm)
