@@ -96,7 +96,10 @@ class CloudRequest:
 
 @dataclass
 class CloudResponse(Exception):
-    """A response, which a handler returns or raises. `body` is bytes, None or a JSON value."""
+    """A response, which a handler returns or raises. `body` is bytes, None or a JSON value.
+
+    A header whose value is a list is sent once for each item.
+    """
 
     status: int = 200
     body: object = None
@@ -107,7 +110,8 @@ class CloudResponse(Exception):
         content = json.dumps(self.body).encode() if is_json else self.body or b""
         headers = {"Content-Type": "application/json"} if is_json else {}
         headers |= {**self.headers, "Content-Length": len(content)}
-        lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        values = {name: value if isinstance(value, list) else [value] for name, value in headers.items()}
+        lines = "".join(f"{name}: {value}\r\n" for name in values for value in values[name])
         return f"HTTP/1.1 {self.status} X\r\n{lines}\r\n".encode() + content
 
 

@@ -38,9 +38,11 @@ class FakeOkta(FakeCloud):
             return self._verify_factor(request.path.split("/")[-2], request.json.get("passCode"))
         assert (str(request), "authorization" in request.headers) == (f"GET {HOST}/api/v1/users/00u1/groups", True)
         end = int(request.query.get("after", 0)) + self.page_size
-        link = {"Link": f'<https://{self.link_host}{request.path}?after={end}>; rel="next"'}
-        page = [{"profile": {"name": name}} for name in self.groups[end - self.page_size : end]]
-        return CloudResponse(200, page, link if end < len(self.groups) else {})
+        links = [f'<https://{self.link_host}{request.path}?after={end}>; rel="next"'] if end < len(self.groups) else []
+        links.append(f'<https://{HOST}{request.target}>; rel="self"')  # each link has a header line of its own
+        details = {"_links": {"logo": [{"href": f"https://{HOST}/" + "x" * 800}]}}  # a group has about 1 KB
+        page = [{"profile": {"name": name}, **details} for name in self.groups[end - self.page_size : end]]
+        return CloudResponse(200, page, {"Link": links})
 
     def _verify_factor(self, factor, code):
         if factor == "totp" and code != CODE:

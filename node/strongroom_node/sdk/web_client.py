@@ -118,7 +118,10 @@ async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> We
         body += chunk
         if len(body) > bytes_max:
             raise WebFailed("the response is too large")
-    return WebResponse(response.status, {name.lower(): value for name, value in response.headers.items()}, bytes(body))
+    headers = {name.lower(): value for name, value in response.headers.items()}
+    if "link" in headers:  # servers may send each link in a line of its own (RFC 8288, section 3.5)
+        headers["link"] = ", ".join(response.headers.getall("link"))
+    return WebResponse(response.status, headers, bytes(body))
 
 
 _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (

@@ -15,7 +15,9 @@ from strongroom_node.sdk.api import CredentialsInvalid, Unavailable, UpstreamFai
 T = TypeVar("T")
 
 GROUP_PAGES_MAX: Final = 50
-"""A page has up to 200 groups. The limit stops a server that always links a next page."""
+"""Stops a server that always links a next page."""
+RESPONSE_BYTES_MAX: Final = 8 << 20
+"""Okta may return all groups of a user in one page, with about 1 KB for each."""
 
 AUTHENTICATION_FAILED: Final = "okta authentication failed"
 
@@ -115,9 +117,10 @@ class OktaAPI:
         headers = {"Accept": "application/json", "Content-Type": "application/json"}
         if self._config.api_token:
             headers["Authorization"] = f"SSWS {self._config.api_token}"
+        content = None if body is None else msgspec.json.encode(body)
         try:
             response = await self._client.send_request(
-                method, url, headers=headers, body=None if body is None else msgspec.json.encode(body)
+                method, url, headers=headers, body=content, bytes_max=RESPONSE_BYTES_MAX
             )
         except WebFailed as error:
             raise Unavailable(f"Okta is unreachable: {error}") from None

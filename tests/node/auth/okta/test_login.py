@@ -51,6 +51,11 @@ async def test_policies_come_from_all_pages_of_groups_and_from_the_user(node):
     assert sorted((await node.ask(*LOGIN, password=PASSWORD)).auth.policies) == ["default", "local", "own"]
 
 
+async def test_okta_may_list_thousands_of_groups_in_one_page(node, okta):
+    okta.groups, okta.page_size = [*(f"team-{number}" for number in range(2000)), "Shop"], 10_000
+    assert "shop" in (await node.ask(*LOGIN, password=PASSWORD)).auth.policies
+
+
 @pytest.mark.parametrize("status", ["LOCKED_OUT", "PASSWORD_EXPIRED", "RECOVERY", "MFA_CHALLENGE", "NEW_STATE"])
 async def test_other_states_look_like_a_wrong_password_even_if_mfa_is_bypassed(node, okta, status):
     await node.ask("update", "auth/okta/config", bypass_okta_mfa=True)
