@@ -12,12 +12,11 @@ from typing import Annotated, Any, Final, TypeVar
 from urllib.parse import quote, urlencode
 
 import msgspec
-from joserfc import jwt
-from joserfc.errors import JoseError
-from joserfc.jwk import RSAKey
 
 from strongroom_node.auth.jwt.claims import read_user_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
+from strongroom_node.sdk.cloud import gcp
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
@@ -25,14 +24,8 @@ from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web import WebFailed
 
 DIRECTORY_URL: Final = "https://admin.googleapis.com/admin/directory/v1"
-_SCOPES: Final = " ".join(
-    f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user")
-)
+_SCOPES: Final = tuple(f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user"))
 
-ASSERTION_TTL_SECONDS: Final = 3600
-"""The longest that Google accepts."""
-KEY_FILE_BYTES_MAX: Final = 64 << 10
-"""A key file has about 2,400 bytes."""
 LOOKUP_TIMEOUT_SECONDS: Final = 50.0
 """For all requests of one login. Vault's CLI waits 60 s."""
 GROUP_REQUESTS_MAX: Final = 1000
@@ -62,7 +55,7 @@ class _KeyFile(msgspec.Struct, frozen=True):
     client_email: str
     private_key: str
     private_key_id: str = ""
-    token_uri: str = "https://oauth2.googleapis.com/token"
+    token_uri: str = gcp.TOKEN_URL
 
 
 class _Token(msgspec.Struct):
@@ -101,12 +94,11 @@ def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
         key_file = msgspec.json.decode(
             source if source.lstrip().startswith("{") else _read_key_file(source), type=_KeyFile
         )
-        claims = {"iss": key_file.client_email, "scope": _SCOPES, "aud": key_file.token_uri}
-        claims |= {"sub": settings.gsuite_admin_impersonate} if settings.gsuite_admin_impersonate else {}
-        times = {"iat": int(now), "exp": int(now) + ASSERTION_TTL_SECONDS}
-        header = {"alg": "RS256", "kid": key_file.private_key_id}
-        return key_file.token_uri, jwt.encode(header, claims | times, RSAKey.import_key(key_file.private_key))
-    except (OSError, ValueError, TypeError, RecursionError, msgspec.DecodeError, JoseError):
+        key = msgspec.convert(key_file, gcp.ServiceAccountKey, from_attributes=True)
+        gcp.load_private_key(key.private_key, is_validated=False)
+        subject, url = settings.gsuite_admin_impersonate, key_file.token_uri
+        return url, gcp.sign_assertion(key, _SCOPES, now, subject=subject, audience=url)
+    except (OSError, ValueError, RecursionError, msgspec.DecodeError, BadRequest):
         # One message for every cause, so that it reveals nothing about the node's files.
         raise ValueError("gsuite_service_account is neither a service account's JSON key nor the path of one") from None
 
@@ -115,7 +107,7 @@ def _read_key_file(path: str) -> bytes:
     if not Path(path).is_file():  # a pipe would block the thread
         raise FileNotFoundError
     with Path(path).open("rb") as file:
-        return file.read(KEY_FILE_BYTES_MAX)
+        return file.read(gcp.KEY_FILE_CHARACTERS_MAX)
 
 
 class GoogleDirectory:

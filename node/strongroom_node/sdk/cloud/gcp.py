@@ -93,11 +93,12 @@ def parse_key_file(text: str, *, is_from_google: bool = False) -> ServiceAccount
         raise BadRequest(f"invalid credentials: {error}") from None
     if not EMAIL.fullmatch(key.client_email) or not key.private_key_id:
         raise BadRequest("invalid credentials: client_email and private_key_id must identify a service account's key")
-    _load_private_key(key.private_key, is_validated=is_from_google)
+    load_private_key(key.private_key, is_validated=is_from_google)
     return key
 
 
-def _load_private_key(pem: str, *, is_validated: bool) -> rsa.RSAPrivateKey:
+def load_private_key(pem: str, *, is_validated: bool) -> rsa.RSAPrivateKey:
+    """Load a key file's private key. Unless it `is_validated` already, this blocks for 50 ms. Raises BadRequest."""
     key = None
     try:
         if len(pem) <= PRIVATE_KEY_CHARACTERS_MAX:
@@ -109,11 +110,17 @@ def _load_private_key(pem: str, *, is_validated: bool) -> rsa.RSAPrivateKey:
     return key
 
 
-def sign_assertion(key: ServiceAccountKey, scopes: Sequence[str], now: float) -> str:
-    """Sign the grant for an access token (RFC 7523) with a key from `parse_key_file`. Blocks for a few ms."""
-    claims = {"iss": key.client_email, "scope": " ".join(scopes), "aud": TOKEN_URL}
+def sign_assertion(
+    key: ServiceAccountKey, scopes: Sequence[str], now: float, *, subject: str = "", audience: str = TOKEN_URL
+) -> str:
+    """Sign the grant for an access token (RFC 7523) with a validated key. Blocks for a few ms.
+
+    `subject` is a Workspace user to act as, with domain-wide delegation.
+    """
+    claims = {"iss": key.client_email, "scope": " ".join(scopes), "aud": audience}
+    claims |= {"sub": subject} if subject else {}
     times = {"iat": int(now), "exp": int(now) + ASSERTION_TTL_SECONDS}
-    signing_key = RSAKey.import_key(_load_private_key(key.private_key, is_validated=True))
+    signing_key = RSAKey.import_key(load_private_key(key.private_key, is_validated=True))
     return jwt.encode({"alg": "RS256", "kid": key.private_key_id}, claims | times, signing_key)
 
 
