@@ -4,7 +4,7 @@ A scan in slices first authorizes and checks every secret. The transaction then 
 was written in the meantime, and fails if a secret was added or removed. See ADR 0032.
 """
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -12,9 +12,10 @@ import msgspec
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import METADATA
-from strongroom_node.engines.kv.move import SecretMover, is_copy_of
+from strongroom_node.engines.kv.move import MountTransaction, SecretMover, is_copy_of
 from strongroom_node.engines.kv.record import SecretMetadata
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.engines.kv.store import load_config
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -72,22 +73,32 @@ class _Move:
         self.items: list[_Item] = []
         self.size = MoveSize()
         self.version_count = self.copied_count = 0
-        self._is_root = caller.acl.is_root
+        self._has_hidden = False
         self._now = source.engine.now()
 
     def scan(self, after: str) -> Iterator[None]:
         """Check the secrets, one per step. After a cursor, check only the next batch: the first request checked all.
 
-        Hidden secrets have a pass of their own, before the first batch and in the last one. If their error competed
-        with those of other secrets, a caller could find a hidden name by bisection of the sort order.
+        A hidden secret fails the first or the last batch, whatever its position and whatever else fails. Otherwise a
+        caller could find its name by bisection of the sort order.
         """
-        if not after:
+        try:
+            is_complete = yield from self._check_secrets(after)
+        except (BadRequest, PermissionDenied):
+            if not after:
+                yield from self._require_all_visible()
+            raise
+        if is_complete and (after or self._has_hidden):
             yield from self._require_all_visible()
+
+    def _check_secrets(self, after: str) -> Generator[None, None, bool]:
+        """Check the visible secrets, and return whether the end of the source was reached."""
         limit, size, is_full = BATCH_MAX if self.is_batched else ATOMIC_MAX, self.size, False
         source_view, target_view = self.source.engine.view, self.target.engine.view
         for name in self.source.iter_names(after):
             yield
             if not self.authorizer.is_visible(name):
+                self._has_hidden = True
                 continue
             item = self._check_secret(target_view, name, source_view.get(METADATA + name))
             if item is None:
@@ -104,14 +115,18 @@ class _Move:
             if not is_full:
                 self.items.append(item)
             elif after:
-                return
-        if after:
-            yield from self._require_all_visible()
+                return False
+        return True
 
     def _require_all_visible(self) -> Iterator[None]:
-        for name in () if self._is_root else self.source.iter_names():
+        """Scan to the end in any case, so that the duration does not depend on a hidden secret's position."""
+        hidden_name = ""
+        for name in self.source.iter_names():
             yield
-            self.authorizer.require_visible(name)
+            if not self.authorizer.is_visible(name):
+                hidden_name = name
+        if hidden_name:
+            self.authorizer.require_visible(hidden_name)
 
     def _check_secret(self, target: StorageView | Transaction, name: str, packed: bytes | None) -> _Item | None:
         """Authorize and check one secret. Return None if it is gone, or if an interrupted run has copied it."""
@@ -146,6 +161,7 @@ class _Move:
             names = tx.walk(METADATA + folder, limit=len(self.items) + 1)
             if names != [item.name[len(folder) :] for item in self.items]:
                 raise self._build_conflict_error()
+        source, target = MountTransaction(tx, load_config(tx)), MountTransaction(target_tx, load_config(target_tx))
         for planned in self.items:
             item: _Item | None = planned
             packed = tx.get(METADATA + planned.name)
@@ -153,7 +169,7 @@ class _Move:
                 item = self._check_secret(target_tx, planned.name, packed)
             if item is None:
                 raise self._build_conflict_error()
-            self.mover.transfer(tx, target_tx, item.name, item.target_name, item.secret)
+            self.mover.transfer(source, target, item.name, item.target_name, item.secret)
 
     def _build_conflict_error(self) -> BadRequest:
         return BadRequest(f"secrets at {self.source.path} were added or removed during the request; repeat it")

@@ -1,17 +1,24 @@
 """Move or copy KV v2 secrets with all their versions, within a mount or between two."""
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
-from strongroom_node.engines.kv.record import SecretMetadata
+from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_body, store_secret
 from strongroom_storage.transaction import Transaction
 
 _RECORD_GROWTH_BYTES: Final = 16
 """More than the time of arrival adds to a record."""
+
+
+class MountTransaction(NamedTuple):
+    """A transaction on a mount's view, and the mount's configuration, which is loaded once for all secrets."""
+
+    tx: Transaction
+    config: Config
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,20 +54,22 @@ class SecretMover:
         return len(keys), size + sum(prefix_bytes + 2 * len(key) + self.source.view.size_of(key) for key in keys)
 
     def transfer(
-        self, source_tx: Transaction, target_tx: Transaction, name: str, target_name: str, secret: SecretMetadata
+        self, source: MountTransaction, target: MountTransaction, name: str, target_name: str, secret: SecretMetadata
     ) -> None:
         """Move or copy one secret to a free name. The two transactions are one, on the view of each engine."""
         now = self.target.now()
         if self.is_rename:
-            store_secret(self.source, source_tx, name, None)
-            store_secret(self.target, target_tx, target_name, msgspec.structs.replace(secret, arrived=now))
+            store_secret(self.source, source.tx, name, None, config=source.config)
+            renamed = msgspec.structs.replace(secret, arrived=now)
+            store_secret(self.target, target.tx, target_name, renamed, config=target.config)
             return
         numbers = secret.list_stored_versions()
-        bodies = ((number, load_body(source_tx, name, secret, number)) for number in numbers)
+        bodies = ((number, load_body(source.tx, name, secret, number)) for number in numbers)
         copy = msgspec.structs.replace(secret, id=generate_secret_id(), arrived=now)
-        store_secret(self.target, target_tx, target_name, copy, bodies=bodies)
+        store_secret(self.target, target.tx, target_name, copy, bodies=bodies, config=target.config)
         if not self.is_copy:
-            store_secret(self.source, source_tx, name, None, erased_keys=[build_data_key(secret, n) for n in numbers])
+            erased_keys = [build_data_key(secret, number) for number in numbers]
+            store_secret(self.source, source.tx, name, None, erased_keys=erased_keys, config=source.config)
 
 
 def is_copy_of(copy: SecretMetadata, secret: SecretMetadata) -> bool:
