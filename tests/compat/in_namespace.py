@@ -12,13 +12,16 @@ SETUP = (
     *({"do": f"POST sys/namespaces/{name}"} for name in ("x", "y")),
     {"do": f"POST {NAMESPACE}/sys/mounts/secret", "body": {"type": "kv-v2", "description": "key/value secret storage"}},
 )
+NODE_PATHS = ("sys/health", "sys/init", "sys/leader", "sys/seal-status")
+"""These describe the node. They ignore the header, and do not exist below a namespace's path."""
 EVICTING = tuple({"do": f"GET {name}/sys/policies/acl/default"} for name in ("x", "y"))
 
 
 def address_step(step: dict, addressing: str) -> dict:
     """Return a step that goes to the namespace."""
     method, _, path = step["do"].partition(" ")
-    if addressing == "header" or (path.startswith("/") and not path.startswith("/v1/")):
+    is_outside_api = path.startswith("/") and not path.startswith("/v1/")
+    if addressing == "header" or is_outside_api or path.startswith(NODE_PATHS):
         return {**step, "headers": {**step.get("headers", {}), "X-Vault-Namespace": NAMESPACE}}
     return {**step, "do": f"{method} {NAMESPACE}/{path.removeprefix('/v1/')}"}
 
