@@ -106,6 +106,20 @@ def test_an_item_is_created_read_and_deleted(tab, api, kind):
     assert name not in api.send("LIST", f"{mount}/{folder}")[1].get("data", {}).get("keys", [])
 
 
+def test_a_sync_destination_is_created_and_read_without_its_secret(tab, api):
+    folder, name, main = "sys/sync/destinations/aws-sm", unique("shop"), tab.page.locator("main")
+    tab.go(f"{folder}/")
+    main.get_by_role("link", name="Create").first.click()
+    expect(main.locator("h1")).to_contain_text("Create")
+    main.locator("form input").first.fill(name)
+    fill_form(tab, {"access_key_id": "AKIAIOSFODNN7EXAMPLE", "secret_access_key": "wJalr/K7M", "region": "eu-west-1"})
+    tab.click("Create")
+    tab.expect_status(f"Created {name}")
+    expect(main).to_contain_text("eu-west-1")
+    assert "wJalr/K7M" not in tab.page.content()
+    assert api.send("DELETE", f"{folder}/{name}")[0] == 204
+
+
 def test_an_unknown_engine_has_all_five_page_types(tab, api):
     mount, main = unique("notes"), tab.page.locator("main")
     tab.go("sys/mounts")

@@ -13,7 +13,7 @@ import { catalog, findMount, hasEndpoint } from "../catalog.js";
 import { link } from "../router.js";
 
 /** The paths of `sys/` that have generic pages. The others have a page of their own, or are no use in a browser. */
-export const SYSTEM_TOOLS = /^sys\/(policies\/password|quotas|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
+export const SYSTEM_TOOLS = /^sys\/(policies\/password|quotas|sync\/(config|destinations\/)|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
 export const PAGES = [
 	{ id: "home", path: "", load: () => import("./home.js") },
