@@ -6,7 +6,8 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.cluster import PATIENT, running_cluster
+from support.cluster import PATIENT, Cluster, running_cluster
+from support.sites import DR, running_sites
 from support.sync_clouds import running_stores_for_servers
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -66,3 +67,24 @@ def test_all_destinations_hold_the_latest_values_after_an_outage_and_a_failover(
         cluster.wait(lambda: read_statuses() == {"SYNCED"}, "the last deliveries", CONVERGENCE_SECONDS_MAX)
         assert {kind: store.read_values() for kind, store in stores.items()} == dict.fromkeys(stores, expected)
         assert not any(stores["azure-kv"].settings["client_secret"] in node.log for node in cluster)
+
+
+def test_a_secondary_sends_nothing_until_its_promotion_and_then_replaces_a_lost_value(tmp_path):
+    path = "sys/sync/destinations/azure-kv/main"
+    with running_stores_for_servers(["azure-kv"]) as (environment, stores):
+        store = stores["azure-kv"]
+        east, west = (Cluster(tmp_path / name, 1, environment=environment | PATIENT) for name in ("east", "west"))
+        with running_sites(east, west) as sites:
+            sites.link()
+            sites.succeed(east, "sys/mounts/kv", {"type": "kv-v2"})
+            sites.succeed(east, "kv/data/app", {"data": {"n": 1}})
+            sites.succeed(east, path, store.settings | {"secret_name_template": "app"})
+            sites.succeed(east, f"{path}/associations/set", {"mount": "kv", "secret_name": "app"})
+            east.wait(lambda: store.read_values() == {"app": '{"n":1}'}, "the first delivery")
+            sites.wait_until_current(east, west)
+            sites.set_partitioned(True)
+            sites.succeed(east, "kv/data/app", {"data": {"n": 2}})
+            east.wait(lambda: store.read_values() == {"app": '{"n":2}'}, "the value that will be lost")
+            assert len(store.vault.secrets["app"].versions) == 2
+            sites.succeed(west, f"{DR}secondary/promote", {"force": True})
+            west.wait(lambda: store.read_values() == {"app": '{"n":1}'}, "the resend", CONVERGENCE_SECONDS_MAX)

@@ -112,7 +112,7 @@ class Core:
         self.traffic = RequestDispatcher(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
         self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
-        self._replaced_at = -math.inf
+        self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
         store.log.after_apply(parts.watchers.notify_write)
 
     # --- start and stop
@@ -197,7 +197,9 @@ class Core:
         """Start the work that only the active node does. On a secondary, that concerns only the site's own nodes."""
         await self.cluster.on_became_active()
         await self.replication.on_became_active()
-        if not self.replication.store.state.is_secondary:
+        if self.replication.store.state.is_secondary:
+            self._resend_until = math.inf  # a promotion may lose changes that the clouds already have
+        else:
             await self._start_primary_duties()
         self.active_since = self.now()
         self.duties.start("seal", self.keeper.maintain_seal_when_elected)
@@ -216,14 +218,14 @@ class Core:
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("usage", self.usage.run_maintenance)
-        if self.now() < self._replaced_at + RESEND_WINDOW_SECONDS:
+        if self.now() < self._resend_until:
             self.duties.start("sync resend", self._resend_synced_secrets)
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)
 
     async def _resend_synced_secrets(self) -> None:
         await resend_synced_secrets(self.namespaces)
-        self._replaced_at = -math.inf
+        self._resend_until = -math.inf
 
     async def _stop_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
@@ -277,7 +279,7 @@ class Core:
 
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
-        self._replaced_at = self.now()
+        self._resend_until = max(self._resend_until, self.now() + RESEND_WINDOW_SECONDS)
         self.parts.watchers.end_all(RESTORED)
         self.namespaces.close_engines()
         self.replication.store.reload()

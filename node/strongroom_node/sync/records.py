@@ -67,7 +67,7 @@ class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     template: str
     granularity: str
     names: dict[str, str] = {}
-    """The remote names that it has claimed, each with its key of the secret; "" stands for the whole secret."""
+    """The remote names that it has claimed, each with its key of the secret; "" means the whole secret."""
     status: SyncStatus = SyncStatus.PENDING
     error: str = ""
     updated: float = 0.0

@@ -1,4 +1,4 @@
-"""The API of `sys/sync`, and sync's part in mounts, namespaces and restores. One cloud stands for all."""
+"""The API of `sys/sync`, and sync's part in mounts, namespaces and restores. They use one cloud."""
 
 import asyncio
 import math
