@@ -87,7 +87,7 @@ class AuditBroker:
 
     def must_audit_response(self, request: Request) -> bool:
         """Return whether the response to a request must be audited."""
-        return request.audited is not None or self.is_enabled
+        return request.audited is not None or bool(self._load_builders())
 
     def clear_salts(self) -> None:
         """Drop the cached salts because the barrier is being sealed. In-flight requests keep theirs."""

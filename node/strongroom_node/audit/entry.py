@@ -111,7 +111,7 @@ class EntryBuilder:
         particulars = _encode(
             _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
-        beginning = b"%b,%b" % (particulars[:-1], common.request)
+        beginning = b",".join((particulars[:-1], common.request))
         return SharedPart(common, _complete_json_object(beginning, self._format_request(request, headers)))
 
     def build_request_entry(self, shared: SharedPart, time: str, error: str) -> bytes:

@@ -18,6 +18,7 @@ PREFIX: Final = "hmac-sha256:"
 SALT_BYTES: Final = 32
 _BLOCK_BYTES: Final = 64
 _PLAIN: Final = frozenset({type(None), bool, int, float})
+_SCALARS: Final = _PLAIN | {str}
 _LISTS: Final = frozenset({list, tuple})
 _RAW: Final = msgspec.Raw
 _decode: Final = msgspec.json.Decoder().decode
@@ -63,6 +64,8 @@ class Hasher:
 
     def hash_data(self, value: Any, unhashed_keys: frozenset[str]) -> Any:
         """Hash like `hash_tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
+        if type(value) is dict and len(value) <= VALUES_MAX and _SCALARS.issuperset(map(type, value.values())):
+            return self.hash_tree(value, unhashed_keys)  # a flat object, as in most requests, needs no counting
         # The length of raw JSON is an upper bound on its values, so counting commas is rarely needed.
         if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
             return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
@@ -103,7 +106,7 @@ def _count_values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
     waiting, count = [value], 0
     for item in waiting:  # the list grows during iteration
         kind = type(item)
-        if kind is str or kind in _PLAIN:
+        if kind in _SCALARS:
             continue
         if kind is dict:
             count += len(item)

@@ -157,7 +157,8 @@ class Spool:
             lines, link = chain.extend_chain(head.id, head.link, some)
             heads[device] = ChainHead(head.id, link)
             mark = device.encode() + b" "
-            data += mark, (b"\n" + mark).join(lines), b"\n"
+            for line in lines:
+                data += mark, line, b"\n"
         return EncodedRecords(b"".join(data), heads)
 
     def write(self, chained: EncodedRecords) -> None:

@@ -176,7 +176,7 @@ class FileSink:
 
     def _append_lines(self, lines: list[bytes]) -> None:
         size = _truncate_partial_line(self._file)
-        data = memoryview(b"%b%b\n" % (self._prefix, (b"\n" + self._prefix).join(lines)))
+        data = memoryview(b"".join((self._prefix, (b"\n" + self._prefix).join(lines), b"\n")))
         try:
             while data:
                 data = data[os.write(self._file, data) :]
