@@ -5,7 +5,9 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
+
+import msgspec
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
@@ -31,7 +33,7 @@ _PATIENCE: Final = 2.0
 GATHER_SECONDS_MAX: Final = 0.01
 
 
-class _QueuedWrite(NamedTuple):
+class _QueuedWrite(msgspec.Struct, frozen=True):
     operations: Sequence[Operation]
     size: int
     ticket: WriteFuture

@@ -9,15 +9,16 @@ they do. If it does not write, as when it fails with "already exists", its respo
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import dataclass
+from functools import partial
 from typing import Final
+
+import msgspec
 
 from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StorageError
 from strongroom_storage.write_future import WriteFuture
 
 
-@dataclass(slots=True)
-class RequestWrites:
+class RequestWrites(msgspec.Struct):
     """The writes of one request. `index` is that of its latest committed write, or 0.
 
     `era` is the log's era when the request started. If the era changes, everything that the request read is stale.
@@ -44,7 +45,7 @@ class RequestWrites:
         """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
         self.basis = None
         self.pending += 1
-        ticket.add_done_callback(lambda: self._record_outcome(ticket))
+        ticket.add_done_callback(partial(self._record_outcome, ticket))
 
     def record_visible_writes(self, newest: WriteFuture) -> None:
         """Record that a new transaction sees all writes up to `newest`.

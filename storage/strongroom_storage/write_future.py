@@ -14,12 +14,13 @@ class WriteFuture:
     It can be awaited any number of times. Canceling a waiter affects neither the write nor other waiters.
     """
 
-    __slots__ = ("_callbacks", "_error", "_index", "_woken", "is_settled")
+    __slots__ = ("_callbacks", "_index", "_woken", "error", "is_settled")
 
     def __init__(self) -> None:
         self.is_settled = False
         self._index = 0
-        self._error: BaseException | None = None
+        self.error: BaseException | None = None
+        """The error if the write failed. Only `fail` sets it."""
         self._callbacks: list[Callable[[], object]] = []
         self._woken: list[asyncio.Future[None]] = []
 
@@ -30,7 +31,7 @@ class WriteFuture:
 
     def fail(self, error: BaseException) -> None:
         """Fail the ticket. The error type shows whether the write was rejected or its outcome is unknown."""
-        self._error = error
+        self.error = error
         self._notify_waiters()
 
     def add_done_callback(self, callback: Callable[[], object]) -> None:
@@ -40,17 +41,12 @@ class WriteFuture:
         else:
             self._callbacks.append(callback)
 
-    @property
-    def error(self) -> BaseException | None:
-        """Return the error if the write failed, or None."""
-        return self._error
-
     def result(self) -> int:
         """Return the index of a settled ticket, or raise the error of the write."""
         if not self.is_settled:
             raise asyncio.InvalidStateError("the write is not settled yet")
-        if self._error is not None:
-            raise self._error
+        if self.error is not None:
+            raise self.error
         return self._index
 
     def __await__(self) -> Generator[object, None, int]:
@@ -58,7 +54,7 @@ class WriteFuture:
         if not self.is_settled:
             woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._woken.append(woken)
-            yield from woken.__await__()
+            yield from woken
         return self.result()
 
     def _notify_waiters(self) -> None:

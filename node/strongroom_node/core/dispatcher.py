@@ -1,7 +1,7 @@
 """Passes requests to the gateway, counts them, and lists those in flight."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 import structlog
@@ -43,11 +43,11 @@ class RequestDispatcher:
         self._elsewhere = elsewhere
         self._in_flight: dict[str, tuple[float, Request]] = {}
 
-    async def handle(self, request: Request) -> Response | None:
+    def handle(self, request: Request) -> Coroutine[Any, Any, Response | None]:
         """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
         if self._gateway is None or self._barrier.is_sealed:
-            return await self._track_request(request, self._handle_locally)
-        return await self._track_request(request, self._gateway.handle)
+            return self._track_request(request, self._handle_locally)
+        return self._track_request(request, self._gateway.handle)
 
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected, without any effect, if this node is not active."""

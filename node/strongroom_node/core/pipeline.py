@@ -1,5 +1,6 @@
 """The request pipeline: an ordered list of named steps, none of which calls an earlier one."""
 
+from collections.abc import Awaitable
 from typing import Any, Protocol
 
 from strongroom_node.core.components import Components
@@ -33,11 +34,12 @@ from strongroom_node.tokens.record import LAST_USE
 from strongroom_storage.errors import NotActive
 
 _READ_OPERATIONS = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN})
-_HELP, _HEAD, _UPDATE, _ACTIVE = (
+_HELP, _HEAD, _UPDATE, _ACTIVE, _ANY = (
     Operation.HELP,
     Operation.HEAD,
     Operation.UPDATE,
     Where.ACTIVE,
+    Where.ANY,
 )  # looking these up on the enum class costs five times as much
 _NO_FIELDS: dict[str, Field] = {}
 _NO_TYPES: frozenset[str] = frozenset()
@@ -165,7 +167,8 @@ class Pipeline:
         if entry.bound_cidrs and not is_address_allowed(request.remote_address, entry.bound_cidrs):
             raise PermissionDenied
         request.auth = entry
-        self._resolve_identity(request)
+        if entry.entity_id:
+            self._resolve_identity(request)
 
     def _build_token_error(self, token: str) -> PermissionDenied:
         """Return the error for a token that is not valid here. An agent logs in again only after InvalidToken."""
@@ -278,7 +281,14 @@ class Pipeline:
             raise BadRequest(f"the mount {now.mount.path} was modified concurrently; check it and retry")
         return now
 
-    async def _run_handler(self, handler: Handler, route: Route, request: Request) -> Response | None:
+    def _run_handler(self, handler: Handler, route: Route, request: Request) -> Awaitable[Response | None]:
+        declaration = request.declaration
+        if declaration is not None and (declaration.where is _ACTIVE or declaration.unauthenticated):
+            return self._run_guarded_handler(handler, route, request)
+        return handler(route.engine, request)
+
+    async def _run_guarded_handler(self, handler: Handler, route: Route, request: Request) -> Response | None:
+        """Run a handler that needs the active node, or a login, which is subject to the lockout."""
         declaration = request.declaration
         if declaration is not None and declaration.where is _ACTIVE:
             await self._require_active()  # the handler may act without a write, which a standby would not reject
@@ -365,7 +375,7 @@ def _has_side_effects(request: Request, route: Route | None) -> bool:
     if request.operation in _READ_OPERATIONS:
         is_active = declaration is not None and declaration.where is _ACTIVE
         return is_active or (route is not None and bool(route.type.secrets))
-    return declaration is None or declaration.where is not Where.ANY
+    return declaration is None or declaration.where is not _ANY
 
 
 def _needs_postprocessing(request: Request, response: Response) -> bool:

@@ -42,6 +42,7 @@ INDEX_TIMEOUT_SECONDS: Final = 2.0
 """How long a read waits for the index that its client requires."""
 
 _GOES: Final = frozenset({Where.USUAL, Where.ACTIVE})
+_OWN: Final = Where.OWN
 _PAUSE_SECONDS: Final = 0.05
 _CUT_OFF: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
@@ -190,7 +191,7 @@ class Gateway:
             lead = 0  # no confirmation is needed
         elif is_read and (proof := self._log.confirm_leadership(lead)) is None:
             lead = 0
-        if required_index.index > self._log.applied_index:
+        if required_index.index and required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
         changes = self._create_write_tracker(request)
         before = CURRENT_WRITES.set(changes)
@@ -373,4 +374,4 @@ def _is_read_only(request: Request) -> bool:
 
 def _is_node_local(request: Request) -> bool:
     """Return whether every node serves the request's path itself."""
-    return request.declaration is not None and request.declaration.where is Where.OWN
+    return request.declaration is not None and request.declaration.where is _OWN

@@ -126,7 +126,7 @@ def build_request(
     """Build the core's request. `path` is relative to `/v1/`. Raises WireError."""
     headers = head.headers
     method = head.method
-    fields = parse_query(query)
+    fields = parse_query(query) if query else {}
     if fields:
         _reject_snapshot_access(SNAPSHOT_PARAMETERS, fields)
     unread = None

@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from multidict import CIMultiDict
+from multidict import CIMultiDict, istr
 
 from strongroom_node.core.components import Components
 from strongroom_node.ha.gateway import RequestRunner
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 API_PREFIX: Final = "/v1/"
 NAMESPACE_HEADER: Final = "X-Vault-Namespace"
 _METRICS: Final = "sys/metrics"
+_ORIGIN: Final = istr("Origin")  # an `istr` is not lowercased again for each lookup
+_PREFER: Final = istr("Prefer")
 
 
 class Responder(ABC):
@@ -83,7 +85,7 @@ class Responder(ABC):
             if not head.target.startswith(API_PREFIX) and (page := serve_ui(self._ui_assets, head, self.parts)):
                 return page
             path, query = split_target(head.target)
-            if (origin := head.headers.get("Origin")) is not None:
+            if (origin := head.headers.get(_ORIGIN)) is not None:
                 cors = evaluate_cors(self.parts, settings.cors, origin, head)
             if cors is not None and cors.preflight is not None:
                 return cors.preflight
@@ -132,7 +134,7 @@ class Responder(ABC):
             pending = self._call_core_in_namespace(request, head.target, settings.chroot_namespace)
         else:
             pending = self._call_core(request, head.target)
-        return apply_preferences(pending, head.headers["Prefer"]) if "Prefer" in head.headers else pending
+        return apply_preferences(pending, head.headers[_PREFER]) if _PREFER in head.headers else pending
 
     @abstractmethod
     def handle_local_endpoint(

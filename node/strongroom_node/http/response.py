@@ -10,7 +10,7 @@ import msgspec
 
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.static_headers import DEFAULT_HEADERS, StaticHeaders, format_header_line
-from strongroom_node.sdk.envelope import envelope
+from strongroom_node.sdk.envelope import build_envelope, envelope
 from strongroom_node.sdk.errors import Internal
 from strongroom_node.sdk.response import EncodedResponse, Response
 
@@ -31,7 +31,8 @@ def encode_response(request_id: str, response: Response | None) -> EncodedRespon
     status = response.status or (404 if response.missing else 200)
     if status == 202 and response.data is None and not response.warnings:
         return EncodedResponse(202, headers=headers)
-    return EncodedResponse(status, _ENCODER.encode(envelope(request_id, response)), headers=headers)
+    body = envelope(request_id, response) if response.flat else build_envelope(request_id, response)
+    return EncodedResponse(status, _ENCODER.encode(body), headers=headers)
 
 
 def build_json_response(value: object, status: int = 200) -> EncodedResponse:

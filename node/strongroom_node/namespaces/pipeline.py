@@ -1,8 +1,8 @@
 """The steps that a request passes only outside the root namespace: locks, root-only paths and rate limits."""
 
 import math
-from collections.abc import Coroutine
-from typing import Any, Final
+from collections.abc import Awaitable
+from typing import Final
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.logins import LoginProcessor
@@ -77,7 +77,7 @@ class TenantPipeline(Pipeline):
             if matched is not None and not matched[0].in_namespaces:
                 raise RootNamespaceOnly
 
-    def _run_handler(self, handler: Handler, route: Route, request: Request) -> Coroutine[Any, Any, Response | None]:
+    def _run_handler(self, handler: Handler, route: Route, request: Request) -> Awaitable[Response | None]:
         if route.mount.type == "cubbyhole" and request.operation in WRITES:
             return self._write_cubbyhole(handler, route, request)
         return super()._run_handler(handler, route, request)

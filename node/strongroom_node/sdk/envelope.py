@@ -2,30 +2,52 @@
 
 from typing import Any
 
+import msgspec
+
 from strongroom_node.sdk.response import Auth, Response, WrapInfo
 
 
-def envelope(request_id: str, response: Response) -> dict[str, Any]:
-    """Build the JSON object of a response. Values in `data` may be `msgspec.Raw`, which is emitted verbatim.
+class Envelope(msgspec.Struct):
+    """The members of every response, in Vault's order."""
+
+    request_id: str
+    lease_id: str
+    renewable: bool
+    lease_duration: int
+    data: dict[str, Any] | None
+    wrap_info: dict[str, Any] | None
+    warnings: list[str] | None
+    auth: dict[str, Any] | None
+    mount_type: str
+
+    def __repr__(self) -> str:
+        """Omit the contents."""
+        return "<Envelope>"
+
+
+def build_envelope(request_id: str, response: Response) -> Envelope:
+    """Build the envelope of a response that is not `flat`. It encodes faster than the dictionary from `envelope`.
 
     A wrapped response has an empty request ID and no data, because it must reveal nothing about its contents.
     """
-    wrapped = response.wrap_info
-    secret, auth, data = response.secret, response.auth, response.data
-    body: dict[str, Any] = {
-        "request_id": "" if wrapped is not None else request_id,
-        "lease_id": "" if secret is None else secret.lease_id,
-        "renewable": secret is not None and secret.renewable,
-        "lease_duration": response.lease_duration if secret is None else int(secret.ttl),
-        "data": None if wrapped is not None else data,
-        "wrap_info": None if wrapped is None else _format_wrap_info(wrapped),
-        "warnings": response.warnings or None,
-        "auth": None if auth is None or wrapped is not None else _format_auth(auth),
-        "mount_type": response.mount_type,
-    }
-    if response.flat and data is not None:
-        return {**data, **body}
-    return body
+    wrapped, secret, auth = response.wrap_info, response.secret, response.auth
+    return Envelope(
+        request_id="" if wrapped is not None else request_id,
+        lease_id="" if secret is None else secret.lease_id,
+        renewable=secret is not None and secret.renewable,
+        lease_duration=response.lease_duration if secret is None else int(secret.ttl),
+        data=None if wrapped is not None else response.data,
+        wrap_info=None if wrapped is None else _format_wrap_info(wrapped),
+        warnings=response.warnings or None,
+        auth=None if auth is None or wrapped is not None else _format_auth(auth),
+        mount_type=response.mount_type,
+    )
+
+
+def envelope(request_id: str, response: Response) -> dict[str, Any]:
+    """Build the JSON object of any response. Values in `data` may be `msgspec.Raw`, which is emitted verbatim."""
+    body = msgspec.structs.asdict(build_envelope(request_id, response))
+    return {**response.data, **body} if response.flat and response.data is not None else body
 
 
 def _format_wrap_info(info: WrapInfo) -> dict[str, Any]:

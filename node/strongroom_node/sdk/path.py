@@ -225,7 +225,7 @@ class PathTable:
         """
         if relative.endswith("/") and operation in LISTS:
             relative = relative[:-1]
-        head = relative.split("/", 1)[0]
+        head = relative.partition("/")[0]
         second: tuple[Path, dict[str, str]] | None = None
         for expression, path in self._by_head.get(head, self._rest):
             found = expression.fullmatch(relative)

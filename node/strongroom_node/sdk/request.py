@@ -40,7 +40,7 @@ _BLANK_BYTES_MAX: Final = 64
 
 def is_object(body: bytes) -> bool:
     """Return whether a body looks like a JSON object, regardless of its content type."""
-    return body[:_BLANK_BYTES_MAX].lstrip().startswith(b"{")
+    return body[:1] == b"{" or body[:_BLANK_BYTES_MAX].lstrip().startswith(b"{")
 
 
 class Upload(Protocol):

@@ -17,7 +17,7 @@ def format_micros(value: int) -> str:
     seconds, rest = divmod(value, MICROSECONDS)
     if not rest:
         return _format_seconds(seconds) + "Z"
-    return f"{_format_seconds(seconds)}.{rest:06d}".rstrip("0") + "Z"
+    return f"{_format_seconds(seconds)}.{str(rest).zfill(6).rstrip('0')}Z"
 
 
 @lru_cache(maxsize=1024)

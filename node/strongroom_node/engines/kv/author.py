@@ -27,7 +27,7 @@ class Author(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 def identify_author(request: Request, operation: str = "") -> Author:
     """Identify the caller of a request. `operation` replaces the request's own."""
-    token, operation = request.auth, operation or request.operation.value
+    token, operation = request.auth, operation or str(request.operation)
     if token is None:
         return Author("", operation)
     client_id = "" if token.entity_id else derive_client_id(token.policies, token.namespace)

@@ -62,7 +62,7 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return a version's data and metadata, or only the metadata if the version is deleted or destroyed."""
     secret, number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(number, version)
-    if version.is_deleted_or_destroyed(engine.now()):
+    if version.destroyed or (version.deleted and version.is_deleted(engine.now())):
         return Response(data={"data": None, "metadata": metadata}, missing=True)
     data = {"data": msgspec.Raw(load_version_data(engine, secret, number)), "metadata": metadata}
     return Response(data=data, source=secret if number == secret.current else None)

@@ -157,7 +157,7 @@ def compute_deletion_time(config: Config, secret: SecretMetadata, now: int) -> i
 
     If both the mount and the secret set a period, the shorter one applies.
     """
-    if config.delete_after < 0:
+    if config.delete_after < 0 or not (config.delete_after or secret.delete_after):
         return 0
     periods = [period for period in (config.delete_after, secret.delete_after) if period > 0]
     return now + min(periods) if periods else 0

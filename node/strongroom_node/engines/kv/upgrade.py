@@ -5,6 +5,7 @@ transaction raises NotActive and the request is forwarded to the active node.
 """
 
 import time
+from collections.abc import Awaitable
 from functools import wraps
 from typing import Final
 
@@ -33,11 +34,13 @@ _UPGRADING: Final = (
 def require_upgraded(handler: Handler) -> Handler:
     """Wrap a handler so that it runs only after the upgrade is complete. Until then it raises BadRequest."""
 
-    @wraps(handler)
-    async def run(engine: KVEngine, request: Request) -> Response | None:
-        if not engine.is_upgraded:
-            await finish_upgrade(engine)
+    async def upgrade_and_run(engine: KVEngine, request: Request) -> Response | None:
+        await finish_upgrade(engine)
         return await handler(engine, request)
+
+    @wraps(handler)
+    def run(engine: KVEngine, request: Request) -> Awaitable[Response | None]:
+        return handler(engine, request) if engine.is_upgraded else upgrade_and_run(engine, request)
 
     return run
 

@@ -16,6 +16,7 @@ import re
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
+import msgspec
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 from multidict import CIMultiDict, CIMultiDictProxy
 
@@ -83,26 +84,25 @@ class RequestOptions(NamedTuple):
         return "<Sender>"
 
 
-class RequestHead:
+class RequestHead(msgspec.Struct, eq=False):
     """A request line and headers. `target` is as sent, without scheme and host. `length` is None for a chunked body.
 
     `knows_chunks` is true for HTTP/1.1, which allows a chunked response. `sender` caches what `decode` read from the
     headers.
     """
 
-    __slots__ = ("expects_continue", "headers", "keeps_alive", "knows_chunks", "length", "method", "sender", "target")
+    method: str
+    target: str
+    headers: CIMultiDictProxy[str]
+    length: int | None
+    keeps_alive: bool
+    expects_continue: bool = False
+    knows_chunks: bool = True
+    sender: RequestOptions | None = None
 
-    def __init__(
-        self, method: str, target: str, headers: CIMultiDictProxy[str], length: int | None, *, keeps_alive: bool
-    ) -> None:
-        self.method = method
-        self.target = target
-        self.headers = headers
-        self.length = length
-        self.keeps_alive = keeps_alive
-        self.expects_continue = False
-        self.knows_chunks = True
-        self.sender: RequestOptions | None = None
+    def __repr__(self) -> str:
+        """Omit the target and the headers, which may hold tokens."""
+        return f"<RequestHead {self.method}>"
 
 
 class HeadParser:

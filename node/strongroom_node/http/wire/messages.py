@@ -74,6 +74,9 @@ class MessageReader:
             if is_upload(head):
                 self.body = None
                 return head
+            if head.length is not None and head.length <= self.waiting and not head.length > body_bytes_max > 0:
+                self.body = self._take_bytes(head.length)  # most bodies arrive with their head, and need no parser
+                return head
             self.head = head
             self._reading = _create_body_parser(head, body_bytes_max)
             self.wants_invitation = head.expects_continue and not self.waiting
@@ -96,6 +99,12 @@ class MessageReader:
             self._at = len(buffer) if end is None else end
         self.waiting = len(buffer) - self._at
         return end is not None
+
+    def _take_bytes(self, count: int) -> bytes:
+        start = self._at
+        self._at += count
+        self.waiting -= count
+        return self._buffer[start : self._at]
 
     def _read_head(self, bytes_max: int) -> RequestHead | None:
         buffer, start = self._buffer, self._at

@@ -64,6 +64,7 @@ def test_what_is_known_of_a_message_that_has_not_come_whole():
         (b"x" * 200, 431),
         (b"nonsense\r\n\r\n", 400),
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 101\r\n\r\n", 413),
+        (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 101\r\n\r\n" + b"x" * 101, 413),
         (CHUNKED + b"65\r\n", 413),
         (CHUNKED + b"x\r\n", 400),
     ],
