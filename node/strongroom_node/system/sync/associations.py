@@ -279,6 +279,7 @@ PATHS: Final = allow_in_namespaces(
     ),
     Path(
         "sync/associations/{mount}/{secret_name+}",
+        opaque=True,
         fields=_SECRET_FIELDS,
         read=read_secret_destinations,
         answer=_DESTINATIONS_RESPONSE,
