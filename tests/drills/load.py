@@ -88,6 +88,10 @@ class Load:
         self._tasks: list[asyncio.Task[None]] = []
         self._is_ending = False
 
+    def share_history(self, other: "Load") -> None:
+        """Record into the history of a load on another site, so that both are checked as one copy."""
+        self.history, self._values = other.history, other._values
+
     def prepare(self) -> None:
         """Make the mount."""
         leader = self.cluster.leader()

@@ -10,6 +10,7 @@ from drills import (
     moves,
     partitions,
     processes,
+    sites,
     snapshots,
     upgrades,
 )
@@ -36,4 +37,6 @@ DRILLS = {
     "crowd": Plan(clients.crowd, 10, 2),
     "compare-and-set": Plan(clients.compare_and_set, 10, 2),
     "cut-off": Plan(partitions.cut_off, 5, 1),
+    "switchover": Plan(sites.switchover, 5, 2),
+    "disaster": Plan(sites.disaster, 3, 1),
 }
