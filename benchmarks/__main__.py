@@ -17,6 +17,7 @@ PROGRAMS = {
     "instructions": "benchmarks.macro.instructions",
     "micro": "benchmarks.micro.run",
     "profile": "benchmarks.macro.profile",
+    "replication": "benchmarks.macro.replication",
     "report": "benchmarks.report.run",
     "scale": "benchmarks.macro.scale",
     "move": "benchmarks.macro.move",
