@@ -100,6 +100,8 @@ class FakeIAM:
     def __init__(self, cloud):
         self._cloud = cloud
         self.accounts: dict[str, Account] = {}
+        self.missing_key_status = 404
+        """GCP is known to use 403 as well."""
 
     def add_account(self, name, permissions=(), project=PROJECT):
         account = Account(f"{name}@{project}.iam.gserviceaccount.com", project, list(permissions))
@@ -130,9 +132,12 @@ class FakeIAM:
         return account
 
     def _require_key(self, call, permission):
+        if self.find_account(call.ids[1]) is None:
+            raise build_error(403, f"Permission {permission} is required to perform this operation.")
         key = self._require_account(call, permission).keys.get(call.ids[2])
         if key is None or not self._cloud.is_visible(key.created_at):
-            raise build_error(403 if call.ids[0] == "-" else 404, f"Service account key {call.ids[2]} does not exist.")
+            status = 403 if call.ids[0] == "-" else self.missing_key_status
+            raise build_error(status, f"Service account key {call.ids[2]} does not exist.")
         return key
 
     @handles("iam.projects.serviceAccounts.create")

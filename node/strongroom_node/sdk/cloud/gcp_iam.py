@@ -121,7 +121,7 @@ async def has_key(gcp: GCPClient, account: AccountName, key_id: str) -> bool:
     try:
         await gcp.call("GET", account.build_url("keys", key_id), operation=f"read a key of {account.email}")
     except CloudError as error:
-        if is_not_found(error):
+        if await _is_key_missing(gcp, account, key_id, error):
             return False
         raise
     return True
@@ -133,7 +133,22 @@ async def delete_key(gcp: GCPClient, account: AccountName, key_id: str, *, token
     try:
         await gcp.rest.call("DELETE", url, operation=operation, tokens=tokens or gcp.tokens)
     except CloudError as error:
-        if is_not_found(error):
+        if is_not_found(error) or (tokens is None and await _is_key_missing(gcp, account, key_id, error)):
             return False
         raise
     return True
+
+
+async def _is_key_missing(gcp: GCPClient, account: AccountName, key_id: str, error: CloudError) -> bool:
+    """Return whether a call failed because the key or its account does not exist.
+
+    GCP may report that as 403, like a missing permission. Trusting the status would end the lease of a valid key, so
+    the account and its list of keys decide.
+    """
+    if error.status != 403:
+        return is_not_found(error)
+    try:
+        await fetch_account(gcp, account)
+        return all(key.id != key_id for key in await list_keys(gcp, account))
+    except CloudError as lookup_error:
+        return is_not_found(lookup_error)

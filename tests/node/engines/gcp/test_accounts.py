@@ -127,7 +127,9 @@ async def test_an_outage_is_named_and_does_not_prevent_a_deletion(node, gcp, roo
     assert list(gcp.iam.accounts) == [root_account.email]
 
 
-async def test_a_key_lives_as_long_as_its_lease(node, gcp):
+@pytest.mark.parametrize("missing_key_status", [403, 404])
+async def test_a_key_lives_as_long_as_its_lease(node, gcp, missing_key_status):
+    gcp.iam.missing_key_status = missing_key_status
     account = await write_roleset(node, gcp, **KEYS)
     short, long = [await node.ask("update", "gcp/roleset/web/key", **fields) for fields in ({"ttl": "5m"}, {})]
     assert (short.secret.ttl, long.secret.ttl, long.data["key_type"]) == (300, 3600, "TYPE_GOOGLE_CREDENTIALS_FILE")
@@ -140,6 +142,18 @@ async def test_a_key_lives_as_long_as_its_lease(node, gcp):
     await node.ask("update", "gcp/roleset/web/rotate")
     assert "rotated" in await explain_rejection(node, "update", "sys/leases/renew", **renewal)
     await node.ask("update", "sys/leases/revoke", sync=True, **renewal)
+
+
+@pytest.mark.parametrize("denied_calls", ["DELETE", "DELETE|GET"])
+async def test_a_denied_deletion_does_not_count_as_a_missing_key(node, gcp, denied_calls):
+    account = await write_roleset(node, gcp, **KEYS)
+    lease_id = (await node.ask("read", "gcp/key/web")).secret.lease_id
+    await run_due_work(node, 660)
+    gcp.inject(f"({denied_calls}) iam", status=403, times=3)
+    assert "delete a key" in str(await node.refusal("update", "sys/leases/revoke", lease_id=lease_id, sync=True))
+    gcp.faults.clear()
+    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert not account.keys
 
 
 async def test_the_key_limit_names_the_keys_without_a_lease(node, gcp, root_account, app):
