@@ -36,6 +36,7 @@ LEFT_OUT = (
     "/consul/(config/access|creds)(/|$)",
     "/azure/(login|rotate-root|creds/{name}|roles/{name})$",
     "/auth/gcp/login$|/gcp/(config/rotate-root|(roleset|static-account|impersonated-account)/{name})$",
+    "/sys/sync/destinations/.*/associations/set$",
     "^/(kubernetes|ldap)/config$",
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
@@ -76,7 +77,8 @@ def target() -> Iterator[Server]:
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))  # whatever the server asks in spite of LEFT_OUT goes here, where nobody listens
         proxy = f"http://127.0.0.1:{nobody.getsockname()[1]}"
-        nowhere = {"HTTP_PROXY": proxy, "HTTPS_PROXY": proxy, "NO_PROXY": "", "AWS_EC2_METADATA_DISABLED": "true"}
+        nowhere = {"http_proxy": proxy, "https_proxy": proxy, "no_proxy": ""}  # lower case takes precedence
+        nowhere |= {name.upper(): value for name, value in nowhere.items()} | {"AWS_EC2_METADATA_DISABLED": "true"}
         with running_dev(nowhere) as server:
             mount_all(server)
             yield server

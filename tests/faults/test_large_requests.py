@@ -133,6 +133,7 @@ def list_largest_requests():
     yield "database/config/shop", {**connection, "connection_url": "postgresql://user:pw@127.0.0.1:1/shop"}
     yield "database/roles/large", {"db_name": "shop", "creation_statements": ['CREATE ROLE "{{name}}";', *grants]}
 
+    yield "azure/config", dict.fromkeys(("subscription_id", "tenant_id", "client_id", "client_secret"), "x" * 250)
     yield "gcp/config", {"credentials": build_gcp_key_file(leaf.key_pem)}
     yield "identity/group", {"name": "large", "policies": [f"policy-{number}" for number in range(1_000)]}
     yield "sys/policies/acl/large", {"policy": POLICY}
