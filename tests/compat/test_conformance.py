@@ -178,7 +178,7 @@ ROOT_ONLY_AREAS = frozenset({"audit", "sys-misc"})
 NAMESPACE_CASES = (
     list(itertools.product([area for area in AREAS if area not in ROOT_ONLY_AREAS], ("header", "path")))
     if os.environ.get("STRONGROOM_NAMESPACES_FULL")
-    else [("acl", "path"), ("identity", "header"), ("kv1", "path"), ("tokens", "header"), ("wrapping", "path")]
+    else [("acl", "path"), ("identity", "header"), ("kv1", "path"), ("tokens", "header")]
 )
 
 
