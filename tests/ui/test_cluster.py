@@ -1,10 +1,14 @@
 """The pages that need real clusters: unseal, cluster, backups and the audit logs of several nodes."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 from support.browser import API, is_full_run
+from support.cluster import Cluster
 from support.database_cluster import running_database_cluster
 from support.postgres import running_postgres
+from support.sites import running_sites
 from support.ui_cluster import running_ui_cluster, submit_share, unseal_together, wait_for_new_leader
 from support.ui_commands import copy_as, run_command
 
@@ -97,3 +101,16 @@ def test_backups_and_accesses_are_shown_and_their_commands_work(open_tab, cluste
         token = api.create_token(rule)
         for command in commands:
             assert text in run_command(api, tmp_path, command, token)
+
+
+def test_the_cluster_page_shows_both_sites(open_tab, tmp_path):
+    east, west = (Cluster(tmp_path / name, 1, extra="ui = true\n") for name in ("east", "west"))
+    with running_sites(east, west) as sites:
+        sites.link()
+        tab = open_tab(east.leader().address)
+        tab.log_in(sites.token, "sys/ha-status")
+        rows = tab.page.get_by_role("table", name="Sites").get_by_role("row")
+        expect(rows.filter(has_text="This site")).to_contain_text(re.compile("Primary.*running"))
+        expect(rows.filter(has_text="west")).to_contain_text(re.compile("Secondary.*(?<!dis)connected"))
+        sites.set_partitioned(True)
+        expect(rows.filter(has_text="west")).to_contain_text("disconnected")

@@ -27,13 +27,26 @@ function Nodes({ nodes, isStale }) {
 		{ title: isStale ? "Last role" : "Role", cell: (node) => node.role },
 		{ title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
 		{ title: "Free disk", cell: formatDisk },
-		{ title: "Version", cell: (node) => node.version },
+		{ title: "Version", cell: (node) => node.version?.replace(/.*strongroom\./, "") },
 		{ title: "Address", cell: Address },
 	] });
 }
 
+function Sites(site) {
+	const isPrimary = site.mode === "primary";
+	const rows = [site, ...site.secondaries ?? site.primaries];
+	return [h("h2", null, "Sites"), Table({ label: "Sites", rows, key: (row) => row.node_id ?? "", columns: [
+		{ title: "Site", cell: (row) => h("strong", null, row.node_id ?? "This site") },
+		{ title: "Role", cell: (row) => ((row === site) === isPrimary ? "Primary" : "Secondary") },
+		{ title: "Status", cell: ({ state, connection_status: status = state }) =>
+			Badge(/^(connected|running|stream)/.test(status) ? "ok" : "warning", status) },
+		{ title: "Primary's index", cell: (row) => row.last_remote_wal ?? row.last_wal ?? "–" },
+		{ title: "Address", cell: (row) => Address(row) ?? "–" },
+	] })];
+}
+
 function Content() {
-	const { nodes, history, tone, title, detail, error, isStale } = cluster;
+	const { nodes, history, tone, title, detail, error, isStale, site } = cluster;
 	if (error?.status === 403) return Failure(error);
 	return [
 		h("div", { "aria-live": "polite" }, Notice(tone, h("strong", null, title), `: ${detail}`)),
@@ -44,6 +57,7 @@ function Content() {
 			Nodes(cluster),
 			nodes.some((node) => node.status === "Unreachable") &&
 				h("p", { class: "muted" }, "An unreachable node may be sealed. Open its address to unseal it."),
+			site?.state && Sites(site),
 		],
 	];
 }

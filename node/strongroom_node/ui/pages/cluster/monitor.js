@@ -27,9 +27,10 @@ async function load(signal) {
 	if (!(await read("sys/leader", {}, signal)).leader_address) return null;
 	const isRaft = session.seal.storage_type === "raft";
 	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
-	const [{ nodes }, autopilot] = await Promise.all([
-		read("sys/ha-status", {}, signal), isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null]);
-	return assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() });
+	const [{ nodes }, autopilot, site] = await Promise.all([
+		read("sys/ha-status", {}, signal), isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null,
+		read("sys/replication/dr/status", {}, signal).catch(() => null)]);
+	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site };
 }
 
 /** Update `cluster`. Callers share a poll that is in flight. */
