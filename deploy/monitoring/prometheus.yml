@@ -3,6 +3,7 @@
 # Otherwise give Prometheus a token with the policy  path "sys/metrics" { capabilities = ["read"] }  and set its file below.
 # Nodes that are sealed or have no quorum then appear to be down, because they cannot validate the token.
 # The servers need  telemetry { disable_hostname = true },  or metric names include the hostname.
+# With a second site, run one Prometheus per site: the alerts assume that a job is one cluster.
 global:
   scrape_interval: 10s
   evaluation_interval: 10s

@@ -81,6 +81,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
+      - alert: StrongroomReplicationLag
+        # Standbys add their own delay, so the lowest value is the site's.
+        expr: min by (job) (vault_replication_lag_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "the secondary site is {{ $value | humanizeDuration }} behind its primary", runbook: runbooks/StrongroomReplicationLag.md}
       - alert: StrongroomStrangers
         expr: rate(vault_raft_connections_refused[10m]) > 0.1
         for: 10m

@@ -152,6 +152,17 @@ tests:
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
             exp_annotations: {summary: "the cluster port of one:8200 is rejecting connections from non-members", runbook: runbooks/StrongroomStrangers.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_replication_lag_seconds{job="strongroom", instance="one:8200"}', values: '0+60x30'}
+      - {series: 'vault_replication_lag_seconds{job="strongroom", instance="two:8200"}', values: '1+60x30'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomReplicationLag
+        exp_alerts:
+          - exp_labels: {job: strongroom, severity: warning}
+            exp_annotations: {summary: "the secondary site is 5m 0s behind its primary", runbook: runbooks/StrongroomReplicationLag.md}
+
   # A healthy cluster fires no alert.
   - interval: 1m
     input_series:
@@ -166,7 +177,9 @@ tests:
       - {series: 'vault_listener_certificate_ends{job="strongroom", instance="two:8200"}', values: '86400x30'}
       - {series: 'vault_listener_certificate_begins{job="strongroom", instance="two:8200"}', values: '0x30'}
       - {series: 'strongroom_backup_success_time{job="strongroom", instance="one:8200"}', values: '0x30'}
+      - {series: 'vault_replication_lag_seconds{job="strongroom", instance="one:8200"}', values: '0.5x30'}
     alert_rule_test:
+      - {eval_time: 20m, alertname: StrongroomReplicationLag, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomNodeDown, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomNodeSealed, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomNoActiveNode, exp_alerts: []}

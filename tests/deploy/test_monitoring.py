@@ -91,6 +91,7 @@ def test_who_is_on_call_may_do_what_the_runbooks_have_them_type():
     acl = compile_policies([parse_policy("on-call", CODE.search((RUNBOOKS / "README.md").read_text())[1])])
     for_administrators = {
         ("secrets", "disable"),
+        ("secrets", "restore"),
         *(("operator", name) for name in ("seal", "change-seal", "generate-root")),
     }
     for_anybody = {("status",), ("operator", "unseal"), ("operator", "diagnose"), ("print", "token")}
