@@ -95,7 +95,7 @@ def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
             source if source.lstrip().startswith("{") else _read_key_file(source), type=_KeyFile
         )
         key = msgspec.convert(key_file, gcp.ServiceAccountKey, from_attributes=True)
-        gcp.load_private_key(key.private_key, is_validated=False)
+        gcp.validate_key(key)
         subject, url = settings.gsuite_admin_impersonate, key_file.token_uri
         return url, gcp.sign_assertion(key, _SCOPES, now, subject=subject, audience=url)
     except (OSError, ValueError, RecursionError, msgspec.DecodeError, BadRequest):

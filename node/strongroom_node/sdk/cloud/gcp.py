@@ -14,17 +14,17 @@ from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
 import msgspec
-from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import rsa
-from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from joserfc import jwt
 from joserfc.jwk import RSAKey
 
 from strongroom_client.auth.gcp_identity import CLOUD_PLATFORM_SCOPE, GoogleUnreachable, fetch_identity
 from strongroom_client.errors import CredentialsUnavailable
+from strongroom_node.sdk.certificates import UNREADABLE, parse_pem_blocks
 from strongroom_node.sdk.cloud.rest import CloudError, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.keys import load_private_key, validate_private_key
 from strongroom_node.sdk.web import WebResponse
 
 T = TypeVar("T")
@@ -41,7 +41,7 @@ ASSERTION_TTL_SECONDS: Final = 3600
 KEY_FILE_CHARACTERS_MAX: Final = 64 << 10
 """A key file has about 2,400 characters."""
 PRIVATE_KEY_CHARACTERS_MAX: Final = 4096
-"""Enough for RSA with 4096 bits. Validating a much larger key would take seconds."""
+"""Enough for RSA with 4096 bits."""
 RSA_BITS_MIN: Final = 2048
 
 EMAIL: Final = re.compile(r"[\w.+-]{1,100}@[\w.-]{1,150}", re.ASCII)
@@ -67,10 +67,9 @@ class _TokenResponse(msgspec.Struct):
     expires_in: float = ASSERTION_TTL_SECONDS
 
 
-def parse_key_file(text: str, *, is_from_google: bool = False) -> ServiceAccountKey:
-    """Parse and validate a JSON key file. Raises BadRequest, which never quotes the file.
+def parse_key_file(text: str) -> ServiceAccountKey:
+    """Parse and validate a JSON key file. Blocks for a few ms. Raises BadRequest, which never quotes the file.
 
-    Blocks for about 50 ms to check the RSA key's consistency, unless the file came directly from Google.
     Other types of credentials are rejected, because they can make the node read its files and fetch URLs.
     """
     if len(text) > KEY_FILE_CHARACTERS_MAX:
@@ -93,20 +92,25 @@ def parse_key_file(text: str, *, is_from_google: bool = False) -> ServiceAccount
         raise BadRequest(f"invalid credentials: {error}") from None
     if not EMAIL.fullmatch(key.client_email) or not key.private_key_id:
         raise BadRequest("invalid credentials: client_email and private_key_id must identify a service account's key")
-    load_private_key(key.private_key, is_validated=is_from_google)
+    validate_key(key)
     return key
 
 
-def load_private_key(pem: str, *, is_validated: bool) -> rsa.RSAPrivateKey:
-    """Load a key file's private key. Unless it `is_validated` already, this blocks for 50 ms. Raises BadRequest."""
-    key = None
+def validate_key(key: ServiceAccountKey) -> None:
+    """Raise BadRequest unless the private key can sign. Blocks for a few ms, without holding the GIL for long."""
     try:
-        if len(pem) <= PRIVATE_KEY_CHARACTERS_MAX:
-            key = load_pem_private_key(pem.encode(), None, unsafe_skip_rsa_key_validation=is_validated)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
-        key = None
+        validate_private_key(_load_rsa_key(key.private_key))
+    except UNREADABLE:
+        message = "invalid credentials: private_key is not an unencrypted RSA key of 2048 to 4096 bits in PEM"
+        raise BadRequest(message) from None
+
+
+def _load_rsa_key(pem: str) -> rsa.RSAPrivateKey:
+    """Load a key without validating it. Raises one of `UNREADABLE`."""
+    blocks = parse_pem_blocks(pem) if len(pem) <= PRIVATE_KEY_CHARACTERS_MAX else []
+    key = load_private_key(blocks[0].der) if blocks else None
     if not isinstance(key, rsa.RSAPrivateKey) or key.key_size < RSA_BITS_MIN:
-        raise BadRequest("invalid credentials: private_key is not an unencrypted RSA key of 2048 to 4096 bits in PEM")
+        raise ValueError("not an RSA key of a supported size")
     return key
 
 
@@ -120,7 +124,7 @@ def sign_assertion(
     claims = {"iss": key.client_email, "scope": " ".join(scopes), "aud": audience}
     claims |= {"sub": subject} if subject else {}
     times = {"iat": int(now), "exp": int(now) + ASSERTION_TTL_SECONDS}
-    signing_key = RSAKey.import_key(load_private_key(key.private_key, is_validated=True))
+    signing_key = RSAKey.import_key(_load_rsa_key(key.private_key))
     return jwt.encode({"alg": "RS256", "kid": key.private_key_id}, claims | times, signing_key)
 
 

@@ -6,10 +6,13 @@ import sys
 import time
 
 import pytest
+from cryptography.hazmat.primitives import serialization
+from support import keys
 from support.fake_cloud import CloudClock, CloudRequest
 from support.gcp import PROJECT, running_gcp
 from support.gcp.discovery import match_call
 
+from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.cloud.crc32c import compute_crc32c
 from strongroom_node.sdk.cloud.gcp import IAM, GCPClient, build_api_url, parse_key_file
 from strongroom_node.sdk.cloud.rest import CloudError
@@ -117,6 +120,16 @@ def test_an_invalid_key_file_is_rejected_by_cause(key):
         with pytest.raises(BadRequest, match=cause) as rejected:
             parse_key_file(text)
         assert "hunter2" not in str(rejected.value)
+
+
+def test_a_key_is_validated_without_the_primality_tests_that_hold_the_gil(key, monkeypatch):
+    load, options = serialization.load_der_private_key, []
+    monkeypatch.setattr(serialization, "load_der_private_key", lambda *a, **k: options.append(k) or load(*a, **k))
+    der = parse_pem_blocks(parse_key_file(key.file).private_key)[0].der
+    for invalid in (keys.DH_PRIVATE, der[:-1] + bytes([der[-1] ^ 1])):
+        with pytest.raises(BadRequest, match="private_key is not"):
+            parse_key_file(json.dumps(json.loads(key.file) | {"private_key": encode_pem("PRIVATE KEY", invalid)}))
+    assert options == [{"unsafe_skip_rsa_key_validation": True}] * 2
 
 
 def test_a_name_stays_one_path_segment():
