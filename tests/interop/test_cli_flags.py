@@ -16,7 +16,6 @@ pytestmark = pytest.mark.interop
 NOT_IMPLEMENTED = {"proxy"}
 EXCEPTIONS = {
     "snapshot-id": "Vault Enterprise only: reads from a loaded snapshot.",
-    "dr-token": "Vault Enterprise only: disaster recovery replication.",
     "disable-upgrade-migration": "Vault Enterprise only: automated upgrades.",
     "consul-auto": "`operator init` takes one node's address instead of discovering nodes through Consul.",
     "consul-service": "Belongs to -consul-auto.",

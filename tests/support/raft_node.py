@@ -52,12 +52,12 @@ class RaftNode:
     async def unseal(self) -> None:
         await self.core.keeper.unseal(UnsealBody(key=self.share))
 
-    async def ask(self, operation, path, /, *, upload=None, token=None, **data):
+    async def ask(self, operation, path, /, *, upload=None, token=None, body=(), headers=None, **data):
         if operation in {"list", "scan"} and not path.endswith("/"):
             path += "/"
         request = Request(
-            Operation(operation), path, data, id="r", token=self.token if token is None else token,
-            remote_address="127.0.0.1", query={}, upload=upload,
+            Operation(operation), path, {**dict(body), **data}, id="r", token=self.token if token is None else token,
+            remote_address="127.0.0.1", query={}, upload=upload, headers=headers or {},
         )  # fmt: skip
         return await self.core.traffic.handle(request)
 

@@ -25,7 +25,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
 
     def matches(self, entry: CommittedEntry) -> bool:
         """Return whether a log's entry at this index is the one that the position was taken from."""
-        checksum = crc32(entry.command or b"")
+        checksum = _compute_checksum(entry)
         return entry.term == self.term and (checksum == self.checksum or not checksum or not self.checksum)
 
 
@@ -51,9 +51,13 @@ class Timeline(msgspec.Struct, frozen=True, array_like=True):
         return self.number > other.number or (self.number == other.number and self.site < other.site)
 
 
+def _compute_checksum(entry: CommittedEntry) -> int:
+    return 0 if entry.command is None else crc32(entry.command) + 1
+
+
 def build_position(site: str, entry: CommittedEntry) -> Position:
     """Return the position of an entry in a site's log."""
-    return Position(site, entry.at, entry.term, crc32(entry.command or b""))
+    return Position(site, entry.at, entry.term, _compute_checksum(entry))
 
 
 def is_switchover(own: Sequence[Timeline], other: Sequence[Timeline]) -> bool:

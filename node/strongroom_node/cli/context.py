@@ -32,12 +32,19 @@ class Context(NamedTuple):
         """Return the output format, which is "table" for commands without the flag."""
         return self.flags.get_string("format").lower() if self.flags.is_declared("format") else "table"
 
+    @property
+    def operation_token(self) -> str:
+        """Return the value of `-dr-token`, for the commands on which it takes one."""
+        return self.flags.get_string("dr-token") if self.flags.takes_string("dr-token") else ""
+
     def load_token_helper(self) -> TokenHelper:
         """Return the user's token helper."""
         return load_token_helper(self.environment)
 
     def resolve_token(self) -> str:
-        """Return the token from the environment, or else from the token helper."""
+        """Return the token from `-dr-token`, the environment, or else the token helper."""
+        if self.operation_token:
+            return self.operation_token
         return variable(self.environment, "TOKEN") or self.load_token_helper().get()
 
     def create_client(self, *, has_token: bool = True) -> SyncClient:

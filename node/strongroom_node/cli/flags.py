@@ -68,6 +68,10 @@ class Flags:
         """Return whether the command declares the flag."""
         return name in self._values
 
+    def takes_string(self, name: str) -> bool:
+        """Return whether the command declares the flag with a string value."""
+        return isinstance(self._values.get(name), str)
+
     def is_set(self, name: str) -> bool:
         """Check whether the command line gave the flag a value other than empty, zero or false."""
         return name in self._given and bool(self._values[name])

@@ -12,7 +12,7 @@ from strongroom_node.core.pipeline import read_body
 from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS, READ_OPERATIONS
 from strongroom_node.sdk.errors import BadRequest, NoActiveNode, RedirectToActive, Unavailable
 from strongroom_node.sdk.path import Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sites.announcer import Announcer
 from strongroom_node.sites.context import SiteContext
@@ -26,6 +26,8 @@ PATH_DISABLED: Final = "path disabled in replication DR secondary mode"
 
 OPERATION_TOKEN_FIELD: Final = "dr_operation_token"
 OPERATION_TOKEN_TTL_SECONDS: Final = 24 * 3600.0
+
+_OPERATION_TOKEN_HEADER: Final = "X-Vault-DR-Operation-Token"
 
 _OPERATION_PATHS: Final = (
     "sys/replication/dr/secondary/",
@@ -45,6 +47,9 @@ _SITE_PATHS: Final = tuple(
     )
 )
 """The paths for a site's own nodes, seal and storage. A secondary serves them however stale it is."""
+
+_NEVER_REDIRECTED: Final = ("sys/storage/", "sys/generate-root", "sys/drill", "sys/rotate")
+"""The paths whose caller means this site. A redirect would restore, or fail over, the primary instead."""
 
 _RESTORE_PATHS: Final = frozenset({"sys/storage/raft/snapshot", "sys/storage/raft/snapshot-force"})
 
@@ -87,7 +92,7 @@ class CoreSiteGate(SiteGate):
         if _is_site_path(request):
             await self._use_operation_token(request)
             return
-        if not self._is_read_replica():
+        if not self._is_read_replica() or request.path.startswith(_NEVER_REDIRECTED):
             raise BadRequest(PATH_DISABLED)
         if not self._is_read(request):
             raise self._build_redirect()
@@ -147,12 +152,12 @@ class CoreSiteGate(SiteGate):
         if route is None or matched is None:
             return request.operation in READ_OPERATIONS
         declaration = matched[0]
-        if request.wrap_ttl or declaration.where is Where.ACTIVE:
+        is_login = route.type.is_auth and declaration.unauthenticated
+        if request.wrap_ttl or declaration.where is Where.ACTIVE or is_login:
             return False
         if request.operation in READ_OPERATIONS:
             return not declaration.side_effects
-        is_login = route.type.is_auth and declaration.unauthenticated
-        return not is_login and route.select_node(path, request.operation) is Where.ANY
+        return route.select_node(path, request.operation) is Where.ANY
 
     async def _wait_for_token(self, token: str) -> None:
         """Wait for a pull that was sent after now if the token is unknown, so that a new login works at once."""
@@ -164,12 +169,14 @@ class CoreSiteGate(SiteGate):
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
     async def _use_operation_token(self, request: Request) -> None:
-        """Authenticate the request by `dr_operation_token` if it has that field, as Vault's clients send it."""
+        """Authenticate the request by `dr_operation_token` or its header, as Vault's clients send them."""
         if not request.path.startswith(_OPERATION_PATHS):
             return
         await read_body(request)
-        token = request.data.get(OPERATION_TOKEN_FIELD)
+        token = request.data.get(OPERATION_TOKEN_FIELD) or request.headers.get(_OPERATION_TOKEN_HEADER)
         if isinstance(token, str) and token:
+            if request.path == "sys/storage/raft/configuration":  # Vault's CLI reads it with a PUT, to send the field
+                request.operation = Operation.READ
             request.token = token
             request.data = {name: value for name, value in request.data.items() if name != OPERATION_TOKEN_FIELD}
 

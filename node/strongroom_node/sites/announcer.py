@@ -7,6 +7,7 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
+from strongroom_node.namespaces.sync_resend import resend_synced_secrets
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
@@ -63,6 +64,9 @@ class Announcer:
         while self._store.state.phase:
             if self._store.state.phase in {Phase.RUNNING, Phase.DEMOTED}:
                 await asyncio.gather(*map(self._announce, self._store.state.active_links))
+            if self._store.state.needs_resend and self._store.state.phase is Phase.RUNNING:
+                await resend_synced_secrets(self._context.core.namespaces)
+                await self._store.write(replace(self._store.read_latest(), needs_resend=False))
             await asyncio.sleep(ANNOUNCE_INTERVAL_SECONDS)
 
     async def _query_until_responded(self, link: Link) -> None:
@@ -92,6 +96,6 @@ class Announcer:
         report = await replay_losses(self._context, loss_report.decode(response.data))
         own = loss_report.read(self._context.barrier)
         report = replace(report, last_time=own.last_time, snapshot="", snapshot_node="")
-        state = replace(self._store.read_latest(), merged_report=report.id)
+        state = replace(self._store.read_latest(), merged_report=report.id, needs_resend=True)
         await self._store.write(state, loss_report.build_records(report))
         _log.warning("loss report received", id=link.id, changes=len(report.changes), exact=report.is_exact)

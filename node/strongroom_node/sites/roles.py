@@ -99,6 +99,7 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
         max_staleness_seconds=state.max_staleness_seconds,
         copies=state.copies,
         merged_report=state.merged_report,
+        needs_resend=not is_exact,
     )
     report = LossReport(is_exact=is_exact, last_index=fork.index, last_time=last_time)
     await store.write(promoted, {PROGRESS_KEY: None, **loss_report.build_records(report)})

@@ -26,6 +26,7 @@ from strongroom_node.sites.messages import MEDIA_TYPE, Acknowledgment, UsageRepo
 from strongroom_node.sites.receiver import LogReceiver
 from strongroom_node.sites.sender import LogSender
 from strongroom_node.sites.state import Phase, SiteState
+from strongroom_node.watch.indexes import compute_site_offset
 from strongroom_storage.errors import CommitUnknown, StorageError
 
 if TYPE_CHECKING:
@@ -118,7 +119,11 @@ class ReplicationService:
     def _on_state_changed(self, previous: SiteState) -> None:
         state, context = self.store.state, self.context
         context.history.retain(state.keep_log_bytes if state.phase else 0)
-        (self._is_secondary.set if state.is_secondary else self._is_secondary.clear)()
+        self._core.parts.watchers.site_offset = compute_site_offset(context.site_id) if state.phase else 0
+        if state.is_secondary:
+            self._is_secondary.set()
+        else:
+            self._is_secondary.clear()
         upstream, previous_upstream = state.links.get(state.upstream), previous.links.get(previous.upstream)
         if (upstream and upstream.peer_keys) != (previous_upstream and previous_upstream.peer_keys):
             context.current_at = -math.inf

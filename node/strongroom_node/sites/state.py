@@ -87,6 +87,8 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     surviving: Position | None = None
     needs_snapshot: bool = False
     """Whether the state has records that the primary lacks, and must be saved before a full copy replaces it."""
+    needs_resend: bool = False
+    """Whether secret sync must send everything again, because the clouds may hold values of lost writes."""
     own_report: str = ""
     """The ID of the loss report that this site offers to the primary."""
     merged_report: str = ""

@@ -108,7 +108,7 @@ PATHS = (
             "type": Text("Kind of device: file, http, socket, syslog."),
             "description": Text("Description of the device."),
             "options": KeyValue("Options of the device."),
-            "local": Bool("Exclude the device from replication."),
+            "local": Bool("Mark the device as local. DR replication still copies it."),
         },
         update=enable_device,
         delete=disable_device,

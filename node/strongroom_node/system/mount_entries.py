@@ -35,7 +35,7 @@ ENABLE_FIELDS: dict[str, Field] = {
     "description": Text("Description of the mount."),
     "config": Map("Settings of the mount, with the fields of its tune path."),
     "options": Map("Options of the engine, such as version for kv."),
-    "local": Bool("Exclude the mount from replication.", default=False),
+    "local": Bool("Mark the mount as local. DR replication still copies it.", default=False),
     "seal_wrap": Bool("Wrap critical values by the seal as well.", default=False),
     "external_entropy_access": Bool("Use the seal as an entropy source.", default=False),
     "plugin_name": Text("Name of the plugin; the older form of type."),

@@ -192,6 +192,8 @@ def _get_path_index(parts: Components, acl: ACL, path: str, *, has_budget: bool)
         )
     except (NotFound, InputRefused):  # no record can have this name
         return _UNWATCHABLE, 0
+    if index and operation is Operation.READ:
+        index += parts.watchers.site_offset
     return _UNWATCHABLE if index is None else index, key_count
 
 

@@ -1,6 +1,7 @@
 """The index of a watched path: that of its records, or a fingerprint of its listing."""
 
 import hashlib
+import zlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -16,6 +17,9 @@ CACHED_PATHS_MAX: Final = 4096
 _FINGERPRINT_BYTES: Final = 6
 """Below 2**53, so that clients which parse JSON numbers as floats return the same number."""
 
+_INDEX_BITS: Final = 40
+_SITES_MAX: Final = (1 << (53 - _INDEX_BITS)) - 1
+
 
 def fingerprint_listing(names: Sequence[str]) -> int:
     """Return a number that differs between listings; 0 for an empty one.
@@ -25,6 +29,11 @@ def fingerprint_listing(names: Sequence[str]) -> int:
     if not names:
         return 0
     return int.from_bytes(hashlib.sha256("\0".join(names).encode()).digest()[:_FINGERPRINT_BYTES]) or 1
+
+
+def compute_site_offset(site_id: str) -> int:
+    """Return what a replicated site adds to its record indexes, so that they differ from another site's."""
+    return (1 + zlib.crc32(site_id.encode()) % _SITES_MAX) << _INDEX_BITS
 
 
 def compute_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:

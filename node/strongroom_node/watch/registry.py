@@ -87,6 +87,8 @@ class WatchRegistry:
         self._count_by_token: Counter[str] = Counter()
         self._size = 0
         self.indexes = IndexCache()
+        self.site_offset = 0
+        """Added to the record indexes that clients see; 0 without replication."""
         self._written = asyncio.Event()
         self._get_node_state: Callable[[], NodeState] | None = None
         """None while watches are rejected."""

@@ -15,7 +15,6 @@ from strongroom_node.cli.commands import debug
         ["read", "-snapshot-id=1", "secret/a"],
         ["list", "-snapshot-id=1", "secret/"],
         ["operator", "init", "-consul-auto"],
-        ["operator", "raft", "remove-peer", "-dr-token=hvs.secret", "n1"],
     ],
 )
 def test_an_unsupported_flag_stops_the_command_by_name(strongroom, vault: FakeVault, words):
@@ -31,6 +30,12 @@ def test_an_empty_unsupported_flag_passes_and_an_ignored_one_warns(strongroom, v
     outcome = strongroom("operator", "raft", "autopilot", "set-config", "-dr-token=", "-disable-upgrade-migration")
     assert outcome.code == 0
     assert outcome.err.startswith("WARNING! -disable-upgrade-migration has no effect.")
+
+
+def test_dr_token_replaces_the_token_of_a_raft_command(strongroom, vault: FakeVault):
+    vault.answer("PUT", "sys/storage/raft/remove-peer", status=204)
+    assert strongroom("operator", "raft", "remove-peer", "-dr-token=hvs.operation", "n1").code == 0
+    assert vault.asked[-1].headers["X-Vault-Token"] == "hvs.operation"
 
 
 def test_a_local_command_accepts_connection_flags(strongroom, tmp_path):

@@ -81,7 +81,7 @@ ENABLE: Final = Command(
     _enable_device,
     flags=(
         Flag("description", "Description of the device."),
-        Flag("local", "Neither replicate the device nor have replication remove it.", kind="bool"),
+        Flag("local", "Mark the device as local. DR replication still copies it.", kind="bool"),
         Flag("path", "Path of the device; defaults to its type."),
     ),
     arguments_max=MANY,

@@ -184,7 +184,7 @@ def _select_optional_rows(status: Body) -> list[tuple[str, str]]:
 _OPTIONS: Final = (
     Flag("cancel", "Stop the generation in progress.", kind="bool"),
     Flag("decode", 'Decode this encoded token with -otp; "-" reads it from standard input.'),
-    Flag("dr-token", "Generate a token for a disaster recovery secondary.", kind="bool", is_hidden=True),
+    Flag("dr-token", "Generate a DR operation token on a secondary, instead of a root token.", kind="bool"),
     Flag("generate-otp", "Generate a one-time password for -init.", kind="bool"),
     Flag("init", "Start a generation.", kind="bool"),
     Flag("nonce", "Nonce of the attempt, which every key holder must provide."),

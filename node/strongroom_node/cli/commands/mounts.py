@@ -65,7 +65,7 @@ def declare_enable_flags(noun: str) -> tuple[Flag, ...]:
     return (
         Flag("external-entropy-access", "Let the mount use an external source of entropy.", kind="bool"),
         Flag("force-no-cache", "Disable caching of the mount's data.", kind="bool"),
-        Flag("local", "Neither replicate the mount nor have replication remove it.", kind="bool"),
+        Flag("local", "Mark the mount as local. DR replication still copies it.", kind="bool"),
         Flag("path", f"Mount path of the {noun}; defaults to its type."),
         Flag("plugin-name", 'The name of the plugin in the catalog, if the type is "plugin".'),
         Flag("seal-wrap", "Wrap the mount's critical values with the seal.", kind="bool"),

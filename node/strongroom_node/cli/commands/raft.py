@@ -133,9 +133,7 @@ def _demote_peer(context: Context) -> int:
     return OK
 
 
-DR_TOKEN: Final = Flag(
-    "dr-token", "There is no disaster recovery replication; use an ordinary token.", placeholder="unsupported"
-)
+DR_TOKEN: Final = Flag("dr-token", "DR operation token to use on a secondary, in place of the token.")
 JOIN: Final = Command(
     "[options] [LEADER_ADDRESS]",
     """Joins this node to the cluster whose leader has that API address.

@@ -262,7 +262,7 @@ def _parse_seconds(name: str, text: str) -> float:
     return seconds
 
 
-_ONE_CRL: Final = "all nodes of a cluster share one CRL, and there is no replication between clusters"
+_ONE_CRL: Final = "all nodes of a cluster share one CRL, and there is no performance replication"
 _IGNORED_SETTINGS: Final = {
     "max_crl_entries": "a CRL is stored in parts, so it may have any size and never blocks a revocation",
     **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _ONE_CRL),

@@ -345,7 +345,7 @@ def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTi
 
 
 _SMALL_STEPS: Final = "tidy works in small steps between other requests, so it needs no delay"
-_NO_REPLICATION: Final = "there is no replication between clusters"
+_NO_REPLICATION: Final = "there is no performance replication"
 _NO_COUNTS: Final = "stored certificates are not counted; list `certs` or read `inventory`"
 _IGNORED_SETTINGS: Final = {
     "pause_duration": _SMALL_STEPS,

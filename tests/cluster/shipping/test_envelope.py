@@ -1,0 +1,46 @@
+"""Only the addressed site opens a message, and only if the expected site sent it unchanged."""
+
+import os
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, EnvelopeInvalid, LinkKeys
+
+OTHER_PRIVATE = os.urandom(KEYS_BYTES)
+EAST, WEST, OTHER = LinkKeys(os.urandom(KEYS_BYTES)), LinkKeys(os.urandom(KEYS_BYTES)), LinkKeys(OTHER_PRIVATE)
+MESSAGE = EAST.seal(WEST.public, REQUEST, b"secret/name")
+
+
+def test_the_receiver_opens_a_message_that_hides_its_content():
+    assert WEST.open(EAST.public, REQUEST, MESSAGE) == b"secret/name"
+    assert b"secret" not in MESSAGE
+
+
+def test_every_changed_byte_and_every_truncation_is_rejected():
+    for at in range(len(MESSAGE)):
+        for message in (MESSAGE[:at], MESSAGE[:at] + bytes([MESSAGE[at] ^ 1]) + MESSAGE[at + 1 :]):
+            with pytest.raises(EnvelopeInvalid):
+                WEST.open(EAST.public, REQUEST, message)
+
+
+@pytest.mark.parametrize(
+    ("receiver", "sender", "direction"),
+    [(OTHER, EAST, REQUEST), (WEST, OTHER, REQUEST), (WEST, EAST, RESPONSE), (EAST, WEST, REQUEST)],
+    ids=["receiver", "sender", "direction", "reflected"],
+)
+def test_a_message_is_bound_to_its_link_and_direction(receiver, sender, direction):
+    with pytest.raises(EnvelopeInvalid):
+        receiver.open(sender.public, direction, MESSAGE)
+
+
+def test_a_third_site_cannot_claim_a_ciphertext_by_signing_it():
+    claimed = MESSAGE[:-64].replace(EAST.public, OTHER.public)
+    signature = Ed25519PrivateKey.from_private_bytes(OTHER_PRIVATE[32:]).sign(claimed)
+    with pytest.raises(EnvelopeInvalid):
+        WEST.open(OTHER.public, REQUEST, claimed + signature)
+
+
+def test_a_public_key_of_low_order_is_rejected():
+    with pytest.raises(EnvelopeInvalid):
+        EAST.seal(bytes(KEYS_BYTES), REQUEST, b"")

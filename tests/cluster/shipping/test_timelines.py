@@ -1,0 +1,59 @@
+"""Timelines decide which site is the primary, and which writes have survived."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongroom_cluster.history import CommittedEntry
+from strongroom_cluster.shipping.timelines import (
+    Position,
+    Timeline,
+    build_position,
+    find_surviving_position,
+    has_write,
+    is_switchover,
+)
+
+FIRST = Timeline(1, Position("a", 5))
+FORCED = Timeline(2, Position("b", 70), Position("a", 40), is_exact=False)
+PLANNED = Timeline(2, Position("b", 70), Position("a", 40))
+
+timelines = st.builds(Timeline, st.integers(1, 3), st.builds(Position, st.sampled_from("abc")))
+
+
+@given(timelines, timelines)
+def test_exactly_one_of_two_different_timelines_wins(one, other):
+    assert one.supersedes(other) + other.supersedes(one) == (one != other)
+
+
+def test_a_position_matches_only_the_entry_that_it_was_taken_from():
+    position = build_position("a", CommittedEntry(7, 2, b"one"))
+    assert position.matches(CommittedEntry(7, 2, b"one"))
+    assert position.matches(CommittedEntry(7, 2, None))
+    assert not position.matches(CommittedEntry(7, 2, b"two"))
+    assert not position.matches(CommittedEntry(7, 3, b"one"))
+
+
+def test_only_an_exact_promotion_from_the_latest_timeline_is_a_switchover():
+    assert is_switchover([FIRST], [FIRST, PLANNED])
+    assert not is_switchover([FIRST], [FIRST, FORCED])
+    assert not is_switchover([FIRST, Timeline(2, Position("a", 41), Position("a", 41))], [FIRST, PLANNED])
+
+
+def test_a_site_loses_everything_after_its_earliest_abandoned_entry():
+    assert find_surviving_position("a", [FIRST], [FIRST, FORCED]) == Position("a", 40)
+    rival = Timeline(2, Position("a", 45), Position("a", 45), is_exact=False)
+    assert find_surviving_position("a", [FIRST, rival], [FIRST, FORCED]) == Position("a", 40)
+    assert find_surviving_position("b", [FIRST, FORCED], [FIRST, rival]) == Position("b", 70)
+    assert find_surviving_position("c", [FIRST], [FIRST, FORCED]) is None
+
+
+def test_an_index_of_another_site_is_present_unless_it_was_lost_or_is_not_applied_yet():
+    history, applied = [FIRST, FORCED, Timeline(3, Position("a", 90), Position("b", 80))], Position("a", 95)
+    assert [index for index in (1, 40, 41, 90, 91, 95, 96) if has_write(history, applied, "a", index)] == [
+        1,
+        40,
+        91,
+        95,
+    ]
+    assert [index for index in (71, 80, 81) if has_write(history, applied, "b", index)] == [71, 80]
+    assert not has_write(history, applied, "c", 1)

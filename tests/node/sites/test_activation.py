@@ -1,0 +1,110 @@
+"""A link is created once, by the holder of its token. A rejection names its cause and changes nothing."""
+
+import msgspec
+import pytest
+
+from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.messages import Announce, LinkRequest, LinkResponse, decode_token, encode_token
+
+pytestmark = pytest.mark.integration
+
+
+async def assert_rejected(pair, path, site, token, cause, **data):
+    def read_state():
+        return [(each.read_records(), each.core.replication.store.state) for each in pair.sites]
+
+    before = read_state()
+    with pytest.raises(BadRequest, match=cause):
+        await pair.follow(path, site, token, **data)
+    assert read_state() == before
+
+
+async def test_a_wrong_expired_revoked_or_reused_token_is_rejected(pair, monkeypatch):
+    east, west = pair.east, pair.west
+    await east.dr("primary/enable")
+    token, revoked = await pair.issue_token(east), await pair.issue_token(east, "revoked")
+    await east.dr("primary/revoke-secondary", id="revoked")
+    wrong_secret = encode_token(msgspec.structs.replace(decode_token(token), secret=bytes(32)))
+    await assert_rejected(pair, "enable", west, "hvs.nonsense", "not an activation token")
+    await assert_rejected(pair, "enable", west, token[:-9], "not an activation token")
+    await assert_rejected(pair, "enable", west, wrong_secret, "token is invalid")
+    await assert_rejected(pair, "enable", west, revoked, "was revoked")
+    await assert_rejected(pair, "enable", west, token, "must be an http", primary_api_addr="east:8200")
+    await assert_rejected(pair, "enable", west, token, "must hold PEM", ca_file=__file__)
+    with monkeypatch.context() as later:
+        now = east.core.now()
+        later.setattr(east.core, "now", lambda: now + 1801)
+        await assert_rejected(pair, "enable", west, token, "has expired")
+    await pair.follow("enable", west, f"\ufeff{token[:50]}\r\n{token[50:]}\n")
+    await pair.converge(east, west)
+    await assert_rejected(pair, "enable", await pair.add_site("north"), token, "already been used")
+
+
+async def test_a_cluster_with_data_needs_force_and_the_token_stays_unused(pair):
+    await pair.east.dr("primary/enable")
+    token = await pair.issue_token(pair.east)
+    await pair.west.ask("update", "sys/policies/acl/own", policy='path "a" { capabilities = ["read"] }')
+    await assert_rejected(pair, "enable", pair.west, token, "has policies.*force")
+    await pair.west.ask("update", "sys/mounts/own", type="kv")
+    await assert_rejected(pair, "enable", pair.west, token, 'the mount "own/".*force')
+    await pair.follow("enable", pair.west, token, force=True)
+    await pair.converge(pair.east, pair.west)
+
+
+async def test_a_secondary_does_not_follow_a_foreign_cluster(pair):
+    await pair.link()
+    foreign = await pair.add_site("north")
+    await foreign.dr("primary/enable")
+    await assert_rejected(pair, "update-primary", pair.west, await pair.issue_token(foreign), "foreign cluster")
+
+
+async def test_a_revoked_secondary_gets_neither_writes_nor_the_next_key(pair):
+    await pair.link()
+    await pair.east.dr("primary/revoke-secondary", id="west")
+    await pair.east.ask("update", "kv/data/later", data={"a": "b"})
+    await pair.until(lambda: "revoked" in pair.west.core.replication.context.problem)
+    assert [site.store.barrier.keyring.status().term for site in pair.sites] == [2, 1]
+    assert not any(b"later" in key for key in pair.west.read_records())
+
+
+async def test_a_recorded_request_is_not_executed_again(pair):
+    await pair.link()
+    context = pair.west.core.replication.context
+    [link] = context.store.state.links.values()
+    keys = context.load_keys(link.private_keys)
+
+    def seal(ticket):
+        request = LinkRequest(b"nonce", ticket, context.build_view(), Announce())
+        return keys.seal(link.peer_keys, REQUEST, msgspec.msgpack.encode(request))
+
+    async def send(message):
+        response = await pair.east.core.replication.handle_link_message(message)
+        return msgspec.msgpack.decode(keys.open(link.peer_keys, RESPONSE, response.body), type=LinkResponse)
+
+    recorded = seal((await send(seal(b""))).ticket)
+    assert (await send(recorded)).view is not None
+    assert (await send(recorded)).body.needs_ticket
+    for message in (b"", recorded[:-1] + bytes([recorded[-1] ^ 1])):
+        with pytest.raises(BadRequest):
+            await send(message)
+
+
+async def test_replication_needs_its_format_on_all_nodes(pair, monkeypatch):
+    await pair.east.dr("primary/enable")
+    token = await pair.issue_token(pair.east)
+    monkeypatch.setattr(pair.west.core.replication.context, "_cluster_reads", lambda number: number <= 2)
+    await assert_rejected(pair, "enable", pair.west, token, "upgrade all of them")
+    assert "upgrade all of them" in await pair.west.reject_dr("primary/enable")
+
+
+async def test_a_secondary_on_an_older_format_holds_back_the_primary(pair, monkeypatch):
+    monkeypatch.setattr(SiteContext, "cluster_format", 3)
+    await pair.link()
+    primary = pair.east.core.replication.context
+    monkeypatch.setattr(primary, "_cluster_reads", lambda number: number <= 4)
+    view = pair.east.store.barrier.whole
+    assert (view.all_read(3), view.all_read(4)) == (True, False)
+    monkeypatch.setattr(SiteContext, "cluster_format", 4)
+    await pair.until(lambda: view.all_read(4))

@@ -1,0 +1,167 @@
+"""A secondary serves reads within its staleness bound, and changes neither shared records nor external systems."""
+
+import asyncio
+import json
+import socket
+from contextlib import suppress
+
+import pytest
+from support.catalog import list_paths, mount_everything
+from support.fake_rabbitmq import running_rabbitmq
+
+from strongroom_node.ha.index_header import format_index_header
+from strongroom_node.sdk.errors import NoActiveNode, PreconditionFailed, RedirectToActive, RequestError
+from strongroom_node.sites import gate
+from strongroom_node.usage.totals import decode_chunk
+from strongroom_storage.errors import WriteFenced
+
+pytestmark = pytest.mark.integration
+
+
+async def test_without_serve_reads_a_secondary_serves_only_its_own_paths(pair):
+    await pair.link(serve_reads=False)
+    for operation, path in (("read", "kv/config"), ("update", "kv/data/a"), ("read", "sys/generate-root/attempt")):
+        assert str(await pair.west.refusal(operation, path)) == "path disabled in replication DR secondary mode"
+    assert (await pair.west.read("sys/ha-status"))["nodes"]
+    assert pair.west.core.health()["replication_dr_mode"] == "secondary"
+
+
+async def test_reads_and_key_operations_are_served_and_writes_are_redirected(pair):
+    east, west = pair.east, pair.west
+    await east.ask("update", "sys/mounts/transit", type="transit")
+    await east.ask("update", "transit/keys/k")
+    ciphertext = (await east.write("transit/encrypt/k", plaintext="aGk="))["ciphertext"]
+    limited = (await east.ask("update", "auth/token/create", num_uses=3)).auth.client_token
+    await pair.link()
+    assert (await west.write("transit/decrypt/k", ciphertext=ciphertext))["plaintext"] == "aGk="
+    for operation, path, more in (
+        ("update", "kv/data/a", {"data": {}}),
+        ("update", "transit/encrypt/new", {"plaintext": "aGk="}),
+        ("read", "kv/config", {"token": limited}),
+    ):
+        error = await west.refusal(operation, path, **more)
+        assert isinstance(error, RedirectToActive)
+        assert error.address == east.address
+
+
+async def test_a_new_token_works_at_once_also_in_a_namespace(pair):
+    await pair.link()
+    await pair.east.ask("update", "sys/namespaces/team")
+    await pair.converge(pair.east, pair.west)
+    for prefix in ("", "team/"):
+        token = (await pair.east.ask("update", prefix + "auth/token/create", policies=["default"])).auth.client_token
+        assert (await pair.west.read(prefix + "auth/token/lookup-self", token=token))["policies"] == ["default"]
+
+
+async def test_reads_stop_at_the_bound_and_after_a_restart_until_a_pull_returns(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    await west.dr("secondary/config", max_staleness=2)
+    await east.ask("update", "kv/data/a", data={"value": "old"})
+    await pair.converge(east, west)
+    await pair.partition()
+    await east.ask("update", "kv/data/a", data={"value": "new"})
+    await asyncio.sleep(2)
+    assert isinstance(await west.refusal("read", "kv/data/a"), NoActiveNode)
+    await west.dr("secondary/config", max_staleness=3600)
+    assert (await west.read("kv/data/a"))["data"] == {"value": "old"}
+    await west.stop()
+    await west.start()
+    assert isinstance(await west.refusal("read", "kv/data/a"), NoActiveNode)
+    pair.is_partitioned = False
+    await pair.converge(east, west)
+    assert (await west.read("kv/data/a"))["data"] == {"value": "new"}
+
+
+async def test_a_read_is_never_older_than_the_index_that_it_presents(pair, monkeypatch):
+    east, west = pair.east, pair.west
+    await pair.link()
+
+    async def write(value):
+        await east.ask("update", "kv/data/a", data={"value": value})
+        return {"X-Vault-Index": format_index_header(east.core.parts.settings.cluster_id(), east.store.applied_index)}
+
+    monkeypatch.setattr(gate, "INDEX_TIMEOUT_SECONDS", 60)
+    for value in "abc":
+        replicated = await write(value)
+        assert (await west.read("kv/data/a", headers=replicated))["data"] == {"value": value}
+    monkeypatch.setattr(gate, "INDEX_TIMEOUT_SECONDS", 0.05)
+    await pair.partition()
+    lost = await write("lost")
+    assert isinstance(await west.refusal("read", "kv/data/a", headers=lost), PreconditionFailed)
+    await west.dr("secondary/promote", force=True)
+    assert isinstance(await west.refusal("read", "kv/data/a", headers=lost), PreconditionFailed)
+    assert (await west.read("kv/data/a", headers=replicated))["data"] == {"value": "c"}
+
+
+async def test_a_watch_reports_a_change_when_its_client_switches_sites(pair):
+    await pair.east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.link()
+    offsets = {site.core.parts.watchers.site_offset for site in pair.sites}
+    for site in pair.sites:
+        chunks = (await site.ask("update", "sys/watch", paths={"kv/data/a": None})).stream.pieces
+        body = b"".join([chunk async for chunk in chunks])
+        chunks.close()
+        assert min(offsets) <= json.loads(body)["data"]["changed"]["kv/data/a"] < 2**53
+    assert min(offsets) >= 2**40
+
+
+async def test_reads_on_a_secondary_are_counted_by_the_primary(pair):
+    east, west = pair.east, pair.west
+    await east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.link()
+    await east.core.usage.flush()
+    await pair.partition()
+    await west.dr("secondary/config", max_staleness=3600)
+    await west.read("kv/data/a")
+    pair.is_partitioned = False
+    await pair.converge(east, west)
+    assert await west.core.usage.flush()
+    chunks = (east.store.barrier.read(key) for key in east.read_records() if key.startswith(b"counters/requests/"))
+    counted = [counter for chunk in chunks for counter in decode_chunk(chunk)]
+    assert any("kv/data/a" in repr(counter) and "read" in repr(counter) for counter in counted)
+    await pair.converge(east, west)
+
+
+async def test_no_declared_path_changes_a_shared_record_or_calls_an_external_system(pair, monkeypatch):
+    east, west = pair.east, pair.west
+    await east.ask("update", "sys/remount", body={"from": "kv", "to": "secret"})
+    await mount_everything(east)
+    await east.ask("update", "sys/mounts/accounts", type="accounts")
+    await east.ask("read", "accounts/creds")
+    with running_rabbitmq() as rabbitmq:
+        await east.ask("update", "rabbitmq/config/connection", **rabbitmq.connection)
+        await east.ask("update", "rabbitmq/roles/123456789012", tags="management")
+        await pair.link()
+        await west.dr("secondary/config", max_staleness=3600)
+        await pair.partition()
+        before, accounts, requests = west.read_records(), set(pair.accounts.existing), len(rabbitmq.asked)
+        connections = []
+        monkeypatch.setattr(socket.socket, "connect", lambda _socket, address: connections.append(address))
+        for url, declaration in list(list_paths(west)):
+            if not url.startswith(CHANGES_THE_NODE):
+                for operation in declaration.handlers:
+                    with suppress(RequestError):
+                        await west.ask(operation.value.replace("create", "update"), url)
+        assert (connections, len(rabbitmq.asked), pair.accounts.existing) == ([], requests, accounts)
+    assert west.read_records() == before
+
+
+CHANGES_THE_NODE = (
+    *("sys/replication/dr/secondary/promote", "sys/replication/dr/secondary/disable"),
+    *("sys/seal", "sys/step-down", "sys/pprof", "sys/monitor", "sys/loggers"),
+)
+
+
+async def test_only_the_primary_runs_the_work_that_acts_on_external_systems(pair):
+    await pair.link()
+    duties = ("expiration", "namespaces", "periodic", "maintenance", "usage")
+    for primary, secondary in ((pair.east, pair.west), (pair.west, pair.east)):
+        await pair.until(lambda primary=primary: "expiration" in primary.core.duties)
+        await pair.until(lambda secondary=secondary: "site receiver" in secondary.core.duties)
+        assert [name for name in duties if name in secondary.core.duties] == []
+        with pytest.raises(WriteFenced):
+            await secondary.core.parts.node.require_primary()
+        await primary.dr("primary/demote")
+        await secondary.dr("secondary/promote")
+        await pair.converge(secondary, primary)

@@ -1,0 +1,127 @@
+"""Replication between clusters of server processes: standbys, workers, killed leaders, and mixed storages."""
+
+import json
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from uuid import uuid4
+
+import pytest
+from support.cluster import PATIENT, SHAMIR, Cluster
+from support.conda import find_program
+from support.database_cluster import DatabaseCluster
+from support.server import BINARY, clean_environment
+from support.sites import DR, running_sites
+
+pytestmark = pytest.mark.integration
+
+NAME, VALUE = "payroll-database", "correct-horse-battery"
+
+
+def write(sites, site, name):
+    """Write a secret, retrying while the site elects a leader."""
+    site.wait(lambda: sites.call(site, f"kv/{name}", {"value": VALUE}).status == 204, f"{name} is written")
+
+
+def list_names(sites, site):
+    replies = []
+    site.wait(lambda: replies.append(sites.call(site, "kv/", method="LIST")) or replies[-1].status == 200, "a list")
+    return set(replies[-1].data["keys"])
+
+
+def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothing_leaks(tmp_path):
+    east, west = (Cluster(tmp_path / name, seal=SHAMIR, environment=PATIENT) for name in ("east", "west"))
+    with running_sites(east, west) as sites:
+        for relay in sites.relays.values():
+            relay.is_recording = True
+        sites.succeed(east, "sys/mounts/kv", {"type": "kv"})
+        write(sites, east, NAME)
+        sites.succeed(west, DR + "secondary/config", {"serve_reads": True})
+        sites.link()
+        for node in west:
+            west.wait(lambda node=node: west.health(node) == 473, f"{node.name} serves reads")
+            assert node.ask("GET", "sys/health?standbyok").status in {472, 473}
+            redirect = node.ask("POST", "kv/a?b=c", {}, sites.token)
+            assert (redirect.status, redirect.headers["Location"]) == (307, sites.relays[east].address + "/v1/kv/a?b=c")
+        sites.succeed(east, "sys/rotate")
+        sites.set_partitioned(True)
+        write(sites, east, "partitioned")
+        east.kill(sites.find_active(east))
+        write(sites, east, "new-leader")
+        sites.set_partitioned(False)
+        west.kill(sites.find_active(west))
+        write(sites, east, f"{NAME}-2")
+        sites.wait_until_current(east, west)
+        assert list_names(sites, west) == {NAME, "partitioned", "new-leader", f"{NAME}-2"}
+        assert sites.read_status(west)["copies"] == 1
+        assert sites.switch_over(east, west)["exact"]
+        write(sites, west, "switched")
+        sites.wait_until_current(west, east)
+        assert [east.health(node) for node in east.running()] == [472, 472]
+
+    traffic = b"".join(relay.traffic for relay in sites.relays.values())
+    assert b"/v1/sys/replication/dr/link" in traffic
+    assert not [text for text in (NAME, VALUE, sites.token) if text.encode() in traffic]
+    for node in (*east, *west):
+        assert not [text for text in (VALUE, sites.token, "Traceback", *east.shares, *west.shares) if text in node.log]
+        assert not [file for file in node.data.rglob("*.log") if VALUE.encode() in file.read_bytes()]
+
+
+@pytest.mark.parametrize("count", [200, pytest.param(20_000, marks=pytest.mark.slow)])
+def test_a_first_copy_under_writes_goes_from_raft_to_postgresql_and_back(tmp_path, postgres, count):
+    east = Cluster(tmp_path / "east", 1, environment=PATIENT)
+    west = DatabaseCluster(tmp_path / "west", postgres.url, 1, table=f"vault_{uuid4().hex}")
+    with running_sites(east, west) as sites, ThreadPoolExecutor(16) as threads:
+        sites.succeed(east, "sys/mounts/kv", {"type": "kv"})
+        list(threads.map(lambda number: write(sites, east, f"before-{number}"), range(count)))
+        names = {f"before-{number}" for number in range(count)}
+
+        def write_during(site, work):
+            running = threads.submit(work)
+            while not running.done() and len(names) < 2 * count:
+                names.add(name := f"during-{len(names)}")
+                write(sites, site, name)
+            running.result()
+
+        write_during(east, sites.link)
+        sites.wait_until_current(east, west)
+        sites.succeed(west, DR + "secondary/promote", {"force": True})
+        sites.wait_for_state(east, "fenced")
+        activation = sites.issue_token(west, east, "east")
+        write_during(west, lambda: sites.succeed(east, DR + "secondary/update-primary", activation))
+        write_during(west, lambda: sites.wait_until_current(west, east))
+        assert sites.switch_over(west, east)["exact"]
+        assert list_names(sites, east) == names
+        assert [sites.read_status(site)["copies"] for site in (east, west)] == [1, 1]
+        assert not [node for node in (*east, *west) if "vault is sealed" in node.log]
+
+
+def test_the_cli_generates_an_operation_token_and_promotes_with_it(tmp_path):
+    run_operation_token_commands(tmp_path, BINARY)
+
+
+@pytest.mark.slow
+def test_vaults_cli_generates_an_operation_token_and_promotes_with_it(tmp_path):
+    run_operation_token_commands(tmp_path, find_program("vault", "vault"))
+
+
+def run_operation_token_commands(tmp_path, binary):
+    west = Cluster(tmp_path / "west", 1, seal=SHAMIR, plan=(1, 1))
+    with running_sites(Cluster(tmp_path / "east", 1), west) as sites:
+        sites.link()
+        address = west["n0"].address
+        environment = clean_environment(
+            tmp_path, {"VAULT_ADDR": address, "VAULT_FORMAT": "json", "CHECKPOINT_DISABLE": "1"}
+        )
+
+        def run(*words):
+            result = subprocess.run([binary, *words], env=environment, capture_output=True, timeout=120, check=True)
+            return json.loads(result.stdout)
+
+        assert not run("status")["sealed"]
+        command = ("operator", "generate-root", "-dr-token")
+        attempt = run(*command, "-init")
+        encoded = run(*command, f"-nonce={attempt['nonce']}", west.shares[0])["encoded_token"]
+        token = run(*command, f"-decode={encoded}", f"-otp={attempt['otp']}")["token"]
+        assert run("operator", "raft", "list-peers", f"-dr-token={token}")["data"]["config"]["servers"]
+        sites.succeed(sites.east, DR + "primary/demote")
+        assert run("write", DR + "secondary/promote", f"dr_operation_token={token}")["data"]["exact"]

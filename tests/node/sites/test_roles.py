@@ -1,0 +1,201 @@
+"""A switchover loses nothing. After a forced promotion the old primary is fenced, and its losses are reported."""
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from strongroom_cluster.errors import LogTruncated
+from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
+from strongroom_node.sites import announcer
+
+pytestmark = pytest.mark.integration
+
+LOST = "sys/replication/dr/lost"
+RULES = 'path "*" { capabilities = ["read", "update", "sudo"] }'
+
+
+async def create_token(site, parent=None, **data):
+    return (await site.ask("update", "auth/token/create", token=parent, policies=["p"], **data)).auth.client_token
+
+
+async def reconnect(pair, primary):
+    """End the partition, and return the loss report once the new primary has it."""
+    pair.is_partitioned = False
+    await pair.until(lambda: primary.core.replication.store.state.merged_report)
+    return await primary.read(LOST)
+
+
+async def test_five_switchovers_under_writes_lose_nothing_and_need_no_copy(pair):
+    await pair.link()
+    versions, is_done = [], False
+
+    async def write(site):
+        while not is_done:
+            with suppress(BadRequest, RedirectToActive):
+                versions.append((await site.ask("update", "kv/data/counter", data={"a": "b"})).data["version"])
+            await asyncio.sleep(0.002)
+
+    writers = [asyncio.create_task(write(site)) for site in pair.sites * 2]
+    primary, secondary = pair.sites
+    try:
+        for _ in range(5):
+            await pair.until(lambda count=len(versions): len(versions) > count + 3)
+            await primary.dr("primary/demote")
+            report = (await secondary.dr("secondary/promote")).data
+            assert (report["exact"], report["changes"]) == (True, [])
+            primary, secondary = secondary, primary
+            await pair.until(lambda secondary=secondary: secondary.phase == "stream-wals")
+    finally:
+        is_done = True
+        await asyncio.gather(*writers)
+    await pair.converge(primary, secondary)
+    # A lost write, or two sites that acknowledge writes, would issue a version twice.
+    assert sorted(versions) == list(range(1, len(versions) + 1))
+    assert (await primary.read("kv/metadata/counter"))["current_version"] == len(versions)
+    statuses = [await site.read("sys/replication/dr/status") for site in pair.sites]
+    assert [(status["timeline"], status["copies"]) for status in statuses] == [(6, 0), (6, 1)]
+
+
+async def test_a_promotion_that_could_lose_writes_needs_force(pair):
+    await pair.link()
+    assert "demote it first" in await pair.west.reject_dr("secondary/promote")
+    assert "only a secondary" in await pair.east.reject_dr("secondary/promote")
+    await pair.east.dr("primary/demote")
+    assert "set force" in await pair.east.reject_dr("secondary/promote")
+    await pair.east.dr("secondary/promote", force=True)
+    await pair.east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.converge(pair.east, pair.west)
+    status = await pair.west.read("sys/replication/dr/status")
+    assert (status["timeline"], status["copies"]) == (2, 1)
+
+
+async def test_the_report_equals_the_lost_writes_and_the_old_primary_can_fail_back(pair):
+    east, west = pair.east, pair.west
+    await east.ask("update", "sys/namespaces/team")
+    for mount in ("team/sys/mounts/kv", "sys/mounts/gone"):
+        await east.ask("update", mount, type="kv")
+    for path in ("kv/data/kept", "kv/data/deleted", "gone/a"):
+        await east.ask("update", path, data={"a": "b"})
+    await pair.link()
+    await pair.partition()
+    await east.ask("update", "kv/data/new", data={"password": "hunter2"})
+    await east.ask("delete", "kv/metadata/deleted")
+    await east.ask("update", "team/kv/x", a="b")
+    await east.ask("update", "sys/policies/acl/p", policy=RULES)
+    await east.ask("delete", "sys/mounts/gone")
+    await create_token(east)
+    promoted = (await west.dr("secondary/promote")).data
+    assert (promoted["exact"], promoted["changes"]) == (False, [])
+    report = await reconnect(pair, west)
+    assert report["exact"]
+    assert report["last_index"] == promoted["last_index"]
+    assert {change["path"]: change["operation"] for change in report["changes"]} == {
+        "gone/a": "deleted",
+        "kv/deleted": "deleted",
+        "kv/new": "written",
+        "sys/mounts/gone": "deleted",
+        "sys/policies/acl/p": "written",
+        "team/kv/x": "written",
+    }
+    assert east.phase == "fenced"
+    assert "path disabled" in str(await east.refusal("read", "kv/data/kept"))
+    await pair.until(lambda: not west.core.replication.store.state.needs_resend)
+    await pair.follow("update-primary", east, await pair.issue_token(west, "east"))
+    await pair.converge(west, east)
+    assert Path((await east.read(LOST))["snapshot"]).stat().st_mode & 0o777 == 0o600
+    await west.dr("primary/demote")
+    assert (await east.dr("secondary/promote")).data["exact"]
+    await pair.converge(east, west)
+
+
+async def test_lost_revocations_take_effect_and_no_external_account_is_orphaned(pair):
+    east, west = pair.east, pair.west
+    await east.ask("update", "sys/policies/acl/p", policy=RULES)
+    await east.ask("update", "sys/mounts/accounts", type="accounts")
+    revoked, orphaning, untouched = [await create_token(east) for _ in range(3)]
+    child, orphan = await create_token(east, revoked), await create_token(east, orphaning)
+    kept, revoked_lease = [(await east.ask("read", "accounts/creds")).secret.lease_id for _ in range(2)]
+    await pair.link()
+    await pair.partition()
+    await east.ask("update", "auth/token/revoke", body={"token": revoked})
+    await east.ask("update", "auth/token/revoke-orphan", body={"token": orphaning})
+    await east.ask("update", "sys/leases/revoke", lease_id=revoked_lease)
+    await east.ask("read", "accounts/creds")
+    await west.dr("secondary/promote", force=True)
+    later_child = await create_token(west, revoked)
+    await reconnect(pair, west)
+    tokens = (revoked, child, later_child, orphaning, orphan, untouched)
+    assert [west.core.parts.tokens.lookup(token) is not None for token in tokens] == [False] * 4 + [True] * 2
+    await pair.until(lambda: pair.accounts.existing == {kept})
+    await pair.until(lambda: west.core.parts.leases.get_stored(revoked_lease) is None)
+
+
+async def test_a_token_that_expired_at_the_old_primary_stays_valid_where_it_was_renewed(pair):
+    east, west = pair.east, pair.west
+    await east.ask("update", "sys/policies/acl/p", policy=RULES)
+    parent = await create_token(east, ttl=3600)
+    child = await create_token(east, parent, ttl=86400)
+    await pair.link()
+    await pair.partition()
+    await west.dr("secondary/promote", force=True)
+    await west.ask("update", "auth/token/renew", body={"token": parent}, increment=86400)
+    east.skew_seconds = 7200
+    east.core.parts.expiration.wake()
+    await pair.until(lambda: not any(b"token/parent/" in key for key in east.read_records()))
+    await reconnect(pair, west)
+    assert all(west.core.parts.tokens.lookup(token) is not None for token in (parent, child))
+
+
+async def test_without_its_log_the_old_primary_reports_writes_but_is_not_exact(pair, monkeypatch):
+    await pair.link()
+    await pair.partition()
+    await pair.east.ask("update", "kv/data/new", data={"a": "b"})
+
+    async def read_nothing(*_arguments):
+        raise LogTruncated("compacted")
+
+    monkeypatch.setattr(pair.east.store.history, "read_after", read_nothing)
+    await pair.west.dr("secondary/promote", force=True)
+    report = await reconnect(pair, pair.west)
+    assert (report["exact"], report["changes"]) == (False, [{"path": "kv/new", "operation": "written"}])
+
+
+async def test_an_old_primary_that_restarts_within_reach_of_the_new_one_acknowledges_nothing(pair, monkeypatch):
+    east, west = pair.east, pair.west
+    await pair.link()
+    await east.stop()
+    monkeypatch.setattr(announcer, "ANNOUNCE_INTERVAL_SECONDS", 3600)  # so that only the startup query can fence it
+    monkeypatch.setattr(announcer, "STARTUP_TIMEOUT_SECONDS", 60)
+    monkeypatch.setattr(announcer.Announcer, "run", lambda _announcer: asyncio.sleep(0))
+    await west.dr("secondary/promote")
+    before, starting = west.read_records(), asyncio.create_task(east.start())
+    await asyncio.sleep(0)
+    while not starting.done():
+        assert isinstance(await east.refusal("update", "kv/data/a", data={"a": "b"}), RequestError)
+        await asyncio.sleep(0)
+    await starting
+    assert east.phase == "fenced"
+    assert east.read_records() == before
+
+
+async def test_of_two_sites_that_were_both_promoted_exactly_one_is_fenced(pair):
+    await pair.link()
+    await pair.partition()
+    await pair.east.dr("primary/demote")
+    for site in pair.sites:
+        await site.dr("secondary/promote", force=True)
+        await site.ask("update", f"kv/data/{site.folder.name}", data={"a": "b"})
+    winner, loser = sorted(pair.sites, key=lambda site: site.core.parts.settings.cluster_id())
+    report = await reconnect(pair, winner)
+    assert (winner.phase, loser.phase) == ("running", "fenced")
+    assert report["changes"] == [{"path": f"kv/{loser.folder.name}", "operation": "written"}]
+
+
+async def test_a_disabled_secondary_keeps_its_data_and_accepts_writes(pair):
+    await pair.east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.link()
+    await pair.west.dr("secondary/disable")
+    assert (await pair.west.ask("update", "kv/data/a", data={"a": "c"})).data["version"] == 2
+    assert await pair.west.read("sys/replication/dr/status") == {"mode": "disabled"}

@@ -1,0 +1,144 @@
+"""A secondary has the primary's shared records under its own seal, and keeps up across restarts and restores."""
+
+import asyncio
+import base64
+import shutil
+
+import pytest
+from support.raft_node import Body
+
+from strongroom_node.sites import sender
+from strongroom_node.sites.link_client import LinkClient
+
+pytestmark = pytest.mark.integration
+
+
+async def rekey(site):
+    nonce = (await site.ask("update", "sys/rekey/init", secret_shares=1, secret_threshold=1)).data["nonce"]
+    site.node.share = (await site.ask("update", "sys/rekey/update", key=site.share, nonce=nonce)).data["keys_base64"][0]
+
+
+async def save_snapshot(site):
+    chunks = (await site.ask("read", "sys/storage/raft/snapshot")).stream.pieces
+    return b"".join([chunk async for chunk in chunks])
+
+
+async def test_a_restarted_secondary_unseals_with_its_own_shares_after_key_changes_at_both_sites(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    await east.ask("update", "sys/rotate")
+    await rekey(east)
+    await east.ask("update", "kv/data/a", data={"value": "1"})
+    await pair.converge(east, west)
+    await rekey(west)
+    await west.stop()
+    await east.ask("update", "sys/rotate")
+    await east.ask("update", "kv/data/a", data={"value": "2"})
+    await west.start()
+    await pair.converge(east, west)
+    assert (await west.read("kv/data/a"))["data"] == {"value": "2"}
+    assert west.store.barrier.keyring.status().term == 4
+    assert west.store.barrier.keys.root_key() != east.store.barrier.keys.root_key()
+    assert (await west.read("sys/replication/dr/status"))["copies"] == 1
+
+
+async def test_no_local_record_leaves_the_primary(pair, monkeypatch):
+    bodies, call = [], LinkClient.call
+
+    async def record(*arguments):
+        response = await call(*arguments)
+        bodies.append(b"".join(getattr(response[0], "commands", ())) + getattr(response[0], "data", b""))
+        return response
+
+    monkeypatch.setattr(LinkClient, "call", record)
+    await pair.link()
+    await rekey(pair.east)
+    await pair.issue_token(pair.east, "another")
+    await pair.converge(pair.east, pair.west)
+    shipped = b"".join(bodies)
+    assert b"token/batch-key" in shipped
+    assert [key for key in pair.east.read_records(is_shared=False) if key in shipped] == []
+
+
+async def test_a_copy_of_many_parts_under_writes_converges(pair, monkeypatch):
+    monkeypatch.setattr(sender, "COPY_PART_BYTES", 1)
+    for number in range(6):
+        await pair.east.ask("update", f"kv/data/{number}", data={"value": "x" * 200_000})
+    linking = asyncio.create_task(pair.link())
+    while pair.west.phase != "stream-wals" and not linking.done():
+        await pair.east.ask("update", "kv/data/changing", data={"value": "y"})
+        await asyncio.sleep(0.01)
+    await linking
+    assert (await pair.west.read("sys/replication/dr/status"))["copies"] == 1
+
+
+async def test_a_restore_on_the_primary_keeps_the_link_and_causes_a_copy(pair):
+    east, west = pair.east, pair.west
+    snapshot = await save_snapshot(east)
+    await pair.link()
+    await east.ask("update", "sys/rotate")
+    await east.ask("update", "kv/data/undone", data={"a": "b"})
+    await pair.converge(east, west)
+    await east.ask("update", "sys/storage/raft/snapshot", upload=Body(snapshot))
+    await pair.converge(east, west)
+    assert (await west.read("sys/replication/dr/status"))["copies"] == 2
+    assert not any(b"undone" in key for key in west.read_records())
+    assert "path disabled" in str(await west.refusal("update", "sys/storage/raft/snapshot", upload=Body(snapshot)))
+
+
+async def test_a_cluster_that_restores_a_sites_snapshot_does_not_get_its_links(pair):
+    await pair.link()
+    north = await pair.add_site("north")
+    await north.ask("update", "sys/storage/raft/snapshot-force", upload=Body(await save_snapshot(pair.east)))
+    assert north.store.backend.get(b"core/config/site") is None
+
+
+async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    await east.stop()
+    shutil.copytree(east.folder, pair.folder / "backup")
+    await east.start()
+    await east.ask("update", "kv/data/kept", data={"a": "b"})
+    await pair.converge(east, west)
+    await pair.partition()
+    await east.stop()
+    shutil.rmtree(east.folder)
+    shutil.move(pair.folder / "backup", east.folder)
+    pair.is_partitioned, records = False, west.read_records()
+    await west.stop()
+    await asyncio.gather(east.start(), west.start())
+    for _ in range(5):
+        await east.ask("update", "kv/data/other", data={"a": "b"})
+    await pair.until(lambda: west.phase == "diverged")
+    assert "has lost entries" in (await west.read("sys/replication/dr/status"))["last_error"]
+    assert west.read_records() == records
+    await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
+    await pair.converge(east, west)
+    assert (await west.read("sys/replication/dr/lost"))["snapshot"].endswith(".snap")
+
+
+async def test_key_holders_of_the_secondary_get_a_token_for_its_replication_paths_only(pair):
+    await pair.link()
+    west, path = pair.west, "sys/replication/dr/secondary/generate-operation-token/"
+    assert "not a DR secondary" in str(await pair.east.refusal("update", path + "attempt", token=""))
+    attempt = (await west.ask("update", path + "attempt", token="")).data
+    encoded = (await west.ask("update", path + "update", token="", key=west.share, nonce=attempt["nonce"])).data
+    masked = base64.b64decode(encoded["encoded_token"] + "==")
+    token = bytes(a ^ b for a, b in zip(masked, attempt["otp"].encode(), strict=True)).decode()
+    assert (await west.read("sys/storage/raft/configuration", token=token))["config"]["servers"]
+    for denied in ("kv/config", "sys/storage/raft/snapshot", "sys/key-status"):
+        assert "invalid token" in str(await west.refusal("read", denied, token=token))
+    assert "invalid token" in await west.reject_dr("secondary/promote", token="", dr_operation_token=token + "x")
+    await pair.east.dr("primary/demote")
+    assert (await west.dr("secondary/promote", token="", dr_operation_token=token)).data["exact"]
+    assert "invalid token" in str(await west.refusal("read", "sys/replication/dr/lost", token=token))
+
+
+async def test_metrics_show_the_role_the_position_and_the_lag(pair):
+    await pair.link()
+    east, west = (site.core.parts.metrics.render("prometheus", "").body.decode() for site in pair.sites)
+    assert "vault_replication_wal_last_dr_wal" in east
+    assert "vault_replication_lag_seconds" not in east
+    assert "vault_replication_fsm_last_remote_wal" in west
+    assert "vault_replication_lag_seconds" in west
