@@ -61,7 +61,7 @@ class Announcer:
 
     async def run(self) -> None:
         """Announce this site over every link while it is the primary or is demoted. Ends with replication."""
-        while self._store.state.phase:
+        while self._store.state.is_enabled:
             if self._store.state.phase in {Phase.RUNNING, Phase.DEMOTED}:
                 await asyncio.gather(*map(self._announce, self._store.state.active_links))
             if self._store.state.needs_resend and self._store.state.phase is Phase.RUNNING:

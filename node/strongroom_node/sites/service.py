@@ -99,7 +99,7 @@ class ReplicationService:
     def get_active_loops(self) -> Mapping[str, Loop]:
         """Return the duties of the site's role."""
         state = self.store.state
-        loops: dict[str, Loop] = {"site announcer": self._announcer.run} if state.phase else {}
+        loops: dict[str, Loop] = {"site announcer": self._announcer.run} if state.is_enabled else {}
         return loops | ({"site receiver": self.receiver.run} if state.is_secondary else {})
 
     def on_duties_stopped(self) -> None:
@@ -118,8 +118,8 @@ class ReplicationService:
 
     def _on_state_changed(self, previous: SiteState) -> None:
         state, context = self.store.state, self.context
-        context.history.retain(state.keep_log_bytes if state.phase else 0)
-        self._core.parts.watchers.site_offset = compute_site_offset(context.site_id) if state.phase else 0
+        context.history.retain(state.keep_log_bytes if state.is_enabled else 0)
+        self._core.parts.watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
         if state.is_secondary:
             self._is_secondary.set()
         else:
@@ -132,7 +132,7 @@ class ReplicationService:
             self.operation_tokens.reset()
             if state.is_secondary or previous.is_secondary:
                 self._core.on_role_changed()
-            elif state.phase and self._core.is_active and "site announcer" not in self._core.duties:
+            elif state.is_enabled and self._core.is_active and "site announcer" not in self._core.duties:
                 self._core.duties.start("site announcer", self._announcer.run)
 
     # --- other sites
@@ -168,7 +168,7 @@ class ReplicationService:
 
     async def read_status(self) -> dict[str, Any]:
         """Return the site's status. A standby includes what the active node knows, if it responds."""
-        if self.store.state.phase:
+        if self.store.state.is_enabled:
             await self._fetch_active_status()
         return status.build_status(self.context)
 

@@ -27,7 +27,7 @@ PROGRESS_KEY: Final = SITE_PREFIX + b"progress"
 class Phase(StrEnum):
     """What a site is doing: the `state` of its status. All after `RUNNING` are phases of a secondary."""
 
-    DISABLED = ""
+    DISABLED = "disabled"
     RUNNING = "running"
     COPYING = "copying"
     STREAMING = "stream-wals"
@@ -97,6 +97,11 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     operation_token_expire_time: float = 0.0
 
     @property
+    def is_enabled(self) -> bool:
+        """Return whether the site takes part in replication."""
+        return self.phase is not Phase.DISABLED
+
+    @property
     def is_secondary(self) -> bool:
         """Return whether another site writes the shared records."""
         return self.phase not in {Phase.DISABLED, Phase.RUNNING}
@@ -104,7 +109,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def mode(self) -> str:
         """Return the role in Vault's terms."""
-        return "secondary" if self.is_secondary else "primary" if self.phase else "disabled"
+        return "secondary" if self.is_secondary else "primary" if self.is_enabled else "disabled"
 
     @property
     def active_links(self) -> list[Link]:
