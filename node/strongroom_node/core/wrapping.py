@@ -204,9 +204,14 @@ class ResponseWrapper:
         return Response(wrap_info=_build_wrap_info(new, entry, renewed))
 
     def lookup(self, token: str) -> WrapRecord:
-        """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest."""
+        """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest.
+
+        Clients check the path to detect a substituted token. Any tenant can mount an engine at the same path, so the
+        path of a token from a descendant or a sibling starts with its namespace.
+        """
         if (holder := self._find_holder(token)) is not None:
-            return holder.lookup(token)
+            foreign, prefix = holder.lookup(token), self._tokens.namespace.build_prefix(holder._tokens.namespace)  # noqa: SLF001
+            return msgspec.structs.replace(foreign, creation_path=prefix + foreign.creation_path)
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None:
             raise BadRequest(INVALID_TOKEN)

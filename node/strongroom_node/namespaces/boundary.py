@@ -12,6 +12,7 @@ from strongroom_node.namespaces.ledger import CURRENT_REQUEST
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
 from strongroom_node.sdk.errors import NotFound, RequestError
+from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -25,10 +26,13 @@ CHROOT_HEADER: Final = "X-Strongroom-Chroot-Namespace"
 _CALLER_PATHS: Final = frozenset(
     {
         *(f"auth/token/{action}-self" for action in ("lookup", "renew", "revoke")),
-        *(f"sys/wrapping/{action}" for action in ("wrap", "unwrap", "rewrap", "lookup")),
+        *(f"sys/wrapping/{action}" for action in ("wrap", "unwrap", "rewrap")),
     }
 )
-"""Paths that are handled in the home of the caller's token."""
+"""Paths that are handled in the home of the caller's token.
+
+`sys/wrapping/lookup` is not among them, because its response is relative to the namespace that it addresses.
+"""
 
 _NAMING_FIELDS: Final = {
     **{f"auth/token/{action}": "token" for action in ("lookup", "renew", "revoke", "revoke-orphan")},
@@ -81,11 +85,12 @@ class Boundary:
             return await runtime.pipeline.handle(request, True)
         runtime.guard.lineage = lineage
         runtime.users += 1
-        before = CURRENT_REQUEST.set(request)
+        before, namespace_before = CURRENT_REQUEST.set(request), CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
         try:
             return await runtime.pipeline.handle(request, True)
         finally:
             CURRENT_REQUEST.reset(before)
+            CURRENT_NAMESPACE_ID.reset(namespace_before)
             runtime.release()
 
     async def _reroute(self, request: Request) -> Lineage:
@@ -100,15 +105,12 @@ class Boundary:
         home = self._store.find_by_suffix(self._tree.root.parts.wrapping.extract_token(request.token)) or ROOT_LINEAGE
         name = request.path if field is None else request.data.get(field)
         if request.path in _CALLER_PATHS or (request.path == "auth/token/lookup" and not name):
-            return home
+            return home if home.namespace in addressed.chain or _is_within_chroot(request, home) else addressed
         if not isinstance(name, str) or not name:
             return addressed
         # Without a suffix, the name is root's or is unknown. A tenant gets the same response in both cases.
         target = self._store.find_by_suffix(name) if parse_suffix(name) else home if home is ROOT_LINEAGE else None
-        chroot = request.headers.get(CHROOT_HEADER)
-        if target is None or (chroot and not target.namespace.path.startswith(chroot + "/")):
-            return addressed
-        return target
+        return target if target is not None and _is_within_chroot(request, target) else addressed
 
     # --- for the gateway, based on this node's state
 
@@ -132,3 +134,8 @@ class Boundary:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
         route, path = self.find_route(request)
         return route is not None and route.is_replayable(path, request.operation)
+
+
+def _is_within_chroot(request: Request, lineage: Lineage) -> bool:
+    chroot = request.headers.get(CHROOT_HEADER)
+    return not chroot or lineage.namespace.path.startswith(chroot + "/")

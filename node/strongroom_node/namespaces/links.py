@@ -59,9 +59,10 @@ class NamespaceLinks:
         home = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
         if home.namespace.id == self.namespace.id or not token:
             return None
-        if home.locked_path:
+        parts = self._tree.open(home.namespace.id).parts
+        if home.locked_path and parts.tokens.lookup(token) is not None:  # the error names the namespace
             raise build_locked_error(home)
-        return self._tree.open(home.namespace.id).parts.wrapping
+        return parts.wrapping
 
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
         """Return the token tree of a descendant without opening it; the ledger schedules what the tree makes due."""

@@ -17,6 +17,7 @@ from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_SECONDS
 from strongroom_node.namespaces.deletion import advance_deletion
 from strongroom_node.namespaces.ledger import DueWork, WorkKind
 from strongroom_node.namespaces.store import NamespaceRecord
+from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
@@ -111,6 +112,7 @@ class NamespaceScheduler:
         return True
 
     async def _run_visit(self, work: DueWork) -> None:
+        CURRENT_NAMESPACE_ID.set(work.namespace_id)  # each visit is a task of its own
         try:
             try:
                 await self._visit(work)

@@ -1,5 +1,7 @@
 """The namespace that a mount or a request belongs to."""
 
+import posixpath
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Final
 
@@ -30,6 +32,10 @@ class Namespace:
         """Return the value of `TokenEntry.namespace` for the namespace's own tokens."""
         return self.id if self.path else ""
 
+    def build_prefix(self, other: "Namespace") -> str:
+        """Return the relative path of another namespace, such as `c/` or `../b/`; "" for this one or an ancestor."""
+        return "" if self.path.startswith(other.path) else posixpath.relpath("/" + other.path, "/" + self.path) + "/"
+
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest outside the root namespace. `advice` names what to set instead."""
         if self.path:
@@ -37,3 +43,9 @@ class Namespace:
 
 
 ROOT_NAMESPACE: Final = Namespace(ROOT_ID, "")
+
+CURRENT_NAMESPACE_ID: Final[ContextVar[str]] = ContextVar("namespace", default=ROOT_ID)
+"""The namespace that this task works for. Key a process-wide limit by it, so that a tenant exhausts only its own.
+
+A task inherits the value from its creator, so never base an authorization on it.
+"""

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from strongroom_node.sdk.certificates import trust
 from strongroom_node.sdk.loading import load
+from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.web_answer import INSIDE, WebFailed, WebResponse
 
 if TYPE_CHECKING:
@@ -35,9 +36,12 @@ RESPONSE_BYTES_MAX: Final = 1 << 20
 """The largest response that is read: far above any key set, group list or token review."""
 
 CONCURRENT_REQUESTS_MAX: Final = 128
-"""Maximum in-flight requests to one server. A flood of logins must not exhaust this node's connections."""
+"""Maximum in-flight requests of one namespace to one server, so that a flood of logins cannot take all connections.
 
-_in_flight_by_server: Final[Counter[str]] = Counter()
+With one limit for the process, a tenant could cut off the seal, an audit collector or another tenant's cloud API.
+"""
+
+_in_flight_by_server: Final[Counter[tuple[str, str]]] = Counter()
 
 
 def create_tls_context(pem: str) -> ssl.SSLContext:
@@ -97,7 +101,7 @@ class WebClient:
 
         Raises WebFailed if there is no response, or if it times out or is too large.
         """
-        server = url.split("/")[2] if "://" in url else ""
+        server = CURRENT_NAMESPACE_ID.get(), url.split("/")[2] if "://" in url else ""
         if _in_flight_by_server[server] >= CONCURRENT_REQUESTS_MAX:
             raise WebFailed("too many requests to this server are in flight")
         _in_flight_by_server[server] += 1

@@ -4,7 +4,14 @@ import msgspec
 import pytest
 from support.namespaces import ask_in, create_token, list_keys
 
-from strongroom_node.sdk.errors import BadRequest, InvalidToken, NotFound, PermissionDenied, RootNamespaceOnly
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    InvalidToken,
+    NamespaceLocked,
+    NotFound,
+    PermissionDenied,
+    RootNamespaceOnly,
+)
 from strongroom_node.system.paths import PATHS
 
 READ = '{ capabilities = ["read"] }'
@@ -111,11 +118,39 @@ async def test_a_wrapping_token_can_be_unwrapped_from_any_namespace(node):
         first, second = [(await node.ask("read", f"{prefix}kv/x", wrap=60)).wrap_info.token for _ in range(2)]
         expected = f'"owner":"{prefix}"'.encode()
         assert expected in (await node.ask("update", "b/sys/wrapping/unwrap", first)).raw.body
-        assert (await node.ask("update", "a/sys/wrapping/lookup", "", token=second)).data["creation_path"] == "kv/x"
+        assert (await node.ask("update", "a/c/sys/wrapping/lookup", "", token=second)).data["creation_path"] == "kv/x"
         third = (await node.ask("update", "b/sys/wrapping/rewrap", token=second)).wrap_info.token
         assert expected in (await node.ask("update", "sys/wrapping/unwrap", outsider, token=third)).raw.body
         for used in (first, second, third):
             assert isinstance(await node.refusal("update", "sys/wrapping/unwrap", used), BadRequest)
+
+
+@pytest.mark.parametrize(
+    ("source", "addressed", "expected"),
+    [
+        ("a/", "a/", "kv/x"),
+        ("", "a/", "kv/x"),
+        ("a/", "", "a/kv/x"),
+        ("a/c/", "a/", "c/kv/x"),
+        ("b/", "a/c/", "../../b/kv/x"),
+    ],
+)
+async def test_a_tenant_cannot_imitate_the_creation_path_of_another_namespace(node, source, addressed, expected):
+    wrapped, path = (
+        (await node.ask("read", f"{source}kv/x", wrap=60)).wrap_info.token,
+        addressed + "sys/wrapping/lookup",
+    )
+    for caller, body in (("", {"token": wrapped}), ("root", {"token": wrapped}), (wrapped, {})):
+        assert (await node.ask("update", path, caller, body)).data["creation_path"] == expected
+
+
+async def test_only_a_valid_wrapping_token_reveals_the_path_of_a_locked_namespace(node):
+    wrapped = (await node.ask("read", "b/kv/x", wrap=60)).wrap_info.token
+    await node.ask("update", "sys/namespaces/api-lock/lock/b")
+    for action in ("lookup", "unwrap", "rewrap"):
+        path = f"a/sys/wrapping/{action}"
+        assert isinstance(await node.refusal("update", path, "", token=wrapped), NamespaceLocked)
+        assert isinstance(await node.refusal("update", path, "", token=f"s.guess.{node.ids['b']}"), BadRequest)
 
 
 async def test_paths_of_the_node_exist_only_in_root(node):

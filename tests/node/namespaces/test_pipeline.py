@@ -92,6 +92,8 @@ async def test_a_chroot_listener_confines_its_clients(node):
         assert (reply.data, reply["X-Vault-Namespace"]) == ({"owner": "a/c/"}, "/c/")
         assert (await get("kv/x", "X-Vault-Namespace: b")).status == 404
         assert (await get(f"auth/token/lookup?token={outsider}", "X-Strongroom-Chroot-Namespace: b")).status == 403
+        for token, status in ((outsider, 403), ("root", 200), (await create_token(node, "a/c/"), 200)):
+            assert (await client.get("/v1/auth/token/lookup-self", f"X-Vault-Token: {token}")).status == status
         for path in ("sys/audit", "sys/init", "sys/generate-root/attempt"):
             assert (await get(path)).errors == ["operation only available in root namespace"]
         assert (await get("sys/health")).status == 200

@@ -21,6 +21,7 @@ from strongroom_node.engines.pki.x509.name_syntax import parse_ip_address
 from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.loading import load
+from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 
 ATTEMPTS_MAX: Final = 2
 RETRY_DELAY_SECONDS: Final = 5.0
@@ -33,14 +34,15 @@ BODY_BYTES_MAX: Final = 512
 _HEAD_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_PER_ADDRESS_MAX: Final = 4
-"""Concurrent validations, in total and per client address. A host that an untrusted client names may hang."""
+"""Concurrent validations of a namespace, in total and per client address. A host that a client names may hang."""
 
 HTTP_PORT: Final = 80
 TLS_PORT: Final = 443
 _ALPN: Final = "acme-tls/1"
 _PROOF: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 
-_running: Final[Counter[str]] = Counter()
+_running: Final[dict[str, Counter[str]]] = {}
+"""The validations in flight, by namespace ID and client address."""
 
 
 class ChallengeProof(NamedTuple):
@@ -54,9 +56,11 @@ async def validate_challenge(
     kind: str, identifier: Identifier, proof: ChallengeProof, config: Config, client: str
 ) -> None:
     """Validate a challenge, retrying once. Raise a Problem that names the failure but never the content received."""
-    if _running.total() >= VALIDATIONS_MAX or _running[client] >= VALIDATIONS_PER_ADDRESS_MAX:
+    namespace_id = CURRENT_NAMESPACE_ID.get()
+    running = _running.setdefault(namespace_id, Counter())
+    if running.total() >= VALIDATIONS_MAX or running[client] >= VALIDATIONS_PER_ADDRESS_MAX:
         raise ACMEProblem("rateLimited", "too many validations are in progress; try again later")
-    _running[client] += 1
+    running[client] += 1
     try:
         for number in range(ATTEMPTS_MAX):
             try:
@@ -69,9 +73,11 @@ async def validate_challenge(
             else:
                 return
     finally:
-        _running[client] -= 1
-        if not _running[client]:
-            del _running[client]
+        running[client] -= 1
+        if not running[client]:
+            del running[client]
+        if not running:
+            del _running[namespace_id]
 
 
 def _convert_to_problem(error: Exception, name: str) -> ACMEProblem:

@@ -1,0 +1,62 @@
+"""A tenant that reaches a limit on concurrent outgoing calls takes nothing from other namespaces."""
+
+import asyncio
+from functools import partial
+
+import pytest
+from support.namespaces import create_namespaces, run_due_work
+from support.node import running_node
+
+from strongroom_node.engines.pki.acme import challenges
+from strongroom_node.engines.pki.acme.challenges import ACMEProblem, Config, Identifier
+from strongroom_node.sdk import web, web_client
+from strongroom_node.sdk.engine import Engine, EngineType
+from strongroom_node.sdk.path import Path
+
+
+class SlowServer:
+    """Responds only once `may_respond` is set, and records what became of each call."""
+
+    def __init__(self):
+        self.may_respond = asyncio.Event()
+        self.outcomes = asyncio.Queue()
+
+    async def respond(self, *_arguments, **_options):
+        self.outcomes.put_nowait("sent")
+        await self.may_respond.wait()
+
+    async def call(self, send, *_arguments):
+        try:
+            await send()
+        except (web.WebFailed, ACMEProblem):
+            self.outcomes.put_nowait("rejected")
+
+
+CALLS = {
+    "http": partial(web.send_request, "GET", "http://127.0.0.1:1/"),
+    "acme": partial(challenges.validate_challenge, "slow", Identifier("dns", "a.test"), None, Config(), "127.0.0.1"),
+}
+
+
+@pytest.mark.parametrize("kind", CALLS)
+async def test_a_tenant_exhausts_only_its_own_outgoing_calls(kind, monkeypatch):
+    server = SlowServer()
+    monkeypatch.setattr(web_client, "exchange", server.respond)
+    monkeypatch.setitem(challenges._VALIDATORS, "slow", server.respond)
+    monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 1)
+    monkeypatch.setattr(challenges, "VALIDATIONS_MAX", 1)
+    call = partial(server.call, CALLS[kind])
+    caller = EngineType(name="caller", summary="Calls.", make=Engine, paths=(Path("call", update=call),), periodic=call)
+    async with running_node() as node, asyncio.TaskGroup() as tasks:
+        node.core.namespaces.register(lambda _runtime: caller)
+        await create_namespaces(node, "a", "b")
+        await node.ask("update", "a/sys/mounts/caller", type="caller")
+        tasks.create_task(run_due_work(node, 120))
+        outcomes = [await server.outcomes.get()]
+        for prefix in ("b/", ""):
+            await node.ask("update", f"{prefix}sys/mounts/caller", type="caller")
+        for prefix in ("a/", "b/", ""):
+            tasks.create_task(node.ask("update", f"{prefix}caller/call"))
+            outcomes.append(await server.outcomes.get())
+        server.may_respond.set()
+    assert outcomes == ["sent", "rejected", "sent", "sent"]
