@@ -62,6 +62,7 @@ class Accounts:
 
     existing: set[str] = field(default_factory=set)
     is_down: bool = False
+    is_tear_down_broken: bool = False
     torn_down: set[str] = field(default_factory=set)
     """The full paths of the mounts whose objects without a lease were deleted."""
 
@@ -87,6 +88,8 @@ class Accounts:
         return await intent.settle({})
 
     async def _tear_down(self, engine):
+        if self.is_tear_down_broken:
+            raise KeyError("a defect of the engine")
         self.torn_down.add(engine.system.namespace.path + engine.mount.path)
 
     async def _renew(self, _engine, _request):

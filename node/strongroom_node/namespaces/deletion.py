@@ -7,6 +7,7 @@ import structlog
 
 from strongroom_node.core.components import Components
 from strongroom_node.expiration.lease import DECODE_ERRORS
+from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.expiration.time_slices import CommitPipeline
 from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.tokens import SHADOW, build_link_key
@@ -41,8 +42,12 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
     if has_leases:
         _log.warning("leases abandoned", namespace=record.path, number=tree.ledger.get(record.id).usage.leases)
     for mount in parts.mounts.all().values():
-        with suppress(*DECODE_ERRORS if record.is_forced else ()):
+        try:
             await runtime.moves.tear_down(mount)
+        except Exception as error:  # no engine may prevent a forced deletion
+            if not record.is_forced or is_fatal_error(error):
+                raise
+            _log.error("external objects of a disabled mount remain", path=mount.path, error=type(error).__name__)
         parts.lockout.delete_for_mount(mount.accessor)
     await _purge(tree, parts, record)
     tree.evict(record.id)

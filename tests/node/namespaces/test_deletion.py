@@ -103,3 +103,13 @@ async def test_a_request_in_flight_cannot_write_into_a_deleted_namespace(node):
         with pytest.raises(NotFound):
             await runtime.parts.policies.write("late", 'path "x" { capabilities = ["read"] }')
     assert not list_keys(node, f"ns/{node.ids['b']}")
+
+
+async def test_a_forced_deletion_completes_although_an_engine_fails(node):
+    node.accounts.is_tear_down_broken = True
+    await node.ask("delete", "sys/namespaces/b")
+    await run_due_work(node)
+    assert (await node.ask("read", "sys/namespaces/b")).data["tainted"]
+    await node.ask("delete", "sys/namespaces/b", force=True)
+    await run_due_work(node)
+    assert isinstance(await node.refusal("read", "sys/namespaces/b"), NotFound)
