@@ -10,6 +10,7 @@ from typing import Any, Final, TextIO
 
 import structlog
 
+from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID, ROOT_ID
 from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
 
@@ -27,6 +28,9 @@ _NOBODY: Final = 100
 """A level above all others."""
 
 _EVENT: Final = "event"
+
+_NODE_LOGGERS: Final = ("audit", "core.", "replication", "seal", "server", "storage", "telemetry")
+"""Prefixes of the loggers that never concern one namespace, even in a callback that a tenant's write has scheduled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +261,8 @@ class ServerLog:
 
     def _finish(self, logger: Any, method: str, fields: structlog.typing.EventDict) -> str:
         named: _Named = logger
+        if (namespace_id := CURRENT_NAMESPACE_ID.get()) != ROOT_ID and not named.name.startswith(_NODE_LOGGERS):
+            fields.setdefault("namespace", namespace_id)  # a mount's path alone could be any tenant's, or root's
         self.write(method, named.name, str(fields.pop(_EVENT, "")), fields)
         raise structlog.DropEvent
 

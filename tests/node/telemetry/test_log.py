@@ -4,6 +4,8 @@ import logging
 
 import pytest
 import structlog
+from support.namespaces import create_namespaces
+from support.node import running_node
 
 from strongroom_node.telemetry.log import LEVELS, NAMES, LogSettings, ServerLog, get_display_name
 
@@ -163,3 +165,13 @@ def test_dropped_messages_are_cheap(log):
     log.write = lambda *args: writes.append(args)
     logger.debug("never rendered", value=object())
     assert writes == []
+
+
+async def test_a_tenants_lines_name_its_namespace(log, stream):
+    async with running_node() as node:
+        (namespace_id,) = await create_namespaces(node, "a")
+        for prefix in ("a/", ""):
+            await node.ask("update", f"{prefix}sys/mounts/kv", type="kv")
+    tenant, root = (line for line in stream.getvalue().splitlines() if "mounted: path=kv/" in line)
+    assert f"namespace={namespace_id}" in tenant
+    assert "namespace" not in root
