@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 import structlog
@@ -15,23 +14,16 @@ from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.ha.address_change import ADDRESS_QUERY, find_address_conflicts, find_member_at, has_left_address
 from strongroom_node.ha.autopilot import Autopilot
-from strongroom_node.ha.certificate import NodeCertificate
-from strongroom_node.ha.cluster_ca import ClusterCAStore
-from strongroom_node.ha.gateway import KIND, REQUEST, Gateway, RequestRunner
-from strongroom_node.ha.join.admission import JoinAdmission, JoinSealInfo
+from strongroom_node.ha.components import ClusterComponents, ClusterNodeInfo, CoreHooks
+from strongroom_node.ha.gateway import KIND, REQUEST
+from strongroom_node.ha.join.admission import JoinAdmission
 from strongroom_node.ha.members import Membership
-from strongroom_node.ha.node_status import DISK_STATUSES, NodeStatus, StatusTracker, encode_echo, measure_free_bytes
-from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS, RootKeyDistributor
-from strongroom_node.ha.roster import NodeRecord, Roster, build_own_record, decode_echo, format_leader, format_node
-from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
-from strongroom_node.ha.snapshots.directory import AllowedDirectories
+from strongroom_node.ha.node_status import DISK_STATUSES, NodeStatus, encode_echo, measure_free_bytes
+from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS
+from strongroom_node.ha.roster import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.snapshots.restorer import RaftRestoreTarget, SnapshotRestorer
-from strongroom_node.ha.snapshots.stream import SnapshotSource, SnapshotStreamer
-from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.ha.wire import WireInvalid, convert_to_legacy_ceremony
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.sdk.path import Where
-from strongroom_node.sdk.request import Request
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.ha")
@@ -54,17 +46,6 @@ CEREMONY: Final = {KIND: "ceremony"}
 """The message kind for ceremony steps in the first release. Later versions forward them as ordinary requests."""
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterNodeInfo:
-    """A node's advertised identity, with addresses as URLs, and the directories allowed for automated snapshots."""
-
-    node_id: str
-    api_address: str
-    cluster_address: str
-    version: str
-    snapshot_dirs: tuple[str, ...] = ()
-
-
 class ClusterEvents(Protocol):
     """The callbacks through which the cluster reports events that affect this node."""
 
@@ -81,29 +62,21 @@ class ClusterEvents(Protocol):
         ...
 
 
-class RaftCluster:
-    """Owns a node's cluster components. Call `on_unsealed` after each unseal and `leave` before each seal.
-
-    `origin` returns the metadata that identifies the source of a snapshot.
-    """
+class RaftCluster(ClusterComponents):
+    """A member of a Raft cluster. Call `on_unsealed` after each unseal and `leave` before each seal."""
 
     def __init__(
         self,
         store: RaftStore,
         facts: ClusterNodeInfo,
+        hooks: CoreHooks,
         *,
-        seal_facts: JoinSealInfo,
-        run: RequestRunner,
-        where: Callable[[Request], Where],
-        answers_again: Callable[[Request], bool],
-        cluster_id: Callable[[], str],
         events: ClusterEvents,
-        origin: Callable[[], SnapshotSource],
-        observer: Callable[[], SnapshotObserver],
-        now: Callable[[], float],
         autopilot_seconds: float,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
+        super().__init__(store, facts, hooks, self._forward, monotonic)
+        now, seal_facts = hooks.now, hooks.seal_facts
         self.store = store
         self.facts = facts
         self.log = store.log
@@ -111,10 +84,6 @@ class RaftCluster:
         self._now = now
         self._events = events
         self._is_lost = False
-        self.authority = ClusterCAStore(store.barrier, now)
-        self._certificate = NodeCertificate(self.authority, facts.node_id, store.connect, now)
-        self.roster = Roster(store.barrier, monotonic)
-        self.statuses = StatusTracker(facts.node_id, self._read_status, monotonic)
         self.membership = Membership(facts.node_id, store.log, self.roster)
         self.admission = JoinAdmission(
             store.barrier, store.log, self.membership, self.authority, self.roster, seal_facts, monotonic
@@ -122,19 +91,9 @@ class RaftCluster:
         self.autopilot = Autopilot(
             store.barrier, store.log, self.membership, self.roster, now, monotonic, autopilot_seconds
         )
-        self.succession = RootKeyDistributor(store, self._lock_out)
-        self.snapshots = SnapshotStreamer(store, origin, now)
-        folders = AllowedDirectories(store.folder, facts.snapshot_dirs)
-        self.verifier = SnapshotVerifier(store.folder, "upload", seal_facts)
-        auto_verifier = SnapshotVerifier(store.folder, "auto", seal_facts)
-        self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, auto_verifier, folders, observer, now)
         self.restorer = SnapshotRestorer(
             store, RaftRestoreTarget(store), self.membership, seal_facts, self.get_active_address
         )
-        self.gateway = Gateway(
-            store.log, run, where, self._forward, self.get_active_address, cluster_id, store.traces, answers_again
-        )
-        self._own = build_own_record(facts.api_address, facts.cluster_address, facts.version)
         self._judging: asyncio.TimerHandle | None = None
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self._on_state_replaced)
@@ -183,9 +142,7 @@ class RaftCluster:
         """Stop the threads once the node has left permanently."""
         if self._judging is not None:
             self._judging.cancel()
-        self.snapshots.close()
-        self.auto_snapshots.close()
-        self.restorer.close()
+        super().close()
 
     async def on_became_active(self) -> None:
         """Run the active node's first tasks: ensure that a CA and a certificate exist, and store its own record."""

@@ -35,8 +35,8 @@ def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothi
             relay.is_recording = True
         sites.succeed(east, "sys/mounts/kv", {"type": "kv"})
         write(sites, east, NAME)
-        sites.succeed(west, DR + "secondary/config", {"serve_reads": True})
         sites.link()
+        sites.succeed(west, DR + "secondary/config", {"serve_reads": True})
         for node in west:
             west.wait(lambda node=node: west.health(node) == 473, f"{node.name} serves reads")
             assert node.ask("GET", "sys/health?standbyok").status in {472, 473}

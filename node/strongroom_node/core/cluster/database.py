@@ -14,25 +14,18 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.write_tracker import record_side_effect
-from strongroom_node.core import status
-from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.core.cluster.interface import Loop
 from strongroom_node.ha.address_change import ADDRESS_QUERY, has_left_address
-from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster import ECHO, ECHO_INTERVAL_SECONDS
-from strongroom_node.ha.cluster_ca import ClusterCAStore
+from strongroom_node.ha.components import ClusterComponents
 from strongroom_node.ha.drill_record import Standbys
-from strongroom_node.ha.gateway import KIND, Gateway
-from strongroom_node.ha.node_status import NodeStatus, StatusTracker, encode_echo, measure_free_bytes
+from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.node_status import NodeStatus, encode_echo, measure_free_bytes
 from strongroom_node.ha.readiness import ReadinessProbe
-from strongroom_node.ha.root_key_distribution import RootKeyDistributor
-from strongroom_node.ha.roster import NodeRecord, Roster, build_own_record, decode_echo, format_leader, format_node
-from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.snapshots.directory import AllowedDirectories
+from strongroom_node.ha.roster import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
-from strongroom_node.ha.snapshots.stream import SnapshotStreamer
-from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
@@ -57,7 +50,7 @@ ROSTER_EXPIRY_SECONDS: Final = 3600.0
 """A node that has been unreachable this long is removed from the roster. It is added again if it returns."""
 
 
-class DatabaseBackend:
+class DatabaseBackend(ClusterComponents):
     """The implementation of `ClusterBackend` for a shared database. Node records are stored as they are with Raft."""
 
     joining = None
@@ -65,37 +58,14 @@ class DatabaseBackend:
 
     def __init__(self, store: DatabaseStore, core: "Core", lock: ConsulLock | None = None) -> None:
         """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
-        config, parts = core.config, core.parts
-        self.node_id = store.settings.node_id
+        facts = build_node_info(store.settings.node_id, core)
+        super().__init__(store, facts, build_hooks(core), store.forward, time.monotonic)
         self.store, self.log = store, store.log
-        self.authority = ClusterCAStore(store.barrier, core.now)
-        self.roster = Roster(store.barrier, time.monotonic)
-        self.statuses = StatusTracker(self.node_id, self._read_status, time.monotonic)
-        self.succession = RootKeyDistributor(store, self._lock_out)
-        self.gateway = Gateway(
-            store.log,
-            core.pipeline.handle,
-            core.namespaces.boundary.select_node,
-            store.forward,
-            self.get_active_address,
-            parts.settings.cluster_id,
-            store.traces,
-            core.namespaces.boundary.is_replayable,
-        )
-        self.snapshots = SnapshotStreamer(store, partial(status.build_snapshot_origin, parts, core.keeper), core.now)
-        folders = AllowedDirectories(store.folder, config.snapshot_dirs)
-        self.verifier = SnapshotVerifier(store.folder, "upload", core.keeper.key_store)
-        auto_verifier = SnapshotVerifier(store.folder, "auto", core.keeper.key_store)
-        self.auto_snapshots = AutoSnapshots(
-            store.barrier, self.snapshots, auto_verifier, folders, lambda: parts.metrics, core.now
-        )
         self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.key_store, self.get_active_address)
         self.is_frozen = False
         self.peers = self.archives = self.drill_cluster = self
         self._core = core
-        self._own = build_own_record(config.api_addr, config.cluster_addr, PRODUCT_VERSION)
         self._readiness = ReadinessProbe(store.log)
-        self._certificate = NodeCertificate(self.authority, self.node_id, store.connect, core.now)
         self._was_initialized = False
         self._founding: asyncio.TimerHandle | None = None
         self._lock = lock
@@ -157,12 +127,6 @@ class DatabaseBackend:
         await self.restorer.stop()
         await self._release_leadership()
         await self.store.leave()
-
-    def close(self) -> None:
-        """Stop the threads after the node has left for the last time."""
-        self.snapshots.close()
-        self.auto_snapshots.close()
-        self.restorer.close()
 
     async def on_became_active(self) -> None:
         """Create certificates if there are none, and record this node in the roster."""

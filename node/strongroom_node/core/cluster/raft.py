@@ -5,12 +5,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_node.core import status
-from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.core.cluster.interface import Loop
 from strongroom_node.core.cluster.join import ClusterJoiner
-from strongroom_node.ha.cluster import ClusterNodeInfo, RaftCluster
+from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.telemetry.consensus import register_raft_metrics
@@ -24,29 +23,12 @@ class RaftBackend(RaftCluster):
     """A Raft cluster as used by the node's lifecycle; implements `ClusterBackend`."""
 
     def __init__(self, store: RaftStore, core: "Core") -> None:
-        config, parts = core.config, core.parts
-        facts = ClusterNodeInfo(
-            store.settings.node_id, config.api_addr, config.cluster_addr, PRODUCT_VERSION, config.snapshot_dirs
-        )
-        super().__init__(
-            store,
-            facts,
-            seal_facts=core.keeper.key_store,
-            run=core.pipeline.handle,
-            where=core.namespaces.boundary.select_node,
-            answers_again=core.namespaces.boundary.is_replayable,
-            cluster_id=parts.settings.cluster_id,
-            events=core,
-            origin=partial(status.build_snapshot_origin, parts, core.keeper),
-            observer=lambda: parts.metrics,
-            now=core.now,
-            autopilot_seconds=config.autopilot_seconds,
-        )
+        facts = build_node_info(store.settings.node_id, core)
+        super().__init__(store, facts, build_hooks(core), events=core, autopilot_seconds=core.config.autopilot_seconds)
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self.peers = self.archives = self.drill_cluster = self
         self.joining = ClusterJoiner(store, core.keeper, lambda: self.is_removed)
-        self.node_id = facts.node_id
 
     @property
     def is_alone(self) -> bool:

@@ -1,0 +1,32 @@
+"""Describe a core to the components of its cluster, which are in a lower layer."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from strongroom_node.core import status
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
+from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
+
+if TYPE_CHECKING:
+    from strongroom_node.core.core import Core
+
+
+def build_node_info(node_id: str, core: "Core") -> ClusterNodeInfo:
+    """Return the identity that a node advertises."""
+    config = core.config
+    return ClusterNodeInfo(node_id, config.api_addr, config.cluster_addr, PRODUCT_VERSION, config.snapshot_dirs)
+
+
+def build_hooks(core: "Core") -> CoreHooks:
+    """Return the parts of a core that its cluster calls."""
+    parts, boundary = core.parts, core.namespaces.boundary
+    return CoreHooks(
+        run=core.pipeline.handle,
+        where=boundary.select_node,
+        answers_again=boundary.is_replayable,
+        cluster_id=parts.settings.cluster_id,
+        seal_facts=core.keeper.key_store,
+        origin=partial(status.build_snapshot_origin, parts, core.keeper),
+        observer=lambda: parts.metrics,
+        now=core.now,
+    )

@@ -1,0 +1,126 @@
+"""The components that a node has with every clustered storage: gateway, roster, certificates and snapshots."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+from strongroom_cluster.port import ClusterLog, ClusterStore
+from strongroom_cluster.tls.certificates import NodeCredentials
+from strongroom_cluster.traces import RequestTraces
+from strongroom_node.ha.certificate import NodeCertificate
+from strongroom_node.ha.cluster_ca import ClusterCAStore
+from strongroom_node.ha.gateway import ForwardFunction, Gateway, RequestRunner
+from strongroom_node.ha.join.admission import JoinSealInfo
+from strongroom_node.ha.log import GatewayLog
+from strongroom_node.ha.node_status import NodeStatus, StatusTracker
+from strongroom_node.ha.root_key_distribution import RootKeyDistributor
+from strongroom_node.ha.roster import Roster, build_own_record
+from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
+from strongroom_node.ha.snapshots.directory import AllowedDirectories
+from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
+from strongroom_node.ha.snapshots.stream import SnapshotSource, SnapshotStreamer
+from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
+from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.request import Request
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterNodeInfo:
+    """A node's advertised identity, with addresses as URLs, and the directories allowed for automated snapshots."""
+
+    node_id: str
+    api_address: str
+    cluster_address: str
+    version: str
+    snapshot_dirs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CoreHooks:
+    """What the components need from the core. `Gateway` describes the first four."""
+
+    run: RequestRunner
+    where: Callable[[Request], Where]
+    answers_again: Callable[[Request], bool]
+    cluster_id: Callable[[], str]
+    seal_facts: JoinSealInfo
+    origin: Callable[[], SnapshotSource]
+    """Returns the metadata that identifies the source of a snapshot."""
+    observer: Callable[[], SnapshotObserver]
+    now: Callable[[], float]
+
+
+class _MemberLog(GatewayLog, ClusterLog, Protocol):
+    pass
+
+
+class _MemberStore(ClusterStore, Protocol):
+    @property
+    def log(self) -> _MemberLog: ...
+
+    @property
+    def folder(self) -> Path: ...
+
+    @property
+    def traces(self) -> RequestTraces: ...
+
+    def connect(self, credentials: NodeCredentials) -> None: ...
+
+
+class ClusterComponents(ABC):
+    """Builds the components. Each storage adds the `restorer`, and decides how leadership and membership work."""
+
+    restorer: SnapshotRestorer
+
+    def __init__(
+        self,
+        store: _MemberStore,
+        facts: ClusterNodeInfo,
+        hooks: CoreHooks,
+        forward: ForwardFunction,
+        monotonic: Callable[[], float],
+    ) -> None:
+        """Construct the components without reading or starting anything. `forward` sends to the active node."""
+        now = hooks.now
+        self.node_id = facts.node_id
+        self.authority = ClusterCAStore(store.barrier, now)
+        self.roster = Roster(store.barrier, monotonic)
+        self.statuses = StatusTracker(facts.node_id, self._read_status, monotonic)
+        self.succession = RootKeyDistributor(store, self._lock_out)
+        self.gateway = Gateway(
+            store.log,
+            hooks.run,
+            hooks.where,
+            forward,
+            self.get_active_address,
+            hooks.cluster_id,
+            store.traces,
+            hooks.answers_again,
+        )
+        self.snapshots = SnapshotStreamer(store, hooks.origin, now)
+        self.verifier = SnapshotVerifier(store.folder, "upload", hooks.seal_facts)
+        auto_verifier = SnapshotVerifier(store.folder, "auto", hooks.seal_facts)
+        folders = AllowedDirectories(store.folder, facts.snapshot_dirs)
+        self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, auto_verifier, folders, hooks.observer, now)
+        self._certificate = NodeCertificate(self.authority, facts.node_id, store.connect, now)
+        self._own = build_own_record(facts.api_address, facts.cluster_address, facts.version)
+
+    def close(self) -> None:
+        """Stop the threads after the node has left for the last time."""
+        self.snapshots.close()
+        self.auto_snapshots.close()
+        self.restorer.close()
+
+    @abstractmethod
+    def get_active_address(self) -> str:
+        """Return the active node's API address, or "" if it is unknown."""
+
+    @abstractmethod
+    def _read_status(self) -> NodeStatus:
+        """Return this node's status."""
+
+    @abstractmethod
+    def _lock_out(self, reason: str) -> None:
+        """Seal the barrier, because the store has keys that this node cannot obtain."""
