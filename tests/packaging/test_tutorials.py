@@ -53,6 +53,10 @@ def test_namespaces(tmp_path):
     run_steps(read_steps(TUTORIALS / "namespaces.md"), tmp_path, build_environment())
 
 
+def test_second_site(tmp_path):
+    run_steps(read_steps(TUTORIALS / "second-site.md"), tmp_path, build_environment("openssl", "jq"))
+
+
 def test_private_ca(tmp_path):
     run_steps(read_steps(TUTORIALS / "private-ca.md"), tmp_path, build_environment("openssl", "curl", "jq"))
     assert "WARNING" not in (tmp_path / "transcript.log").read_text()
