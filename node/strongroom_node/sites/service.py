@@ -71,6 +71,8 @@ class ReplicationService:
         gate.attach(context, self._announcer)
         if core.cluster.gateway is not None:
             core.cluster.gateway.wait_for_foreign_index = gate.wait_for_foreign_index
+        if (archives := core.cluster.archives) is not None:
+            self.store.is_restoring = lambda: archives.restorer.is_replacing
         self.store.on_changed.append(self._on_state_changed)
         core.store.log.after_apply(self.store.refresh)
         core.parts.metrics.readings.append(partial(status.collect_metrics, context))

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_PREFIX, SITE_STATE_KEY
 from strongroom_cluster.shipping.timelines import Position, Timeline
+from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import RootKeyInvalid
 from strongroom_storage.log import Operation
@@ -145,6 +146,8 @@ class SiteStore:
         """The applied state, as of the last `refresh` while unsealed."""
         self.on_changed: list[Callable[[SiteState], None]] = []
         """Called with the previous state."""
+        self.is_restoring: Callable[[], bool] = lambda: False
+        """Returns whether a snapshot restore has already read the state that it will put back."""
         self._generation = -1
         self._demotions_in_flight = 0
         self._is_frozen = False
@@ -198,6 +201,8 @@ class SiteStore:
     def write(self, state: SiteState, records: Mapping[bytes, bytes | None] | None = None) -> WriteFuture:
         """Queue a new state with other local records. A site that becomes a secondary rejects shared writes at once."""
         self.barrier.admit()
+        if self.is_restoring():
+            raise Unavailable("a snapshot is being restored; nothing was changed, retry afterwards")
         encoded = None if state == _DISABLED else msgpack.encode(state)
         committed = self.barrier.submit({SITE_STATE_KEY: encoded, **(records or {})})
         if state.is_secondary:

@@ -104,6 +104,8 @@ class SnapshotRestorer:
         self._running: asyncio.Future[None] | None = None
         self._is_busy = False
         self._is_stopping = False
+        self.is_replacing = False
+        """Whether an archive is being unpacked or installed. A change of the site's role would then be undone."""
 
     @property
     def folder(self) -> Path:
@@ -234,8 +236,9 @@ class SnapshotRestorer:
 
     async def _restore(self, file: Path, *, is_forced: bool) -> None:
         draft: StageDraft | None = None
-        self._membership.is_frozen = True
+        self._membership.is_frozen = self.is_replacing = True
         try:
+            self._require_primary_site()
             draft = await self._worker.run(StageDraft, self._target.folder, BUILT)
             unpacked = await self._unpack_archive(file, draft, is_forced=is_forced)
             index = await self._target.restore(draft)
@@ -261,11 +264,18 @@ class SnapshotRestorer:
             _log.warning("snapshot refused", reason=str(error))
             raise BadRequest(str(error)) from error
         finally:
-            self._membership.is_frozen = False
+            self._membership.is_frozen = self.is_replacing = False
             if draft is not None:
                 await self._worker.run(draft.discard)
             await self._worker.run(_remove_file, file)
             self._is_busy = False
+
+    def _require_primary_site(self) -> None:
+        """Raise WriteFenced if the site was demoted or fenced during the upload: a restore bypasses the barrier."""
+        barrier = self._store.barrier
+        barrier.fence.require_open()
+        if SITE_STATE_KEY in barrier.in_flight.values:
+            raise ProposalRejected("the replication state is being changed")
 
     async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> UnpackedArchive:
         """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
