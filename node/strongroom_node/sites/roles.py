@@ -12,7 +12,7 @@ from strongroom_cluster.shipping.timelines import TIMELINES_MAX, Timeline, build
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.link_client import LinkClient, LinkFailed
+from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
 from strongroom_node.sites.loss_report import LossReport
 from strongroom_node.sites.messages import Acknowledgment, Announce
 from strongroom_node.sites.state import PROGRESS_KEY, REPLICATION_FORMAT, Phase, SiteState
@@ -126,7 +126,12 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
         return False
     try:
         _, view = await client.call(link, Announce(), Acknowledgment, PROBE_TIMEOUT_SECONDS)
-    except LinkFailed:
+    except LinkFailed as error:
+        if isinstance(error, LinkRejected) and not is_forced:
+            raise BadRequest(
+                f"the primary responds but rejects this site, so it cannot be fenced ({error});"
+                " stop it or call update-primary, or set force to have two writable sites"
+            ) from error
         return False
     if view.phase == Phase.RUNNING and not is_forced:
         raise BadRequest("the primary is still accepting writes; demote it first, or set force to fence it")
