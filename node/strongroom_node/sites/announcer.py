@@ -84,8 +84,11 @@ class Announcer:
             _, view = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
             await observe_peer(self._context, link, view)
             state = self._store.state
-            if state.phase is Phase.RUNNING and view.report not in {"", state.merged_report}:
-                await self._merge_loss_report(link)
+            if state.phase is Phase.RUNNING and view.report:
+                if view.report != state.merged_report:
+                    await self._merge_loss_report(link)
+                # Otherwise a later primary would merge it again, and two such reports would alternate forever.
+                await self._client.call(link, Announce(view.report), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
         except LinkFailed:
             return  # the status shows the reason
         except (RequestError, StorageError) as error:

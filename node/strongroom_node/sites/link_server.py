@@ -22,6 +22,7 @@ from strongroom_node.sites.messages import (
     REQUEST_BYTES_MAX,
     Acknowledgment,
     Activate,
+    Announce,
     CopyRequest,
     LinkRequest,
     LinkResponse,
@@ -120,6 +121,10 @@ class LinkServer:
             return await self._sender.read_copy_part(link, body)
         if isinstance(body, LossQuery):
             return Acknowledgment(loss_report.read_encoded(context.barrier))
+        if isinstance(body, Announce) and body.merged_report:
+            state = context.store.read_latest()
+            if state.own_report == body.merged_report:
+                await context.store.write(replace(state, own_report=""))
         if isinstance(body, UsageReport):
             if context.store.state.phase is not Phase.RUNNING:
                 raise BadRequest("this site is not the primary")

@@ -53,7 +53,9 @@ class Activate(SiteMessage, frozen=True, tag="activate"):
 
 
 class Announce(SiteMessage, frozen=True, tag="announce"):
-    """A request that only exchanges the views."""
+    """A request that exchanges the views. The receiver stops offering the loss report `merged_report`."""
+
+    merged_report: str = ""
 
 
 class Pull(SiteMessage, frozen=True, tag="pull"):
