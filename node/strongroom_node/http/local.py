@@ -181,4 +181,7 @@ REMOTE_JOIN_DENIED: Final = (
 CEREMONY_PATHS: Final = endpoints.LOCAL_PATHS | {JOIN_PATH, LINK_PATH}
 REPLICATION_STATUS_PATHS: Final = ("sys/replication/status", "sys/replication/dr/status")
 REKEY_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/rekey"))
-GENERATE_ROOT_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/generate-root/"))
+GENERATE_ROOT_PATHS: Final = (
+    *(path for path in endpoints.PATHS if path.startswith("sys/generate-root/")),
+    *(f"sys/replication/dr/secondary/generate-operation-token/{step}" for step in ("attempt", "update")),
+)

@@ -179,7 +179,11 @@ async def test_metrics_access():
 async def test_disabled_ceremonies():
     async with running_node() as real, edge(real.core, rekey_disabled=True, generate_root_disabled=True) as node:
         client = await node.connect()
-        for path in ("rekey/init", "generate-root/attempt"):
+        for path in (
+            "rekey/init",
+            "generate-root/attempt",
+            "replication/dr/secondary/generate-operation-token/attempt",
+        ):
             answer = await client.get(f"/v1/sys/{path}")
             assert (answer.status, answer.errors) == (405, ["1 error occurred:\n\t* unsupported operation\n\n"])
         assert (await client.ask(message("PUT", "/v1/sys/unseal", body=b"["))).status == 400
