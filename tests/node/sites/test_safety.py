@@ -1,0 +1,103 @@
+"""No sequence of operator actions leaves two writable sites by accident, or repeats a loss report."""
+
+import asyncio
+
+import pytest
+from support.raft_node import Body
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sites.link_client import LinkRejected
+from strongroom_node.sites.messages import Acknowledgment, Announce
+
+pytestmark = pytest.mark.integration
+
+SNAPSHOT = "sys/storage/raft/snapshot"
+
+
+async def save_snapshot(site):
+    return b"".join([chunk async for chunk in (await site.ask("read", SNAPSHOT)).stream.pieces])
+
+
+async def test_a_restore_that_was_uploading_during_a_demotion_is_rejected(pair):
+    east, west = pair.east, pair.west
+    snapshot = await save_snapshot(east)
+    await east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.link()
+    gate = asyncio.Event()
+    restoring = asyncio.create_task(east.ask("update", SNAPSHOT, upload=Body(snapshot, gate=gate)))
+    await pair.until(lambda: east.core.cluster.archives.restorer.is_busy)
+    await east.dr("primary/demote")
+    before = east.read_records()
+    gate.set()
+    with pytest.raises(BadRequest, match="path disabled"):
+        await restoring
+    assert east.read_records() == before
+    assert (await west.dr("secondary/promote")).data["exact"]
+    await pair.converge(west, east)
+
+
+async def test_a_restore_does_not_undo_an_acknowledged_demotion_or_revocation(pair, monkeypatch):
+    east = pair.east
+    await pair.link()
+    snapshot, target = await save_snapshot(east), east.core.cluster.archives.restorer._target
+    install, is_staged, gate = target.restore, asyncio.Event(), asyncio.Event()
+
+    async def install_later(draft):
+        is_staged.set()
+        await gate.wait()
+        return await install(draft)
+
+    monkeypatch.setattr(target, "restore", install_later)
+    restoring = asyncio.create_task(east.ask("update", SNAPSHOT, upload=Body(snapshot)))
+    await is_staged.wait()
+    try:
+        assert "being restored" in await east.reject_dr("primary/revoke-secondary", id="west")
+        assert "being restored" in await east.reject_dr("primary/demote")
+    finally:
+        gate.set()
+        await restoring
+    await east.dr("primary/demote")
+    assert east.phase == "idle"
+
+
+async def test_a_revoked_secondary_needs_force_because_it_cannot_fence_its_primary(pair):
+    await pair.link()
+    await pair.east.dr("primary/revoke-secondary", id="west")
+    assert "cannot be fenced" in await pair.west.reject_dr("secondary/promote")
+    assert not (await pair.west.dr("secondary/promote", force=True)).data["exact"]
+
+
+async def test_a_merged_loss_report_is_kept_but_not_offered_again(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    await pair.partition()
+    await east.ask("update", "kv/data/old", data={"a": "b"})
+    await west.dr("secondary/promote")
+    pair.is_partitioned = False
+    await pair.until(lambda: west.core.replication.store.state.merged_report)
+    await pair.until(lambda: not east.core.replication.context.build_view().report)
+    for site in pair.sites:
+        report = await site.read("sys/replication/dr/lost")
+        assert report["changes"] == [{"path": "kv/old", "operation": "written"}]
+
+
+async def test_a_namespace_that_arrived_in_a_full_copy_is_served(pair):
+    await pair.east.ask("update", "sys/namespaces/team")
+    await pair.east.ask("update", "team/sys/mounts/kv", type="kv")
+    await pair.east.ask("update", "team/kv/a", a="b")
+    await pair.link()
+    await pair.east.dr("primary/demote")
+    await pair.west.dr("secondary/promote")
+    assert await pair.west.read("team/kv/a") == {"a": "b"}
+
+
+async def test_replacing_a_link_locks_out_its_old_keys_without_a_copy(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    [old] = west.core.replication.store.state.links.values()
+    await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
+    with pytest.raises(LinkRejected, match="does not know the link"):
+        await west.core.replication.client.call(old, Announce(), Acknowledgment)
+    await east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.converge(east, west)
+    assert (await west.read("sys/replication/dr/status"))["copies"] == 1
