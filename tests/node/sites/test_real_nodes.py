@@ -2,19 +2,33 @@
 
 import json
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from uuid import uuid4
 
 import pytest
+from cryptography import x509
+from support.certificates import SERVER, Authority
 from support.cluster import PATIENT, SHAMIR, Cluster
 from support.conda import find_program
 from support.database_cluster import DatabaseCluster
-from support.server import BINARY, clean_environment
+from support.server import BINARY, clean_environment, free_port
 from support.sites import DR, running_sites
 
 pytestmark = pytest.mark.integration
 
 NAME, VALUE = "payroll-database", "correct-horse-battery"
+
+TLS_LISTENER = """
+listener "tcp" {{
+  address         = "127.0.0.1:{port}"
+  cluster_address = "127.0.0.1:{cluster_port}"
+  tls_cert_file   = "{folder}/crt"
+  tls_key_file    = "{folder}/key"
+}}
+"""
 
 
 def write(sites, site, name):
@@ -125,3 +139,41 @@ def run_operation_token_commands(tmp_path, binary):
         assert run("operator", "raft", "list-peers", f"-dr-token={token}")["data"]["config"]["servers"]
         sites.succeed(sites.east, DR + "primary/demote")
         assert run("write", DR + "secondary/promote", f"dr_operation_token={token}")["data"]["exact"]
+
+
+def test_the_link_verifies_tls_in_both_directions_and_workers_follow_the_role(tmp_path):
+    authority = Authority(now=time.time() - 60)
+    leaf = authority.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
+    for name, text in (("crt", leaf.pem), ("key", leaf.key_pem), ("ca", authority.pem.replace("\n", "\r\n"))):
+        (tmp_path / name).write_text(text)
+    east, west = (Cluster(tmp_path / name, 1, environment={"VAULT_WORKERS": "1"}) for name in ("east", "west"))
+    ports = {east: free_port(), west: free_port()}
+    for site, port in ports.items():
+        site.extra = TLS_LISTENER.format(port=port, cluster_port=free_port(), folder=tmp_path)
+
+    def read_on_every_process(site):
+        """Keep the connections open, so that the node spreads them over its processes."""
+        with ExitStack() as stack:
+            statuses = set()
+            for _ in range(8):
+                connection = stack.enter_context(closing(HTTPConnection("127.0.0.1", site["n0"].port, timeout=60)))
+                connection.request("GET", f"/v1/kv/{NAME}", headers={"X-Vault-Token": east.token})
+                statuses.add(connection.getresponse().status)
+            return statuses
+
+    with running_sites(east, west) as sites:
+        for site in ports:
+            site.wait(lambda site=site: "worker serves" in site["n0"].log, "the worker serves")
+        sites.succeed(east, "sys/mounts/kv", {"type": "kv"})
+        write(sites, east, NAME)
+        sites.succeed(east, DR + "primary/enable")
+        activation = sites.issue_token(east, west, "west", secondary_api_addr=f"https://localhost:{ports[west]}")
+        activation["primary_api_addr"] = f"https://localhost:{ports[east]}"
+        assert "certificate" in sites.call(west, DR + "secondary/enable", activation).errors
+        sites.succeed(west, DR + "secondary/enable", activation | {"ca_file": str(tmp_path / "ca")})
+        west.token = east.token
+        sites.wait_until_current(east, west)
+        assert [read_on_every_process(site) for site in (east, west)] == [{200}, {400}]
+        assert sites.switch_over(east, west)["exact"]
+        sites.wait_until_current(west, east)
+        assert [read_on_every_process(site) for site in (east, west)] == [{400}, {200}]
