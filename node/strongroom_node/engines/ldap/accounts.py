@@ -65,9 +65,9 @@ async def find_managed_account(engine: LDAPSecretsEngine, username: str, dn: str
     config = engine.get_config()
     dn = await (find_by_bind_name(engine, dn) if dn else _find_by_attribute(engine, config.settings.userattr, username))
     try:
-        root_dn = config.bind_name if "=" in config.bind_name else await find_by_bind_name(engine, config.bind_name)
+        root_dn = await find_by_bind_name(engine, config.bind_name)  # a DN has many spellings, such as `\,` and `\2C`
     except BadRequest:
-        return dn  # the bind account is not below `userdn`
+        root_dn = config.bind_name  # the bind account has no entry that it can find
     if normalize_dn(dn) == normalize_dn(root_dn):
         raise BadRequest(f'"{username}" is the bind account of this mount: use rotate-root for its password')
     return dn

@@ -31,6 +31,10 @@ USER_ATTRIBUTES: Final = {"openldap": "cn", "ad": "userPrincipalName", "racf": "
 LENGTH_RANGE: Final = range(8, 257)
 """RACF's passwords have 8 characters, and Active Directory's at most 256."""
 
+_NEW_SERVER: Final = (
+    "url has a new server: provide bindpass too, because the stored one is never sent to another server"
+)
+
 _ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
 
 _SETTINGS_FIELDS: Final[dict[str, Field]] = {
@@ -100,10 +104,13 @@ def _update_config(before: Config | None, request: Request, now: float) -> Confi
         raise BadRequest("userattr must be the name of an attribute, such as cn")
     if not updated.binddn or not (updated.bindpass or config.passwords.given.password):
         raise BadRequest("binddn and bindpass are required")
-    passwords = config.passwords
-    if updated.bindpass and updated.bindpass != passwords.given.password:
-        passwords = Passwords(given=Account(username=updated.binddn, password=updated.bindpass))
-    return replace(config, settings=replace(updated, bindpass=""), passwords=passwords)
+    config = replace(config, settings=replace(updated, bindpass=""))
+    has_new_server = before is not None and not config.servers <= before.servers
+    if has_new_server and not updated.bindpass:
+        raise BadRequest(_NEW_SERVER)
+    if has_new_server or (updated.bindpass and updated.bindpass != config.passwords.given.password):
+        return replace(config, passwords=Passwords(given=Account(username=updated.binddn, password=updated.bindpass)))
+    return config
 
 
 async def _is_outdated_password(before: Config, config: Config) -> bool:
@@ -125,6 +132,11 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
         before = CONFIG.get(engine.view)
         config, warning = _update_config(before, request, now), ""
         if before is not None and await _is_outdated_password(before, config):
+            if not config.servers <= before.servers:  # a hostile server would reject it to obtain the rotated one
+                raise BadRequest(
+                    "the directory rejects the provided bindpass, and the rotated one is never sent to another server: "
+                    "set a new password in the directory, and provide it with url"
+                )
             config = config.with_rotation_step(before.passwords)
             warning = "the directory rejects the provided bindpass, so the rotated password stays in use"
         with engine.view.transaction() as tx:

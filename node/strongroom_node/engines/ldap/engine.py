@@ -75,7 +75,7 @@ class LDAPSecretsEngine(Engine):
         """
 
         async def bind_and_work(connection: Connection) -> T:
-            await self._bind_as_root(connection)
+            await self._bind_as_root(connection, config)
             return await work(connection)
 
         health = self.system.connection()
@@ -85,8 +85,9 @@ class LDAPSecretsEngine(Engine):
         try:
             if is_queued:
                 health.require()  # do not repeat the timeouts of the calls ahead
+            config = self.get_config()
             with health.asking(operation):
-                return await _run(self._get_directory(), bind_and_work, is_change=is_change)
+                return await _run(self._get_directory(config), bind_and_work, is_change=is_change)
         finally:
             self._slots.release()
             if self._is_closed:
@@ -98,19 +99,24 @@ class LDAPSecretsEngine(Engine):
         if self._directory is not None:
             self._directory.close()
 
-    async def _bind_as_root(self, connection: Connection) -> None:
-        config = self.get_config()
+    async def _bind_as_root(self, connection: Connection, opened_with: Config) -> None:
+        config = self._get_config_for_servers(opened_with)
         try:
             await _bind(connection, config.bind_name, (config.passwords.given.password, config.passwords.next))
         except SystemRejected:
-            latest = self.get_config()
+            latest = self._get_config_for_servers(opened_with)
             if latest.passwords == config.passwords:
                 raise
             # A root rotation overtook the bind.
             await _bind(connection, latest.bind_name, (latest.passwords.given.password, latest.passwords.next))
 
-    def _get_directory(self) -> Directory:
-        settings = _limit_timeouts(self.get_config().settings)
+    def _get_config_for_servers(self, opened_with: Config) -> Config:
+        """Return the latest configuration, unless its password could reach a server that it no longer lists."""
+        latest = self.get_config()
+        return latest if opened_with.servers <= latest.servers else opened_with
+
+    def _get_directory(self, config: Config) -> Directory:
+        settings = _limit_timeouts(config.settings)
         if self._directory is None or self._directory.settings != settings:
             if self._directory is not None:
                 self._directory.close()

@@ -44,6 +44,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"{name}@{domain}" if domain and not set(name).intersection("=@\\") else name
 
     @property
+    def servers(self) -> set[tuple[str, int]]:
+        """Return the hosts and ports that receive the bind account's password."""
+        return {(address.host, address.port) for address in self.settings.addresses()}
+
+    @property
     def rotation_times(self) -> RotationTimes:
         """Return when the bind account's password is rotated."""
         if self.disable_automated_rotation:

@@ -185,7 +185,7 @@ async def test_an_active_directory_template_in_base64_encodes_any_password(node,
 async def test_an_outage_names_the_directory_and_delays_revocation(node, tree, monkeypatch):
     before = await tree.read_entries()
     async with Relay(urlsplit(tree.slapd.url).port) as relay:
-        await node.ask("update", "ldap/config", url=f"ldap://{relay.address}")
+        await node.ask("update", "ldap/config", **tree.config | {"url": f"ldap://{relay.address}"})
         await node.ask("read", "ldap/creds/app")
         relay.passes.clear()
         with monkeypatch.context() as patched:

@@ -7,7 +7,7 @@ from node.engines.ldap.conftest import advance, interrupt
 from support.managed_directory import MANAGER_PASSWORD
 
 from strongroom_node.sdk import rotation_schedule
-from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult
 
 OUTSIDE = "cn=svc3,ou=svc,dc=example,dc=org"
@@ -176,3 +176,39 @@ async def test_a_rotated_root_password_is_replaced_only_by_one_that_works(node, 
         await admin.set_password(tree.dn("vault"), MANAGER_PASSWORD)
     assert await node.ask("update", "ldap/config", **tree.config) is None
     await node.ask("update", "ldap/rotate-role/app")
+
+
+async def test_a_rotated_root_password_is_not_kept_for_another_server(node, tree):
+    await node.ask("update", "ldap/rotate-root")
+    for fields in ({}, {"bindpass": "guess"}):
+        error = await node.refusal("update", "ldap/config", url=tree.slapd.url, **fields)
+        assert "never sent to another server" in str(error)
+    assert (await node.ask("read", "ldap/config")).data["url"] == tree.config["url"]
+    await write(node)
+
+
+async def test_a_pending_root_password_is_not_kept_for_another_server(node, tree):
+    with interrupt("set_password", 1, "after"):
+        await node.refusal("update", "ldap/rotate-root")
+    error = await node.refusal("update", "ldap/config", url=tree.slapd.url, bindpass=MANAGER_PASSWORD)
+    assert "never sent to another server" in str(error)
+
+
+async def test_a_request_in_flight_does_not_send_a_new_root_password_to_the_former_server(node, tree, monkeypatch):
+    sent = []
+
+    async def reconfigure_and_reject(_connection, _name, password):
+        sent.append(password)
+        await node.ask("update", "ldap/config", url="ldap://127.0.0.1:1", bindpass="for-another-server")
+        raise DirectoryErrorResult(49)
+
+    monkeypatch.setattr(Connection, "bind", reconfigure_and_reject)
+    with pytest.raises(RequestError):
+        await write(node)
+    assert sent == [MANAGER_PASSWORD]
+
+
+async def test_the_bind_account_is_recognized_in_another_spelling(node, tree):
+    await node.ask("update", "ldap/config", binddn=tree.dn(r"v\61ult"))
+    with pytest.raises(BadRequest, match="use rotate-root"):
+        await write(node, username="vault")

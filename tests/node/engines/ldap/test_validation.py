@@ -64,3 +64,11 @@ def test_no_display_name_adds_a_record_an_attribute_or_a_part_of_a_dn(display_na
     (record,) = plan_account(role, build_values(username, "pw", "app", display_name, (0, 0))).creation.records
     assert (record.dn.count(","), record.dn.count("="), list(record.attributes)) == (1, 2, ["sn"])
     assert len(record.attributes["sn"][0].decode()) == len(display_name)
+
+
+async def test_only_a_new_server_needs_the_bind_password_again(unconfigured):
+    both = "ldap://127.0.0.1:1,ldap://127.0.0.1:2"
+    await unconfigured.ask("update", "ldap/config", **CONFIG)
+    assert "provide bindpass" in str(await unconfigured.refusal("update", "ldap/config", url=both))
+    await unconfigured.ask("update", "ldap/config", url=both, bindpass="pw")
+    await unconfigured.ask("update", "ldap/config", url="ldap://127.0.0.1:2", starttls=True)
