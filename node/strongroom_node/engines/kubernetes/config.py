@@ -2,6 +2,8 @@
 
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from strongroom_node.engines.kubernetes.engine import CONFIG, Config, KubernetesSecretsEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Text
@@ -30,7 +32,7 @@ def _update_config(before: Config | None, request: Request) -> Config:
     token = config.service_account_jwt.strip()
     if not (token.isascii() and token.isprintable()):
         raise BadRequest("service_account_jwt must be one line of ASCII characters")
-    return config
+    return replace(config, jwt_host=config.kubernetes_host) if request.has("service_account_jwt") else config
 
 
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:

@@ -9,7 +9,7 @@ import msgspec
 from strongroom_node.sdk import web
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
-from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_client
+from strongroom_node.sdk.kubernetes.client import KubernetesClient, build_base_url, create_client, is_pod_ca
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
 HOST_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT_HTTPS")
@@ -19,12 +19,16 @@ MESSAGE_CHARACTERS_MAX: Final = 1024
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The connection to the API. Empty fields default to the values of this node's pod."""
+    """The connection to the API. Empty fields default to the values of this node's pod.
+
+    `jwt_host` is the value of `kubernetes_host` for which `service_account_jwt` was provided.
+    """
 
     kubernetes_host: str = ""
     kubernetes_ca_cert: str = ""
     service_account_jwt: str = ""
     disable_local_ca_jwt: bool = False
+    jwt_host: str = ""
 
     def __repr__(self) -> str:
         """Omit the token."""
@@ -88,6 +92,11 @@ class KubernetesSecretsEngine(Engine):
             raise BadRequest(f"could not load backend configuration: write {self.mount.path}config first")
         if not config.service_account_jwt:
             self.system.require_host_identity("set service_account_jwt")
+        elif _normalize_host(config.jwt_host) != _normalize_host(config.kubernetes_host):
+            raise BadRequest(
+                "kubernetes_host has changed: write service_account_jwt again, because the stored one is never sent to "
+                "another host"
+            )
         try:
             client = create_client(
                 config.kubernetes_host or self.find_pod_host(),
@@ -100,6 +109,11 @@ class KubernetesSecretsEngine(Engine):
             raise BadRequest(*error.messages) from None
         if not client.bearer:
             raise BadRequest("service_account_jwt is not set, and the mount has no token of this node's pod")
+        is_host_chosen = bool(config.kubernetes_host) and not config.service_account_jwt
+        if is_host_chosen and not (client.tls and is_pod_ca(config.kubernetes_ca_cert)):
+            raise BadRequest(
+                "the pod's token is sent only to its own cluster: use https with its CA, or set service_account_jwt"
+            )
         return replace(client, send_request=self._web.send_request)
 
     async def call(self, client: KubernetesClient, operation: str, method: str, path: str, body: Any = None) -> Any:
@@ -113,6 +127,10 @@ class KubernetesSecretsEngine(Engine):
             except web.WebFailed as error:
                 raise SystemUnreachable(f"{client.base}: {error}") from None
             return _decode_response(client, response)
+
+
+def _normalize_host(host: str) -> str:
+    return host and build_base_url(host)
 
 
 def _decode_response(client: KubernetesClient, response: web.WebResponse) -> dict[str, Any]:

@@ -65,6 +65,12 @@ def build_base_url(host: str) -> str:
         ) from error
 
 
+def is_pod_ca(ca_cert: str) -> bool:
+    """Return whether a client with this setting, which may be empty, trusts only the CAs of this node's pod."""
+    pod_ca = _read_pod_file("ca.crt")
+    return bool(pod_ca) and (ca_cert or pod_ca).removeprefix("\ufeff").split() == pod_ca.split()
+
+
 def _read_pod_file(name: str) -> str:
     try:
         return (POD_DIRECTORY / name).read_text().strip()

@@ -229,7 +229,7 @@ async def test_any_display_name_gives_a_valid_name(node):
 
 async def test_an_outage_names_the_api_and_delays_revocation(node, cluster, namespace, config):
     await node.ask("update", "k8s/creds/app")
-    await node.ask("update", "k8s/config", kubernetes_host="127.0.0.1:1")
+    await node.ask("update", "k8s/config", **config | {"kubernetes_host": "127.0.0.1:1"})
     error = await node.refusal("update", "k8s/creds/app")
     assert isinstance(error, SystemUnreachable)
     assert str(error).startswith('kubernetes "k8s/" is unreachable (https://127.0.0.1:1: ')
@@ -264,6 +264,27 @@ async def test_a_node_in_a_pod_needs_no_settings(node, cluster, config, tmp_path
     assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
     await node.ask("update", "k8s/config", disable_local_ca_jwt=True)
     assert "service_account_jwt is not set" in str(await node.refusal("update", "k8s/creds/app"))
+
+
+async def test_the_stored_token_is_not_sent_to_another_host(node, config):
+    for host in ("127.0.0.1:1", config["kubernetes_host"].replace("https:", "http:"), ""):
+        await node.ask("update", "k8s/config", kubernetes_host=host)
+        assert "write service_account_jwt again" in str(await node.refusal("update", "k8s/creds/app"))
+    await node.ask("update", "k8s/config", kubernetes_host=config["kubernetes_host"] + "/")
+    assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
+
+
+async def test_the_pod_s_token_is_sent_only_to_the_pod_s_cluster(node, cluster, config, tmp_path):
+    (tmp_path / "token").write_text(config["service_account_jwt"])
+    (tmp_path / "ca.crt").write_text(cluster.ca_pem)
+    ca = trustme.CA()
+    with running_fake() as plain, running_fake(TLSServer, FakeObjectStore(), ca=ca) as other:
+        for host, pem in ((plain.address, ""), (other.address, ca.cert_pem.bytes().decode())):
+            await node.ask("update", "k8s/config", kubernetes_host=host, kubernetes_ca_cert=pem, service_account_jwt="")
+            assert "only to its own cluster" in str(await node.refusal("update", "k8s/creds/app"))
+    for pem in ("", cluster.ca_pem.replace("\n", "\r\n")):
+        await node.ask("update", "k8s/config", kubernetes_host=cluster.address, kubernetes_ca_cert=pem)
+        assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
 
 
 async def test_a_tenant_needs_its_own_host_and_token(node, cluster, namespace, config, tmp_path, monkeypatch):
