@@ -252,6 +252,10 @@ sim-links: $(READY) ## Simulate clusters of 3 to 9 nodes over links of 1 to 100 
 sim-credentials: $(READY) ## Kill and pause nodes while they create credentials: ARGS="--seeds 3000 --start 0"
 	@PYTHONPATH=tests $(BIN)/python -m sim.credentials $(ARGS)
 
+.PHONY: sim-sites
+sim-sites: $(READY) ## Simulate two replicating sites with crashes and partitions: ARGS="--seeds 200 --start 0"
+	@PYTHONPATH=tests $(BIN)/python -m sim.sites $(ARGS)
+
 .PHONY: sim-database
 sim-database: $(READY) ## Simulate days of credentials in a real PostgreSQL and a fake AWS: ARGS="--seeds 10 --steps 5000"
 	@PYTHONPATH=tests $(BIN)/python -m sim.database_day $(ARGS)
