@@ -80,12 +80,10 @@ class DateLine:
 def serialize_head(response: EncodedResponse, fixed: StaticHeaders, date: bytes, *, closes: bool) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
     start = _format_head_prefix(response.status, response.content_type, fixed.lines, closes) + date
-    headers = response.headers
-    if headers:
-        chosen = fixed.chosen
-        start += "".join(
-            [format_header_line(n, value) for n, value in headers.items() if n.lower() not in chosen]
-        ).encode()
+    if response.headers:
+        for name, value in response.headers.items():
+            if name.lower() not in fixed.chosen:
+                start += format_header_line(name, value).encode()
     return start
 
 

@@ -61,7 +61,7 @@ def validate_secret_json(raw: bytes) -> bytes:
         raise BadRequest(f"the secret is larger than {BODY_BYTES_MAX} bytes")
     # Counting brackets bounds the depth, and counting commas and brackets bounds the members, without parsing.
     brackets = count(raw, b"{", DEPTH_MAX + 1) + count(raw, b"[", DEPTH_MAX + 1)
-    if brackets > DEPTH_MAX or count(raw, b",", KEYS_MAX + 1) + brackets > KEYS_MAX:
+    if brackets > DEPTH_MAX or (len(raw) > KEYS_MAX and count(raw, b",", KEYS_MAX + 1) + brackets > KEYS_MAX):
         _check_depth_and_keys(raw)
     return raw
 
