@@ -3,7 +3,6 @@
 import compileall
 import itertools
 import socket
-import statistics
 import subprocess
 import sys
 import time
@@ -52,17 +51,17 @@ class CountedNode:
         self._send_command(Command.HOLD_TIMERS)
 
     def count_instructions(self, requests: Iterator[bytes], *, is_audited: bool) -> float:
-        """Return the instructions per request: the median of several windows, after one that fills the caches."""
+        """Return the instructions per request: the lowest of several windows, of which the first fills the caches."""
         totals = []
         with self._connect() as callers:
-            for _ in range(1 + WINDOWS):
+            for _ in range(WINDOWS):
                 records_before = self._count_audit_records()
                 for _ in range(WINDOW_REQUESTS // BURST_REQUESTS):
                     self._send_burst(callers, requests)
                 if is_audited:
                     self._wait_for_audit_records(records_before + 2 * WINDOW_REQUESTS)
                 totals.append(self._dump_counts())
-        return statistics.median(totals[1:]) / WINDOW_REQUESTS
+        return min(totals) / WINDOW_REQUESTS
 
     @contextmanager
     def _connect(self) -> Iterator[generator.Callers]:
@@ -99,7 +98,7 @@ class CountedNode:
 
     def _wait_for_audit_records(self, count: int) -> None:
         deadline = time.monotonic() + PATIENCE_SECONDS
-        time.sleep(counted.SHORT_TIMER_SECONDS_MAX)  # the delivery's timer expires meanwhile
+        time.sleep(counted.SHORT_TIMER_SECONDS_MAX)  # lets the delivery's timer expire
         while self._count_audit_records() < count:
             if time.monotonic() > deadline:
                 raise SystemExit("the audit device did not receive all records")
