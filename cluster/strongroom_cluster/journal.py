@@ -386,7 +386,7 @@ class FileJournal:
             what = f"is corrupt (a valid record with index {witness[1].index} follows at {witness[0]})"
             raise self._build_corruption_error(path, at, self.last_index + 1, what)
         size = len(buffer)
-        if len(buffer.rstrip(b"\x00")) > at:
+        if record.count_written_bytes(buffer) > at:
             size = zero_segment_tail(path, at, size)
             _log.warning("journal tail cut off", file=str(path), offset=at, last_index=self.last_index)
         self._segments.append(Segment(path, first, at, size))

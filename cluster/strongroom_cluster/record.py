@@ -14,6 +14,7 @@ from zlib import crc32
 
 _FIELDS: Final = Struct(">IQQQI")
 _CRC: Final = Struct(">I")
+_ZERO_BLOCK: Final = bytes(1 << 14)
 HEADER_BYTES: Final = _FIELDS.size + _CRC.size
 OVERHEAD_BYTES: Final = HEADER_BYTES + 1
 
@@ -90,7 +91,7 @@ def classify_record(buffer: bytes, at: int) -> tuple[RecordState, RecordHeader |
         if read_data(buffer, at, header) is not None:
             return RecordState.GOOD, header
         return (RecordState.TORN if _is_body_torn(buffer, at, header) else RecordState.DAMAGED), header
-    written = len(buffer.rstrip(b"\x00"))
+    written = count_written_bytes(buffer)
     if written <= at:
         return RecordState.END, None
     return (RecordState.TORN if _is_header_torn(buffer, at, written) else RecordState.DAMAGED), None
@@ -122,7 +123,7 @@ def find_durability_witness(buffer: bytes, at: int, index: int) -> tuple[int, Re
 
     Every offset is searched, because the length of the record at `at` may be corrupt. Runs in linear time.
     """
-    written = buffer.rstrip(b"\x00") + b"\x00"
+    written = buffer[: count_written_bytes(buffer)] + b"\x00"
     # Indexes after this one share their upper five bytes with it, or with it plus 2**24.
     marks = {(index + step).to_bytes(8, "big")[:5] for step in (1, 1 << 24)}
     found: list[tuple[int, RecordHeader]] = []
@@ -136,3 +137,15 @@ def find_durability_witness(buffer: bytes, at: int, index: int) -> tuple[int, Re
                 break
             position = written.find(mark, position + 1)
     return min(found, key=lambda pair: pair[0], default=None)
+
+
+def count_written_bytes(buffer: bytes) -> int:
+    """Return the length of a segment without its trailing zeros.
+
+    Most of a segment is preallocated. Skipping it in blocks is many times faster than `rstrip`, and shortens startup.
+    """
+    end = len(buffer)
+    while buffer.endswith(_ZERO_BLOCK, 0, end):
+        end -= len(_ZERO_BLOCK)
+    start = max(0, end - len(_ZERO_BLOCK))
+    return start + len(buffer[start:end].rstrip(b"\x00"))

@@ -388,3 +388,8 @@ def test_a_failed_sync_is_no_want_of_space(tmp_path: Path) -> None:
     journal.append(1, 1, b"x")
     with pytest.raises(OSError, match="no space"):
         journal.sync()
+
+
+@given(st.lists(st.one_of(st.binary(max_size=3), st.sampled_from([1, 16383, 16384, 16385]).map(bytes))).map(b"".join))
+def test_written_bytes_exclude_only_the_trailing_zeros(buffer: bytes) -> None:
+    assert record.count_written_bytes(buffer) == len(buffer.rstrip(b"\x00"))

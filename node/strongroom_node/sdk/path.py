@@ -201,21 +201,17 @@ class PathTable:
     """The declared paths of one engine, ready to be matched in order."""
 
     def __init__(self, paths: tuple[Path, ...]) -> None:
-        """Group the patterns by their first literal segment, preserving their order."""
+        """Keep the paths. Patterns are compiled on first use, because all those of `sys/` take 60 ms."""
         self.paths = paths
+        self._heads = [path.pattern.split("/", 1)[0] for path in paths]
+        self._literal_heads = frozenset(head for head in self._heads if "{" not in head)
         self._by_head: dict[str, list[tuple[re.Pattern[str], Path]]] = {}
-        self._any: list[tuple[int, re.Pattern[str], Path]] = []
-        order: dict[str, list[tuple[int, re.Pattern[str], Path]]] = {}
-        for number, path in enumerate(paths):
-            head = path.pattern.split("/", 1)[0]
-            entry = (number, path.expression(), path)
-            if "{" in head:
-                self._any.append(entry)
-            else:
-                order.setdefault(head, []).append(entry)
-        for head, entries in order.items():
-            self._by_head[head] = [(e, p) for _, e, p in sorted([*entries, *self._any], key=lambda item: item[0])]
-        self._rest = [(e, p) for _, e, p in self._any]
+        self._rest = self._compile_patterns(None)
+
+    def _compile_patterns(self, head: str | None) -> list[tuple[re.Pattern[str], Path]]:
+        """Compile, in their order, the patterns whose first segment is `head` or has a placeholder."""
+        pairs = zip(self._heads, self.paths, strict=True)
+        return [(path.expression(), path) for own, path in pairs if own == head or "{" in own]
 
     def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
         """Return the first matching path and its URL captures.
@@ -227,7 +223,10 @@ class PathTable:
             relative = relative[:-1]
         head = relative.partition("/")[0]
         second: tuple[Path, dict[str, str]] | None = None
-        for expression, path in self._by_head.get(head, self._rest):
+        patterns = self._by_head.get(head) if head in self._literal_heads else self._rest
+        if patterns is None:
+            patterns = self._by_head[head] = self._compile_patterns(head)
+        for expression, path in patterns:
             found = expression.fullmatch(relative)
             if found is None:
                 continue

@@ -21,7 +21,6 @@ slowest of 1,500 reads took 7 ms instead of 70.
 def tune_interpreter() -> None:
     """Apply the tuning and freeze existing objects. Call this once all long-lived objects have been created."""
     sys.setswitchinterval(SWITCH_INTERVAL_SECONDS)
-    gc.collect()
-    gc.freeze()
+    gc.freeze()  # without a collection first, which would delay the first requests to free very little
     gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()  # the `server` command disabled it before importing the server

@@ -1,6 +1,7 @@
 """`server`: parse the flags and pass them to the `server` package."""
 
 import gc
+import sys
 from collections.abc import Callable
 from importlib import import_module
 from typing import Final
@@ -60,10 +61,17 @@ def _run_server(context: Context) -> int:
 
 
 def _import_server() -> Callable[[ServerOptions], int]:
+    # structlog imports rich wherever it is installed, which takes a tenth of the startup time. The log never uses it.
+    hides_rich = "rich" not in sys.modules
+    if hides_rich:
+        sys.modules["rich"] = None  # type: ignore[assignment]  # None is the documented way to fail an import
     try:
         run: Callable[[ServerOptions], int] = import_module("strongroom_node.server").run
     except ModuleNotFoundError as error:
         raise CommandFailed(f"The server cannot be started: {error.name} is missing.", 1) from error
+    finally:
+        if hides_rich:
+            del sys.modules["rich"]
     return run
 
 

@@ -1,0 +1,30 @@
+"""A starting server imports only what its configuration uses, so that each new plugin costs the others nothing."""
+
+import re
+
+import pytest
+from support.cluster import running_cluster
+
+pytestmark = pytest.mark.integration
+
+IN_USE = {
+    "engines": {"registry", "cubbyhole", "identity", "kv"},  # two are always mounted, and tools below sys/ build on KV
+    "auth": {"registry"},
+    "seals": {"registry", "metered", "stanza", "shamir", "static"},
+    "storages": {"registry", "raft"},
+}
+UNUSED = (
+    *("strongroom_cluster.database", "strongroom_node.agent", "strongroom_node.verification.checks"),
+    *(f"strongroom_node.sdk.{name}" for name in ("aws", "cloud", "kubernetes", "ldap")),
+    *("aiohttp", "azure", "boto3", "botocore", "google", "ldap3", "pkcs11", "psycopg", "pymysql", "redis", "requests"),
+    *("rich", "yaml"),
+)
+
+
+def test_startup_imports_no_unused_plugin_or_library(tmp_path):
+    with running_cluster(tmp_path, 1, extra="workers = 0", environment={"PYTHONVERBOSE": "1"}) as cluster:
+        modules = set(re.findall(r"^import '([\w.]+)' #", cluster.leader().log, re.MULTILINE))
+    assert "strongroom_node.storages.raft" in modules
+    for package, names in IN_USE.items():
+        assert {module.split(".")[2] for module in modules if module.startswith(f"strongroom_node.{package}.")} <= names
+    assert modules & set(UNUSED) == set()
