@@ -275,7 +275,7 @@ BENCH := PYTHONPATH=tests $(BIN)/python -m benchmarks
 # Runs each benchmark of a list, even after one has missed a target, and fails at the end.
 run_benchmarks = failed=; for name in $(1); do $(BENCH) $$name || failed="$$failed [$$name]"; done; \
   test -z "$$failed" || { echo "failed, or missed a target:$$failed"; exit 1; }
-FEATURE_BENCHMARKS := move verify import usage sync namespaces storages replication
+FEATURE_BENCHMARKS := stalls move verify import usage sync namespaces storages replication
 
 .PHONY: bench
 bench: $(READY) ## Compare with OpenBao and Vault, and one process with two (about six minutes; needs micromamba)

@@ -26,6 +26,7 @@ PROGRAMS = {
     "sync": "benchmarks.macro.sync",
     "usage": "benchmarks.macro.usage",
     "soak": "benchmarks.macro.soak",
+    "stalls": "benchmarks.macro.stalls",
     "storages": "benchmarks.macro.storages",
     "storm": "benchmarks.macro.storm",
     "templates": "benchmarks.micro.templates",

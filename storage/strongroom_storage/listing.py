@@ -8,7 +8,7 @@ from bisect import bisect_left
 from operator import itemgetter
 
 from strongroom_storage.backend import KeyScanner, RecordScanner, Seek
-from strongroom_storage.entry import read_record_index
+from strongroom_storage.entry import INDEX
 from strongroom_storage.errors import KeyTooLong
 
 _PAST_FOLDER = b"0"
@@ -92,6 +92,20 @@ def walk(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1) -> list
     return keys
 
 
+def walk_all(run: KeyScanner, prefix: bytes, after: bytes = b"") -> list[str]:
+    """Return what `walk` returns without a limit, but read the keys in batches."""
+    names: list[str] = []
+    end = prefix[:-1] + _PAST_FOLDER if prefix else b"\xff"
+    following = run(prefix + after if after.endswith(b"/") else _compute_start_position(prefix, after))
+    tail_of = itemgetter(slice(len(prefix), None))
+    while True:
+        keys = following(_RUN_KEYS_MAX)
+        inside = bisect_left(keys, end)
+        names += map(bytes.decode, map(tail_of, keys[:inside]))
+        if inside < _RUN_KEYS_MAX:
+            return names
+
+
 def count(run: KeyScanner, prefix: bytes) -> int:
     """Count the keys at any depth under `prefix`."""
     total, following, end = 0, run(prefix), prefix[:-1] + _PAST_FOLDER
@@ -105,15 +119,17 @@ def count(run: KeyScanner, prefix: bytes) -> int:
 def map_record_indexes(run: RecordScanner, prefix: bytes) -> dict[str, int]:
     """Map each key at any depth under `prefix`, relative to it, to the index of its last change."""
     found: dict[str, int] = {}
-    skip, following = len(prefix), run(prefix)
-    while True:
-        records = following(_RUN_KEYS_MAX)
-        for key, record in records:
-            if not key.startswith(prefix):
-                return found
-            found[key[skip:].decode()] = read_record_index(record)
-        if len(records) < _RUN_KEYS_MAX:
-            return found
+    following, end = run(prefix), prefix[:-1] + _PAST_FOLDER
+    tail_of, first = itemgetter(slice(len(prefix), None)), itemgetter(0)
+    while records := following(_RUN_KEYS_MAX):
+        # Every change of a mount or quota scans its whole table, so no Python code runs for each record.
+        keys, values = zip(*records, strict=True)
+        inside = bisect_left(keys, end)
+        names = map(bytes.decode, map(tail_of, keys[:inside]))
+        found.update(zip(names, map(first, map(INDEX.unpack_from, values)), strict=False))
+        if inside < _RUN_KEYS_MAX:
+            break
+    return found
 
 
 def encode_page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:

@@ -129,7 +129,11 @@ class Transaction:
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
-        return listing.list_page(self._create_seeker(), *listing.encode_page_start(self._prefix, path, after), limit)
+        seek, (prefix, start) = self._create_seeker(), listing.encode_page_start(self._prefix, path, after)
+        overlays = (self._work.writes, self._barrier.in_flight)
+        if limit < 0 and not any(listing.walk(overlay.seek, prefix, limit=1) for overlay in overlays):
+            return listing.list_page(seek, prefix, start, run=self._barrier.backend.scan_keys)  # reads keys in batches
+        return listing.list_page(seek, prefix, start, limit)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List keys like `StorageView.walk`, including unapplied writes."""

@@ -108,7 +108,10 @@ class StorageView:
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """Return up to `limit` sorted keys at any depth under a path that follow `after`, relative to the path."""
         self._barrier.require_unsealed()
-        return listing.walk(self._backend.create_seeker(), *listing.encode_page_start(self.prefix, path, after), limit)
+        start = listing.encode_page_start(self.prefix, path, after)
+        if limit < 0:
+            return listing.walk_all(self._backend.scan_keys, *start)
+        return listing.walk(self._backend.create_seeker(), *start, limit)
 
     def all_read(self, number: int) -> bool:
         """Return whether all nodes of the cluster can read format `number`. During an upgrade, some may not.

@@ -50,6 +50,8 @@ def test_walk_equals_a_model(keys: set[bytes], prefix: bytes, after: str, limit:
     expected = sorted(
         key[len(prefix) :] for key in keys if key.startswith(prefix) and key[len(prefix) :] > after.encode()
     )
+    unlimited = listing.walk(seek_in(sorted(keys)), prefix, after.encode())
+    assert listing.walk_all(run_in(sorted(keys)), prefix, after.encode()) == unlimited
     found = [name.encode() for name in listing.walk(seek_in(sorted(keys)), prefix, after.encode(), limit)]
     assert found == (expected if limit < 0 else expected[:limit])
 

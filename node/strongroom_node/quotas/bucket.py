@@ -47,42 +47,39 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RateLimits:
-    """An index of all quotas. Finding the one that governs a path takes one lookup per path segment."""
+    """An index of all quotas. A search takes one lookup per path segment and per distinct length of a glob."""
 
     def __init__(self, rules: Iterable[RateLimit] = ()) -> None:
-        """Index the rules. Glob rules are few, so they are scanned linearly, longest first."""
-        self._plain: dict[str, RateLimit] = {}
-        self._globs: list[RateLimit] = []
-        by_role: dict[str, list[RateLimit]] = {}
+        """Index the rules by role and path. This runs after every change of a quota, so it does little for each."""
+        self._by_role: dict[str, dict[str, RateLimit]] = {"": {}}
         for rule in rules:
-            if rule.role:
-                by_role.setdefault(rule.role.lower(), []).append(msgspec.structs.replace(rule, role=""))
-            elif rule.path.endswith("*"):
-                self._globs.append(rule)
-            else:
-                self._plain.setdefault(rule.path, rule)
-        self._globs.sort(key=lambda rule: len(rule.path), reverse=True)
-        self._of_roles = {role: RateLimits(role_rules) for role, role_rules in by_role.items()}
+            self._by_role.setdefault(rule.role.lower(), {}).setdefault(rule.path, rule)
+        lengths = {len(path) - 1 for paths in self._by_role.values() for path in paths if path[-1:] == "*"}
+        self._glob_lengths = sorted(lengths, reverse=True)
 
     @property
     def has_roles(self) -> bool:
         """Return whether any quota is restricted to a role."""
-        return bool(self._of_roles)
+        return len(self._by_role) > 1
 
     def find_most_specific(self, path: str, role: str = "", namespace_path: str = "") -> RateLimit | None:
         """Return the most specific quota for a path from root. For a login, a quota for its role takes precedence.
 
         A quota for an ancestor of the request's namespace applies only if it is inheritable.
         """
-        role_limits = self._of_roles.get(role)
-        if role_limits is not None and (rule := role_limits.find_most_specific(path)) is not None:
+        role_rules = self._by_role.get(role) if role else None
+        if role_rules is not None and (rule := self._find_in(role_rules, path, "")) is not None:
             return rule
-        candidates = [self._plain.get(path), next((rule for rule in self._globs if rule.rank_match(path) > 0), None)]
+        return self._find_in(self._by_role[""], path, namespace_path)
+
+    def _find_in(self, rules: dict[str, RateLimit], path: str, namespace_path: str) -> RateLimit | None:
+        globs = (rules.get(path[:length] + "*") for length in self._glob_lengths if length <= len(path))
+        candidates = [rules.get(path), next(filter(None, globs), None)]
         at = path.rfind("/")
         while at >= 0:
-            candidates.append(self._plain.get(path[: at + 1]))
+            candidates.append(rules.get(path[: at + 1]))
             at = path.rfind("/", 0, at)
-        candidates.append(self._plain.get(""))
+        candidates.append(rules.get(""))
         if namespace_path:
             candidates = [rule for rule in candidates if rule is not None and rule.applies_in(namespace_path)]
         return max(

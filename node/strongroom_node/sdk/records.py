@@ -45,6 +45,7 @@ import msgspec
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
 from strongroom_node.sdk.names import list_stored_spellings, validate_name
+from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -131,6 +132,11 @@ class Records(Generic[T]):
         """Return all records by key."""
         found = {key: self.get(source, key) for key in (*source.list_page(self.folder), *self._built_in)}
         return {key: record for key, record in found.items() if record is not None}
+
+    async def load_all(self, view: StorageView) -> dict[str, T]:
+        """Return all records by key like `all`, and let other requests run meanwhile. The result is not a snapshot."""
+        keys = (*view.list_page(self.folder), *self._built_in)
+        return {key: record async for key in pace(keys) if (record := self.get(view, key)) is not None}
 
     def key(self, request: Request) -> str:
         """Return the key of the record that a request names. Raises UnsupportedPath for an invalid name."""

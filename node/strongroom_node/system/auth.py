@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -22,7 +23,11 @@ if TYPE_CHECKING:
 async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
     """List the auth methods by their path below `auth/`."""
     mounts = engine.parts.mounts.all()
-    data = {path[len("auth/") :]: describe_mount(mount) for path, mount in sorted(mounts.items()) if mount.is_auth}
+    paths = sorted(path for path, mount in mounts.items() if mount.is_auth)
+    data = {
+        path.removeprefix("auth/"): encode_if_many(describe_mount(mounts[path]), len(paths))
+        async for path in pace(paths)
+    }
     return Response(data=data, flat=True)
 
 

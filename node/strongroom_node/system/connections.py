@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state of each external system, and the numbers of requests and leases that wait for it."""
+    await engine.parts.router.open_routes()
     configured = engine.parts.connections.list_configured(engine.parts.router)
     return Response(data={"connections": [await _describe_connection(engine, each) for each in configured]})
 

@@ -7,6 +7,7 @@ import msgspec
 
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -32,7 +33,9 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     acl = (
         await parts.acl_resolver.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
     )
-    for path, mount in sorted(parts.mounts.all().items()):
+    mounts = parts.mounts.all()
+    async for path in pace(sorted(mounts)):
+        mount = mounts[path]
         public = mount.config.listing_visibility == "unauth"
         if acl is None:
             if not public:
@@ -47,9 +50,9 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
         else:
             continue
         if mount.is_auth:
-            auth[path.removeprefix("auth/")] = description
+            auth[path.removeprefix("auth/")] = encode_if_many(description, len(mounts))
         else:
-            secret[path] = description
+            secret[path] = encode_if_many(description, len(mounts))
     return Response(data={"auth": auth, "secret": secret})
 
 

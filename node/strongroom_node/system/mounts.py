@@ -7,6 +7,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -27,8 +28,11 @@ if TYPE_CHECKING:
 
 async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
     """List the secrets engines by path."""
+    mounts = engine.parts.mounts.all()
     data = {
-        path: describe_mount(mount) for path, mount in sorted(engine.parts.mounts.all().items()) if not mount.is_auth
+        path: encode_if_many(describe_mount(mounts[path]), len(mounts))
+        async for path in pace(sorted(mounts))
+        if not mounts[path].is_auth
     }
     return Response(data=data, flat=True)
 

@@ -24,6 +24,9 @@ if TYPE_CHECKING:
     from strongroom_node.core.connections import ConfiguredSystem
     from strongroom_node.core.core import Core
 
+FIRST_SCAN_DELAY_SECONDS: Final = 2.0
+"""A scan imports the engine of every mount, which must not delay the first requests after startup."""
+
 _DUE_DIGITS: Final = 16
 
 _log = structlog.get_logger("telemetry")
@@ -84,6 +87,7 @@ class UsageCollector:
         """Close intervals and schedule usage scans until canceled."""
         period = self._metrics.settings.usage_seconds
         due = 0.0
+        await asyncio.sleep(FIRST_SCAN_DELAY_SECONDS)
         async with asyncio.TaskGroup() as group:
             counting: asyncio.Task[None] | None = None
             while True:
@@ -117,6 +121,7 @@ class UsageCollector:
             yield reading
         if self._core.is_active:
             parts = self._core.parts
+            await parts.router.open_routes()
             for found in parts.connections.list_configured(parts.router):
                 held = await count_keys(leases, "held/" + build_system_key(found.mount.accessor, found.name))
                 yield MetricReading("connections.held_leases", held, _build_connection_labels(found))

@@ -9,6 +9,7 @@ from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role,
 from strongroom_node.auth.cert.trust import TrustAnchors
 from strongroom_node.sdk.certificates import read_certificates
 from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.pacing import pace
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -37,9 +38,9 @@ class CertEngine(Engine):
         """Return the role with this lowercase name, or None."""
         return self.view.get_checked(ROLES.folder + name, load_role)
 
-    def load_roles(self) -> dict[str, LoadedRole]:
+    async def load_roles(self) -> dict[str, LoadedRole]:
         """Return all roles by name."""
-        roles = {name: self.get_role(name) for name in ROLES.names(self.view)}
+        roles = {name: self.get_role(name) async for name in pace(ROLES.names(self.view), cost=5)}
         return {name: role for name, role in roles.items() if role is not None}
 
     def load_crls(self) -> dict[str, StoredCRL]:

@@ -89,7 +89,7 @@ def _parse_client_chain(request: Request) -> Chain:
 async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> RoleMatch:
     """Return the first matching role, trying only `name` if it is set. Raise BadRequest if none matches."""
     requested_role = engine.get_role(name) if is_name(name) else None
-    roles = engine.load_roles() if not name else {name: requested_role} if requested_role is not None else {}
+    roles = await engine.load_roles() if not name else {name: requested_role} if requested_role is not None else {}
     now = engine.system.now()
     for match in await engine.system.run_blocking(match_roles, roles, chain, datetime.fromtimestamp(now, UTC)):
         role = match.loaded.role

@@ -102,7 +102,8 @@ async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
 
 
 async def _load_x509_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL:
-    authorities = [each for loaded in engine.load_roles().values() for each in loaded.authorities.certificates]
+    roles = await engine.load_roles()
+    authorities = [each for loaded in roles.values() for each in loaded.authorities.certificates]
     return await engine.system.run_blocking(parse_crl, data, url, authorities)
 
 

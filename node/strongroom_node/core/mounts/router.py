@@ -1,5 +1,6 @@
 """Routes a path to its mount and engine."""
 
+import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
@@ -9,6 +10,7 @@ from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.naming import NamedPath, index_named_paths
+from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.path import Path, PathTable, Where
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.running import BackgroundTasks
@@ -148,6 +150,14 @@ class Router:
             except RequestError:
                 continue
             yield route
+
+    async def open_routes(self) -> None:
+        """Create the engines of all mounts, one per event loop iteration, unlike `iter_routes`."""
+        open_count = len(self._routes)
+        async for _ in pace(self.iter_routes(), cost=0.2):
+            if len(self._routes) != open_count:
+                open_count = len(self._routes)
+                await asyncio.sleep(0)
 
     def refresh(self) -> None:
         """Close the engines of changed or deleted mounts now, instead of at the next request."""

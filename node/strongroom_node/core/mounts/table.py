@@ -64,6 +64,7 @@ class MountTable:
         self.trash = MountTrash(scope.view)
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
+        self._by_accessor: dict[str, Mount] = {}
         self._known: dict[str, dict[str, Known[Mount]]] = {prefix: {} for prefix in _FOLDERS}
 
     @property
@@ -80,6 +81,7 @@ class MountTable:
             }
             entries = (entry.value for table in self._known.values() for entry in table.values())
             self._mounts = {mount.path: mount for mount in entries}
+            self._by_accessor = {mount.accessor: mount for mount in self._mounts.values()}
             self._generation = generation
         return self._mounts
 
@@ -89,7 +91,8 @@ class MountTable:
 
     def get_by_accessor(self, accessor: str) -> Mount | None:
         """Return the mount with this accessor, or None."""
-        return next((mount for mount in self.all().values() if mount.accessor == accessor), None)
+        self.all()
+        return self._by_accessor.get(accessor)
 
     def require_live(self, mount: Mount, path: str) -> Mount:
         """Return the mount's current entry. Raises NotFound if the mount is deleted or tainted.

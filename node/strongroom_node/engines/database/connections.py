@@ -287,7 +287,8 @@ async def _reset_connection(engine: DatabaseEngine, request: Request) -> Respons
 async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) -> Response | None:
     """Reset all connections that use a plugin."""
     kind = request.fields["plugin_name"]
-    names = [name for name, config in CONFIGS.all(engine.view).items() if config.plugin_name == kind]
+    configs = await CONFIGS.load_all(engine.view)
+    names = [name for name, config in configs.items() if config.plugin_name == kind]
     for name in names:
         engine.evict_connection(name)
         await engine.system.retry_removals(name)

@@ -102,5 +102,10 @@ def describe_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
 
 def summarize_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
     """Return the short form of an alias, for lists of entities and groups."""
-    shown = describe_alias(engine, alias)
-    return {key: shown[key] for key in ("id", "mount_accessor", "mount_path", "mount_type", "name")}
+    return {
+        "id": alias.id,
+        "mount_accessor": alias.mount_accessor,
+        "mount_path": engine.get_mount_path(alias.mount_accessor),
+        "mount_type": alias.mount_type,
+        "name": alias.name,
+    }

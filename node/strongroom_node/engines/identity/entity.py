@@ -19,6 +19,7 @@ from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Ignored, KeyValue, StringList, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -153,13 +154,11 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     """List entity IDs, with the name and aliases of each entity."""
     ids = engine.store.view.list_page(keys.ENTITY, *request.page)
     info = {}
-    for entity_id in ids:
+    async for entity_id in pace(ids):
         entity = engine.store.get_entity(entity_id)
         if entity is not None:
-            info[entity_id] = {
-                "aliases": [summarize_alias(engine, alias) for alias in entity.aliases],
-                "name": entity.name,
-            }
+            aliases = [summarize_alias(engine, alias) for alias in entity.aliases]
+            info[entity_id] = encode_if_many({"aliases": aliases, "name": entity.name}, len(ids))
     return listing(ids, info)
 
 
@@ -168,8 +167,10 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     view = engine.store.view
     after, limit = request.page
     start = keys.encode_name(after) if after else ""
-    values = [view.get(keys.ENTITY_NAME + key) for key in view.list_page(keys.ENTITY_NAME, start, limit)]
-    return listing([keys.unpack_pair(value)[1] for value in values if value is not None])
+    page = view.list_page(keys.ENTITY_NAME, start, limit)
+    return listing(
+        [keys.unpack_pair(value)[1] async for key in pace(page) if (value := view.get(keys.ENTITY_NAME + key))]
+    )
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -15,6 +15,7 @@ from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -118,11 +119,11 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
         "name",
     )
     info = {}
-    for alias_id in ids:
+    async for alias_id in pace(ids):
         alias = _find_alias(engine.store.get_entity_by_alias_id(alias_id), alias_id)
         if alias is not None:
             shown = describe_alias(engine, alias)
-            info[alias_id] = {key: shown[key] for key in told}
+            info[alias_id] = encode_if_many({key: shown[key] for key in told}, len(ids))
     return listing(ids, info)
 
 

@@ -1,6 +1,5 @@
 """Paths of groups."""
 
-import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -20,6 +19,7 @@ from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, StringList, Text
+from strongroom_node.sdk.pacing import KEY_COST, Pacer, encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -29,11 +29,11 @@ from strongroom_storage.transaction import Transaction
 MEMBERS_MAX: Final = 250_000
 """Maximum number of members in one request; the listener's default limit on strings in a body."""
 
-_LEAVE_STEP: Final = 5000
+_LEAVE_STEP: Final = 250
 """Number of memberships that one transaction removes when a group is deleted."""
 
-_MEMBERS_STEP: Final = 1000
-"""Number of memberships that one transaction changes. Other requests run after each batch of about 20 ms."""
+_MEMBERS_STEP: Final = 250
+"""Number of memberships that one transaction changes. Other requests run after each batch of about 15 ms."""
 _EXTERNAL_MEMBERS: Final = "member entities can't be set manually for external groups"
 _ALIAS_KEYS: Final = (
     "canonical_id",
@@ -143,11 +143,9 @@ async def _write_group(
 
 async def _require_entities(engine: IdentityEngine, members: Sequence[str]) -> None:
     """Reject a long member list with an unknown entity ID before any batch is stored. Each batch checks again."""
-    for start in range(0, len(members) if len(members) > _MEMBERS_STEP else 0, _MEMBERS_STEP):
-        for entity_id in members[start : start + _MEMBERS_STEP]:
-            if not groups.has_entity((engine.store.view, *engine.store.ancestors), entity_id):
-                raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
-        await asyncio.sleep(0)
+    async for entity_id in pace(members if len(members) > _MEMBERS_STEP else ()):
+        if not groups.has_entity((engine.store.view, *engine.store.ancestors), entity_id):
+            raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
 
 
 def _set_member_groups(engine: IdentityEngine, tx: Transaction, request: Request, group_id: str) -> None:
@@ -215,18 +213,18 @@ async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     """List group IDs, with the name, member and parent counts, and alias of each group."""
     ids = engine.store.view.list_page(keys.GROUP, *request.page)
-    info: dict[str, dict[str, Any]] = {}
+    info = {}
+    view, pacer = engine.store.view, Pacer()
     for group_id in ids:
         group = engine.store.get_group(group_id)
         if group is not None:
-            view = engine.store.view
-            info[group_id] = {
-                "name": group.name,
-                "num_member_entities": view.count(f"{keys.GROUP_MEMBER}{group_id}/"),
-                "num_parent_groups": len(groups.list_parents(view, group_id)),
-            }
+            members = view.count(f"{keys.GROUP_MEMBER}{group_id}/")
+            parents = view.count(f"{keys.GROUP_PARENT}{group_id}/")
+            details: dict[str, Any] = {"name": group.name, "num_member_entities": members, "num_parent_groups": parents}
             if group.alias is not None:
-                info[group_id]["alias"] = summarize_alias(engine, group.alias)
+                details["alias"] = summarize_alias(engine, group.alias)
+            info[group_id] = encode_if_many(details, len(ids))
+            await pacer.add_work(1 + (members + parents) * KEY_COST)
     return listing(ids, info)
 
 
@@ -235,8 +233,10 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     view = engine.store.view
     after, limit = request.page
     start = keys.encode_name(after) if after else ""
-    values = [view.get(keys.GROUP_NAME + key) for key in view.list_page(keys.GROUP_NAME, start, limit)]
-    return listing([keys.unpack_pair(value)[1] for value in values if value is not None])
+    page = view.list_page(keys.GROUP_NAME, start, limit)
+    return listing(
+        [keys.unpack_pair(value)[1] async for key in pace(page) if (value := view.get(keys.GROUP_NAME + key))]
+    )
 
 
 _FIELDS: Final[dict[str, Field]] = {

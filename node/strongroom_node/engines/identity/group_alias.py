@@ -10,6 +10,7 @@ from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.records import Group
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -96,11 +97,11 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     ids = engine.store.view.list_page(keys.GROUP_ALIAS, *request.page)
     told = ("canonical_id", "mount_accessor", "mount_path", "mount_type", "name")
     info = {}
-    for alias_id in ids:
+    async for alias_id in pace(ids):
         group = engine.store.get_group_by_alias_id(alias_id)
         if group is not None and group.alias is not None:
             shown = describe_alias(engine, group.alias)
-            info[alias_id] = {key: shown[key] for key in told}
+            info[alias_id] = encode_if_many({key: shown[key] for key in told}, len(ids))
     return listing(ids, info)
 
 

@@ -14,6 +14,7 @@ from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
+from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
@@ -126,7 +127,7 @@ async def lookup_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles that may generate OTPs for a host."""
     address, anywhere = _parse_address(request), _get_zero_address_roles(engine)
     found = []
-    for name in ROLES.names(engine.view):
+    async for name in pace(ROLES.names(engine.view)):
         role = engine.get_role(name)
         if isinstance(role, OTPRole):
             if _is_host_allowed(role, address, name in anywhere):

@@ -17,6 +17,7 @@ from strongroom_node.engines.ssh.engine import (
 from strongroom_node.sdk.cidr import CIDRS_MAX, is_address_allowed
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
+from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -95,8 +96,8 @@ def _describe_role(role: Role) -> dict[str, Any]:
 async def list_names(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles with their key types."""
     names = ROLES.names(engine.view, *request.page)
-    found = ((name, engine.get_role(name)) for name in names)
-    return listing(names, {name: {"key_type": get_key_type(role)} for name, role in found if role is not None})
+    found = ((name, engine.get_role(name)) async for name in pace(names))
+    return listing(names, {name: {"key_type": get_key_type(role)} async for name, role in found if role is not None})
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -1,6 +1,6 @@
 """The store of MFA methods, login enforcements and users' secrets, for the API and for logins."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeVar
 
 import msgspec
@@ -36,7 +36,7 @@ class MFAStore:
 
     def list_methods(self) -> list[MFAMethod]:
         """Return all methods, sorted by ID."""
-        return self._read_records(records.METHOD, records.decode_method)
+        return list(self._iter_records(records.METHOD, records.decode_method))
 
     async def put_method(self, method_id: str, name: str, settings: records.MethodSettings) -> str:
         """Update the method with this ID or name, or create a method. Return its ID.
@@ -100,7 +100,11 @@ class MFAStore:
 
     def list_enforcements(self) -> list[Enforcement]:
         """Return all enforcements, sorted by name."""
-        return self._read_records(records.ENFORCEMENT, records.decode_enforcement)
+        return list(self.iter_enforcements())
+
+    def iter_enforcements(self) -> Iterator[Enforcement]:
+        """Yield all enforcements, sorted by name, and read each only when its turn comes."""
+        return self._iter_records(records.ENFORCEMENT, records.decode_enforcement)
 
     async def put_enforcement(self, enforcement: Enforcement) -> None:
         """Write an enforcement; an existing one keeps its ID. Raise BadRequest if one of its methods does not exist."""
@@ -168,9 +172,9 @@ class MFAStore:
                         mfa_tx.put(f"{prefix}{method_id}/{target_id}", record)
             _delete_secret_and_attempts(mfa_tx, method_id, source_id)
 
-    def _read_records(self, prefix: str, decode: Callable[[bytes], T]) -> list[T]:
+    def _iter_records(self, prefix: str, decode: Callable[[bytes], T]) -> Iterator[T]:
         stored = (self.view.get_checked(prefix + key, decode) for key in self.view.list_page(prefix))
-        return [record for record in stored if record is not None]
+        return (record for record in stored if record is not None)
 
 
 def _delete_secret_and_attempts(tx: Transaction, method_id: str, entity_id: str) -> None:

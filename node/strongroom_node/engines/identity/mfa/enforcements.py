@@ -8,6 +8,7 @@ from strongroom_node.engines.identity.engine import IdentityEngine, validate_nam
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -55,11 +56,12 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List enforcement names, with the settings of each."""
-    enforcements = engine.store.mfa.list_enforcements()
-    return listing(
-        [enforcement.name for enforcement in enforcements],
-        {enforcement.name: enforcement.describe(engine.system.namespace) for enforcement in enforcements},
-    )
+    enforcements = [enforcement async for enforcement in pace(engine.store.mfa.iter_enforcements())]
+    info = {
+        enforcement.name: encode_if_many(enforcement.describe(engine.system.namespace), len(enforcements))
+        async for enforcement in pace(enforcements)
+    }
+    return listing(list(info), info)
 
 
 _FIELDS: Final[dict[str, Field]] = {

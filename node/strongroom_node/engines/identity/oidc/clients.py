@@ -10,6 +10,7 @@ from strongroom_node.engines.identity.oidc.records import DAY, OIDCClient
 from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -66,8 +67,11 @@ def _describe_with_secret(client: OIDCClient) -> dict[str, Any]:
 async def list_clients(engine: IdentityEngine, request: Request) -> Response | None:
     """List client names, with the settings of each."""
     names = CLIENTS.names(engine.store.oidc, *request.page)
-    found = ((name, CLIENTS.get(engine.store.oidc, name)) for name in names)
-    return listing(names, {name: _describe_client(client) for name, client in found if client is not None})
+    found = ((name, CLIENTS.get(engine.store.oidc, name)) async for name in pace(names))
+    info = {
+        name: encode_if_many(_describe_client(client), len(names)) async for name, client in found if client is not None
+    }
+    return listing(names, info)
 
 
 PATHS = CLIENTS.paths(

@@ -14,6 +14,7 @@ from strongroom_node.engines.identity.oidc.records import ANY, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import StringList, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -71,10 +72,11 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:
     """List providers with their settings. With `allowed_client_id`, list only those that this client may use."""
     client_id = request.get("allowed_client_id", "")
-    found = ((name, find_provider(engine, name)) for name in PROVIDERS.names(engine.store.oidc, *request.page))
+    names = PROVIDERS.names(engine.store.oidc, *request.page)
+    found = ((name, find_provider(engine, name)) async for name in pace(names))
     shown = {
-        name: _describe_provider(engine, name, provider)
-        for name, provider in found
+        name: encode_if_many(_describe_provider(engine, name, provider), len(names))
+        async for name, provider in found
         if provider is not None and (not client_id or provider.allows_client(client_id))
     }
     return listing(list(shown), shown)
@@ -120,8 +122,8 @@ async def read_discovery_document(engine: IdentityEngine, request: Request) -> R
 async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the JWKS with the public keys of all clients that may use a provider."""
     _, provider = _require_provider(engine, request)
-    clients = CLIENTS.all(engine.store.oidc).values()
-    used = {client.key for client in clients if provider.allows_client(client.client_id)}
+    clients = await CLIENTS.load_all(engine.store.oidc)
+    used = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
     now = keyring.get_unix_time(engine)
     return plain(
         {

@@ -15,6 +15,7 @@ from strongroom_node.engines.pki.x509.serials import MINUTE_DIGITS, format_seria
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
+from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -31,32 +32,34 @@ SUCCESSORS_MAX: Final = 100
 
 async def list_certificates(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of all stored certificates."""
-    return _list_serials(engine, request, CERTIFICATES, LIST_MAX)
+    return await _list_serials(engine, request, CERTIFICATES, LIST_MAX)
 
 
 async def list_revoked(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of revoked certificates."""
-    return _list_serials(engine, request, REVOKED, LIST_MAX)
+    return await _list_serials(engine, request, REVOKED, LIST_MAX)
 
 
 async def list_details(engine: PKIEngine, request: Request) -> Response | None:
     """List the stored certificates like `certs`, with the details of each."""
-    response = _list_serials(engine, request, CERTIFICATES, DETAILS_MAX)
+    response = await _list_serials(engine, request, CERTIFICATES, DETAILS_MAX)
     serials = [] if response is None or response.data is None else response.data.get("keys", [])
-    details = {text: _load_details(engine, format_serial_key(parse_serial(text) or 0)) for text in serials}
+    details = {
+        text: _load_details(engine, format_serial_key(parse_serial(text) or 0)) async for text in pace(serials, cost=5)
+    }
     if response is not None and details:
         response.data = {"keys": serials, "key_info": {text: detail for text, detail in details.items() if detail}}
     return response
 
 
-def _list_serials(engine: PKIEngine, request: Request, prefix: str, most: int) -> Response | None:
+async def _list_serials(engine: PKIEngine, request: Request, prefix: str, most: int) -> Response | None:
     after, limit = request.page
     start = parse_serial(after) if after else None
     if after and start is None:
         raise BadRequest("after is not a valid serial number")
     page_size = most if limit < 0 else min(limit, most)
     keys = engine.view.list_page(prefix, "" if start is None else format_serial_key(start), page_size + 1)
-    response = listing([format_serial(int(key, 16)) for key in keys[:page_size]])
+    response = listing([format_serial(int(key, 16)) async for key in pace(keys[:page_size], cost=0.2)])
     if response is not None and len(keys) > page_size and page_size == most:
         response.warn(
             f"these are the first {most}: request the rest with after={format_serial(int(keys[page_size - 1], 16))}"

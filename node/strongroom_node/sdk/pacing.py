@@ -1,0 +1,54 @@
+"""Splits a handler's loop over many records into slices, so that other requests run in between.
+
+    async for name in pace(ROLES.names(engine.view)):
+        ...
+
+Storage may change between two slices, so a listed record can be gone. Never use this in a transaction.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+T = TypeVar("T")
+
+SLICE_RECORDS: Final = 100
+"""Reading, decoding and describing a record takes 10 to 30 us, so a slice takes at most 3 ms."""
+
+KEY_COST: Final = 0.01
+"""The cost of counting one key, relative to that of a record."""
+
+PLAIN_RECORDS_MAX: Final = 1000
+"""A response with this many records is encoded in 1.5 ms. Auditing encodes it a second time."""
+
+
+class Pacer:
+    """Counts work, in records, and yields to the event loop after each slice."""
+
+    def __init__(self) -> None:
+        self._records = 0.0
+
+    async def add_work(self, records: float = 1.0) -> None:
+        """Count work that has been done, and let other tasks run if it completes a slice."""
+        self._records += records
+        if self._records >= SLICE_RECORDS:
+            self._records = 0.0
+            await asyncio.sleep(0)
+
+
+async def pace(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
+    """Yield the items in slices. `cost` is the work for one item, in records."""
+    pacer = Pacer()
+    for item in items:
+        yield item
+        await pacer.add_work(cost)
+
+
+def encode_if_many(details: dict[str, Any], record_count: int) -> dict[str, Any] | msgspec.Raw:
+    """Return the details of one record for a response, as JSON already if the response has many records.
+
+    This moves the encoding into the slices, and leaves the garbage collector few objects to visit.
+    """
+    return msgspec.Raw(msgspec.json.encode(details)) if record_count > PLAIN_RECORDS_MAX else details

@@ -1,0 +1,87 @@
+"""A request's work in one event loop iteration does not grow with the number of records.
+
+Work is counted in calls of Python functions, so the result does not depend on the machine. `python -m benchmarks stalls`
+measures the time.
+"""
+
+import asyncio
+import sys
+
+import pytest
+from support.crowds import CROWDS, send
+from support.node import running_node
+
+from strongroom_node.engines.identity import group
+from strongroom_node.http.response import encode_response
+from strongroom_node.sdk import pacing
+
+pytestmark = pytest.mark.integration
+
+RECORDS = 300
+"""More than any slice, except that of `revoke-prefix`."""
+
+CALLS_PER_RECORD_MAX = 2.5
+"""A list may pass over its names in one iteration. Reading each record takes at least five calls."""
+
+
+async def count_most_calls(request):
+    """Await a request, and return the most function calls in one event loop iteration."""
+    loop, calls = asyncio.get_running_loop(), [0]
+
+    def count_call(_frame, event, _argument):
+        calls[-1] += event == "call"
+
+    def start_iteration():
+        nonlocal handle
+        calls.append(0)
+        handle = loop.call_soon(start_iteration)
+
+    handle = loop.call_soon(start_iteration)
+    sys.setprofile(count_call)
+    try:
+        await request
+    finally:
+        sys.setprofile(None)
+        handle.cancel()
+    return max(calls)
+
+
+async def measure(kind, count):
+    async with running_node() as node:
+        requests = await CROWDS[kind].prepare(node, count)
+        return {
+            f"{number} {each[0]} {each[1]}": await count_most_calls(send(node, *each))
+            for number, each in enumerate(requests)
+        }
+
+
+@pytest.mark.parametrize("kind", CROWDS)
+async def test_work_between_yields_does_not_grow_with_the_records(kind, monkeypatch):
+    for name in ("_MEMBERS_STEP", "_LEAVE_STEP"):
+        monkeypatch.setattr(group, name, 50)
+    few, many = await measure(kind, RECORDS), await measure(kind, 2 * RECORDS)
+    growth = {name: (calls - few[name]) / RECORDS for name, calls in many.items() if "revoke-prefix" not in name}
+    assert {name: calls for name, calls in growth.items() if calls > CALLS_PER_RECORD_MAX} == {}
+
+
+@pytest.mark.parametrize("kind", ["entities", "groups", "mounts", "oidc-clients", "oidc-providers", "mfa-enforcements"])
+async def test_encoding_in_advance_does_not_change_a_response(kind, monkeypatch):
+    async with running_node() as node:
+        reads = [request for request in await CROWDS[kind].prepare(node, 5) if request[0] in {"list", "read"}]
+        plain = [encode_response("id", await send(node, *request)).body for request in reads]
+        monkeypatch.setattr(pacing, "PLAIN_RECORDS_MAX", 0)
+        assert [encode_response("id", await send(node, *request)).body for request in reads] == plain
+
+
+async def test_a_record_that_is_deleted_during_a_list_is_left_out_of_its_details():
+    async with running_node() as node:
+        await CROWDS["entities"].prepare(node, 1000)
+        before = (await node.ask("list", "identity/entity/id")).data
+        assert list(before["key_info"]) == before["keys"]
+        assert len(before["keys"]) == 1000
+        last = before["keys"][-1]
+        listed, _ = await asyncio.gather(
+            node.ask("list", "identity/entity/id"), node.ask("delete", f"identity/entity/id/{last}")
+        )
+        del before["key_info"][last]
+        assert listed.data == before
