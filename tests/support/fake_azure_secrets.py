@@ -14,6 +14,7 @@ class StoredSecret:
     versions: list[dict] = field(default_factory=list)
     """The value and tags of each version, oldest first."""
     is_deleted: bool = False
+    is_enabled: bool = True
     changed_at: float = float("-inf")
     """When it was last deleted or recovered."""
 
@@ -47,6 +48,7 @@ class FakeSecrets:
         body = request.json
         assert set(body) <= {"value", "tags", "attributes", "contentType"}
         is_too_large = len(body["value"].encode()) > 25 << 10 or len(body.get("tags", ())) > 15
+        is_too_large |= any(len(text) > 512 for tag in body.get("tags", {}).items() for text in tag)
         if is_too_large or not re.fullmatch("[0-9a-zA-Z-]{1,127}", name):
             raise self._azure.reject(400, "BadParameter", "The request is invalid.")
         secret = vault.secrets.setdefault(name.lower(), StoredSecret())
@@ -61,7 +63,11 @@ class FakeSecrets:
 
     def _get(self, _request, vault, caller, deleted, name):
         self._authorize(vault, caller, "secrets/get")
-        return self._describe(vault, name, self._find(vault, name, is_deleted=bool(deleted)), with_value=not deleted)
+        secret = self._find(vault, name, is_deleted=bool(deleted))
+        if not deleted and not secret.is_enabled:
+            message = "Operation get is not allowed on a disabled secret."
+            raise self._azure.reject(403, "Forbidden", message, innererror={"code": "SecretDisabled"})
+        return self._describe(vault, name, secret, with_value=not deleted)
 
     def _delete(self, _request, vault, caller, name):
         self._authorize(vault, caller, "secrets/delete")

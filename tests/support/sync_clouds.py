@@ -29,6 +29,8 @@ class FakeAWS(FakeCloud):
         super().__init__(clock)
         self.allowed = ["Create*", "Update*", "Delete*", "TagResource"]
         self.arns = {}
+        self.names_being_deleted = set()
+        """Names that a recovery window, or the background task of a forced deletion, still holds."""
         self._moto = moto
         self._creations = {}
 
@@ -52,6 +54,9 @@ class FakeAWS(FakeCloud):
         if "SecretString" in call:
             assert 0 < len(call["SecretString"].encode()) <= 64 << 10
             assert 32 <= len(call["ClientRequestToken"]) <= 64
+        if action == "CreateSecret" and call["Name"] in self.names_being_deleted:
+            message = "You can't create this secret because a secret with this name is already scheduled for deletion."
+            return CloudResponse(400, {"__type": "InvalidRequestException", "Message": message})
         creation = (call.get("Name"), call.get("ClientRequestToken"), call.get("SecretString"))
         if action == "CreateSecret" and self._creations.get(creation, "") == self.arns.get(call["Name"]):
             return CloudResponse(200, {"ARN": self.arns[call["Name"]], "Name": call["Name"]})

@@ -94,7 +94,7 @@ class SecretsManager:
             if receipt.get("arn"):
                 await self._call("DeleteSecret", SecretId=receipt.get("arn"), ForceDeleteWithoutRecovery=True)
         except aws.AWSErrorResponse as error:
-            if error.code != _MISSING:
+            if error.code != _MISSING and not _is_name_being_deleted(error):
                 raise _translate_error(error) from error
 
     async def close(self) -> None:
@@ -172,6 +172,11 @@ class SecretsManager:
             raise SystemRejected(aws.describe_aws_error(error)) from error
         self._session = (now + SESSION_REUSE_SECONDS, aws.parse_temporary_credentials(response))
         return self._session[1]
+
+
+def _is_name_being_deleted(error: aws.AWSErrorResponse) -> bool:
+    """Return whether `CreateSecret` found its name held by a deleted secret, which can last for up to 30 days."""
+    return error.code == "InvalidRequestException" and "already scheduled for deletion" in error.reason
 
 
 def _normalize_tag(text: str) -> str:

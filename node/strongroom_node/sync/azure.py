@@ -30,8 +30,8 @@ async def create_client(settings: Mapping[str, Any], tags: dict[str, str], syste
         raise BadRequest(f"key_vault_uri must be https://NAME.{environment.key_vault_suffix} in {environment.name}")
     if not settings.get("client_secret"):
         system.require_host_identity("set tenant_id, client_id and client_secret")
-    if any(len(key) > 512 or len(value) > 256 for key, value in tags.items()):
-        raise BadRequest("custom_tags: Azure allows keys of 512 characters, and values of 256")
+    if any(len(key) > 512 or len(value) > 512 for key, value in tags.items()):
+        raise BadRequest("custom_tags: Azure allows keys and values of 512 characters")
     fields = (settings.get(name, "") for name in ("tenant_id", "client_id", "client_secret"))
     return KeyVaultSecrets(url, AzureClient(AzureCredentials(environment, *fields), create_rest_client()), tags)
 

@@ -153,6 +153,43 @@ async def test_aws_calls_use_the_session_of_an_assumed_role(synced, node):
     assert "x-amz-security-token" in synced.cloud.requests[-1].headers
 
 
+@only("aws-sm")
+async def test_aws_creates_a_secret_again_once_its_deletion_has_finished(synced, store):
+    await synced.associate("app", "remove")
+    store.cloud.names_being_deleted.add("app")
+    assert "scheduled for deletion" in (await synced.associate("app"))["error"]
+    store.cloud.names_being_deleted.clear()
+    assert (await synced.settle(60), store.read_values()) == (["SYNCED"], {"app": '{"n":1}'})
+
+
+@only("aws-sm")
+async def test_aws_removes_an_unconfirmed_secret_whose_name_is_being_deleted(sync, store):
+    store.cloud.names_being_deleted.add("app")
+    sync.cloud.inject(store.create_call, status=500)
+    await sync.write("app", n=1)
+    assert (await sync.associate("app"))["sync_status"] == "EXTERNAL_SERVICE_ERROR"
+    await sync.associate("app", "remove")
+    assert await sync.settle(60) == []
+
+
+@only("azure-kv")
+async def test_azure_accepts_tags_of_up_to_512_characters(synced, node, store):
+    await node.ask("patch", synced.path, custom_tags={"k" * 512: "v" * 512})
+    assert (await synced.settle(), store.read_tags("app")["k" * 512]) == (["SYNCED"], "v" * 512)
+    with pytest.raises(BadRequest, match="512 characters"):
+        await node.ask("patch", synced.path, custom_tags={"team": "v" * 513})
+
+
+@only("azure-kv")
+async def test_azure_leaves_a_disabled_secret_until_it_is_enabled(synced, store):
+    store.vault.secrets["app"].is_enabled = False
+    await synced.write("app", n=2)
+    assert (await synced.settle(), store.read_values()) == (["CLIENT_SIDE_ERROR"], {"app": '{"n":1}'})
+    assert "SecretDisabled" in (await synced.read_entries())[0]["error"]
+    store.vault.secrets["app"].is_enabled = True
+    assert (await synced.settle(60), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})
+
+
 @only("azure-kv")
 async def test_azure_waits_for_the_deletion_and_recovery_of_our_secret_but_recovers_no_other(synced, node, store):
     store.cloud.lag_seconds = 5
