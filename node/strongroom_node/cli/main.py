@@ -195,6 +195,11 @@ def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
             "\nA quorum of voters must be running, unsealed and able to reach each other. Check each node:"
             f'\n"{program} status -address=https://NODE:8200"'
         )
+    if "path disabled in replication DR secondary mode" in reason:
+        return (
+            "\nThis cluster is a secondary; send the request to the primary. To see its address:"
+            f'\n"{program} read sys/replication/dr/status"'
+        )
     if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in words):
         return 'Many names, as of users and roles, have ASCII letters, digits, ".", "-", "_" and "@" only.'
     return ""

@@ -187,6 +187,8 @@ def _load_cas(file: str, directory: str) -> str:
     if not file and not directory:
         return ""
     try:
+        if file and not FilePath(file).is_file():
+            raise BadRequest("ca_file is not a file on the active node; give its absolute path on the server")
         paths = [*([FilePath(file)] if file else []), *(sorted(FilePath(directory).iterdir()) if directory else [])]
         blocks: dict[str, None] = {}
         for path in filter(FilePath.is_file, paths):
