@@ -255,6 +255,11 @@ class IdentityStore:
         """Return the entity with exactly this ID, without following merges."""
         return self.view.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
+    def read_entity_uncached(self, entity_id: str) -> Entity | None:
+        """Read an entity for a list. Caching thousands would evict those in use, and prolong garbage collections."""
+        packed = self.view.get(keys.ENTITY + entity_id)
+        return None if packed is None else decode_entity(packed)
+
     def get_entity(self, entity_id: str) -> Entity | None:
         """Return an entity by its ID or by the ID of an entity merged into it, which tokens may still carry."""
         entity = self.get_entity_exact(entity_id)

@@ -155,7 +155,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     ids = engine.store.view.list_page(keys.ENTITY, *request.page)
     info = {}
     async for entity_id in pace(ids):
-        entity = engine.store.get_entity(entity_id)
+        entity = engine.store.read_entity_uncached(entity_id)
         if entity is not None:
             aliases = [summarize_alias(engine, alias) for alias in entity.aliases]
             info[entity_id] = encode_if_many({"aliases": aliases, "name": entity.name}, len(ids))

@@ -120,7 +120,10 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     )
     info = {}
     async for alias_id in pace(ids):
-        alias = _find_alias(engine.store.get_entity_by_alias_id(alias_id), alias_id)
+        owner_id = engine.store.view.get(keys.ALIAS + alias_id)
+        alias = (
+            None if owner_id is None else _find_alias(engine.store.read_entity_uncached(owner_id.decode()), alias_id)
+        )
         if alias is not None:
             shown = describe_alias(engine, alias)
             info[alias_id] = encode_if_many({key: shown[key] for key in told}, len(ids))
