@@ -132,6 +132,19 @@ def map_record_indexes(run: RecordScanner, prefix: bytes) -> dict[str, int]:
     return found
 
 
+def map_record_stamps(run: RecordScanner, prefix: bytes) -> dict[bytes, bytes]:
+    """Map each key at any depth under `prefix` to the index of its last change, and decode neither."""
+    stamps: dict[bytes, bytes] = {}
+    following, end, size = run(prefix), prefix[:-1] + _PAST_FOLDER, INDEX.size
+    while True:
+        records = following(_RUN_KEYS_MAX)
+        inside = bisect_left(records, (end,))
+        for key, record in records[:inside]:
+            stamps[key] = record[:size]
+        if inside < _RUN_KEYS_MAX:
+            return stamps
+
+
 def encode_page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:
     """Return the encoded key prefix of the directory `path` and the encoded name `after`. Raises KeyTooLong."""
     folder = (prefix + path).encode("utf-8", "surrogatepass")

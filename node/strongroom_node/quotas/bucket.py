@@ -53,7 +53,10 @@ class RateLimits:
         """Index the rules by role and path. This runs after every change of a quota, so it does little for each."""
         self._by_role: dict[str, dict[str, RateLimit]] = {"": {}}
         for rule in rules:
-            self._by_role.setdefault(rule.role.lower(), {}).setdefault(rule.path, rule)
+            paths = self._by_role.setdefault(rule.role.lower(), {}) if rule.role else self._by_role[""]
+            rival = paths.setdefault(rule.path, rule)
+            if rival is not rule and rule.name < rival.name:  # all processes must agree, whatever their order of rules
+                paths[rule.path] = rule
         lengths = {len(path) - 1 for paths in self._by_role.values() for path in paths if path[-1:] == "*"}
         self._glob_lengths = sorted(lengths, reverse=True)
 

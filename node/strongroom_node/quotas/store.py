@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.request import Request
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.view import Known
+from strongroom_storage.view import FolderState
 
 EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
 """The paths that are exempt by default, because operators need them in an emergency."""
@@ -74,7 +74,8 @@ class QuotaStore:
         self._now = now
         self._generation = -1
         self._rules: dict[str, RateLimit] = {}
-        self._known: dict[str, Known[RateLimit]] = {}
+        self._state: FolderState | None = None
+        self._indexes: dict[str, int] = {}
         """A rule's index is part of its bucket keys, so rewriting the rule resets them in every process."""
         self._limits = RateLimits()
         self._config = QuotaConfig()
@@ -94,8 +95,16 @@ class QuotaStore:
         generation = self._barrier.generation("quota")
         if generation == self._generation:
             return
-        self._known = self._view.table("rate-limit/", _decode_rate_limit, self._known)
-        self._rules = {name: entry.value for name, entry in self._known.items()}
+        names, state = self._view.list_changes("rate-limit/", self._state)
+        rules, indexes = self._rules.copy(), self._indexes.copy()
+        for name in names:
+            packed = self._view.get("rate-limit/" + name)
+            if packed is None:
+                rules.pop(name, None)
+                indexes.pop(name, None)
+            else:
+                rules[name], indexes[name] = _decode_rate_limit(packed), self._view.index_of("rate-limit/" + name)
+        self._rules, self._indexes, self._state = rules, indexes, state
         value = self._view.get("config")
         self._config = QuotaConfig() if value is None else msgspec.msgpack.decode(value, type=QuotaConfig)
         self._limits, self._generation = RateLimits(self._rules.values()), generation
@@ -133,9 +142,7 @@ class QuotaStore:
         rule = self._limits.find_most_specific(full_path, role, namespace_path)
         if rule is None:
             return
-        verdict = self._buckets.count_request(
-            rule, f"{self._known[rule.name].changed}/{request.remote_address}", self._now()
-        )
+        verdict = self._buckets.count_request(rule, f"{self._indexes[rule.name]}/{request.remote_address}", self._now())
         if verdict.allowed:
             return
         headers = {"Retry-After": str(max(1, math.ceil(verdict.retry_after_seconds)))}

@@ -1,0 +1,23 @@
+"""`list_changes` names the keys of a folder that differ from an earlier state."""
+
+from support.crowds import put_all
+from support.node import running_node
+
+
+async def test_written_and_deleted_keys_are_listed_once():
+    async with running_node() as node:
+        view = node.core.parts.barrier.view("test/")
+        names = [f"{number:03}" for number in range(128)]
+        await put_all(view, [(key, b"1") for key in ("a", "a0", "b/x", *(f"a/{name}" for name in names))])
+        listed, first = view.list_changes("a/", None)
+        assert listed == names
+        with view.transaction() as tx:
+            tx.put("a/005", b"1")
+            tx.put("a/new", b"1")
+            tx.delete("a/127")
+            tx.put("b/x", b"2")
+        await tx.commit()
+        listed, second = view.list_changes("a/", first)
+        assert listed == ["005", "127", "new"]
+        assert view.list_changes("a/", second)[0] == []
+        assert view.list_changes("a/", first._replace(store=first.store - 1))[0] == [*names, "new"]
