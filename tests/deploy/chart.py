@@ -38,7 +38,7 @@ class API(BaseHTTPRequestHandler):
         assert self.headers["Authorization"] == "Bearer of-the-pod"
         changes = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         own = self.labels.setdefault(self.path.rpartition("/")[2], {})
-        own |= {change["path"].rpartition("/")[2]: change["value"] for change in changes}
+        own |= changes["metadata"]["labels"]
         self.send_response(200)
         self.send_header("Content-Length", "2")
         self.end_headers()

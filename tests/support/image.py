@@ -11,9 +11,9 @@ from pathlib import Path
 PROJECT = Path(__file__).resolve().parents[2]
 CACHE = PROJECT / ".cache" / "image"
 CONTAINERFILE = PROJECT / "deploy" / "container" / "Containerfile"
-BASE = "docker.io/library/debian:12-slim"
+BASE = "docker.io/library/debian:13-slim"
 MIRROR = "http://deb.debian.org"
-SOURCES = {"debian": ("bookworm", "bookworm-updates"), "debian-security": ("bookworm-security",)}
+SOURCES = {"debian": ("trixie", "trixie-updates"), "debian-security": ("trixie-security",)}
 PROGRAMS = ("buildah", "debootstrap", "helm", "ip", "nsenter", "unshare")
 
 
@@ -36,7 +36,7 @@ def _make_base():
     root = CACHE / "base"
     shutil.rmtree(root, ignore_errors=True)
     subprocess.run(
-        ["debootstrap", "--variant=minbase", "bookworm", root, f"{MIRROR}/debian"],
+        ["debootstrap", "--variant=minbase", "trixie", root, f"{MIRROR}/debian"],
         check=True,
         stdout=subprocess.DEVNULL,
     )
