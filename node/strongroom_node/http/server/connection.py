@@ -273,7 +273,6 @@ class HTTPConnection(asyncio.Protocol):
         chunks = response.pieces
         if chunks is None:
             self._send(head, response)
-            self._finish_request_early()
             return
         closes = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
         if self.state >= states.RELAYING or self.transport.is_closing():
@@ -308,13 +307,6 @@ class HTTPConnection(asyncio.Protocol):
             self.state = states.RESPONSE_SENT[self.state]
             if self.stalled is None:
                 self._set_deadline(listener.settings.timeouts.idle)
-
-    def _finish_request_early(self) -> None:
-        """End a request from within its task if the connection is now idle, which saves scheduling a callback."""
-        is_idle = self.state is states.RESPONDED and not (self.has_ended or self._is_paused or self._messages.waiting)
-        if is_idle and self._task is not None and not self._task.cancelling():
-            self._task.remove_done_callback(self._on_request_done)
-            self._task, self.state = None, states.TASK_ENDED[self.state]
 
     def _on_request_done(self, task: asyncio.Task[None]) -> None:
         self._task = None
