@@ -4,6 +4,8 @@ It limits the duration, the response size and the number of in-flight requests. 
 this node send requests to its internal network (SSRF).
 """
 
+import asyncio
+import os
 import ssl
 from collections import Counter
 from collections.abc import Mapping
@@ -42,6 +44,7 @@ With one limit for the process, a tenant could cut off the seal, an audit collec
 """
 
 _in_flight_by_server: Final[Counter[tuple[str, str]]] = Counter()
+_system_tls_contexts: Final[dict[tuple[str | None, str | None], ssl.SSLContext]] = {}
 
 
 def create_tls_context(pem: str) -> ssl.SSLContext:
@@ -56,6 +59,14 @@ def create_tls_context(pem: str) -> ssl.SSLContext:
     else:
         context.load_default_certs()
     return context
+
+
+async def _load_system_tls_context() -> ssl.SSLContext:
+    """Return the cached context that trusts the system's CAs. Reading them takes 20 ms, so a thread does that."""
+    source = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
+    if source not in _system_tls_contexts:
+        _system_tls_contexts[source] = await asyncio.to_thread(create_tls_context, "")
+    return _system_tls_contexts[source]
 
 
 def parse_base_url(url: str) -> str:
@@ -110,6 +121,8 @@ class WebClient:
             await load("strongroom_node.sdk.web_client")
             from strongroom_node.sdk import web_client  # noqa: PLC0415  -- loaded by now
 
+            if tls is None and url[:6].lower() == "https:":
+                tls = await _load_system_tls_context()
             if self._is_pooled and self._pool is None:
                 self._pool = web_client.open_pooled_session()
             return await web_client.exchange(

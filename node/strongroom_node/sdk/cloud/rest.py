@@ -12,8 +12,6 @@ An idempotent call may have taken effect in an earlier attempt, whatever its las
 Error messages name the host and the operation, never the URL or the body.
 """
 
-import asyncio
-import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
@@ -89,7 +87,6 @@ class RESTClient:
         self._web = web.WebClient(is_pooled=is_pooled)
         self._provider = provider
         self._parse_error = parse_error
-        self._tls: ssl.SSLContext | None = None
 
     async def call(
         self,
@@ -214,12 +211,8 @@ class RESTClient:
     async def _send(
         self, method: str, url: str, operation: str, headers: Mapping[str, str], body: bytes | None
     ) -> web.WebResponse:
-        if self._tls is None:
-            self._tls = await asyncio.to_thread(web.create_tls_context, "")  # reads the system's CAs
         try:
-            return await self._web.send_request(
-                method, url, headers=headers, body=body, tls=self._tls, bytes_max=RESPONSE_BYTES_MAX
-            )
+            return await self._web.send_request(method, url, headers=headers, body=body, bytes_max=RESPONSE_BYTES_MAX)
         except web.WebFailed as error:
             raise SystemUnreachable(
                 f"{self._describe(url)} is unreachable for the call to {operation}: {error}"
