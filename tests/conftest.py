@@ -2,6 +2,7 @@
 
 import os
 import socket
+import urllib.request
 from collections.abc import Iterator
 
 import pytest
@@ -29,6 +30,9 @@ SERVER_FIXTURES = frozenset({"dev_server", "slapd", "freeradius", "postgres", "m
 
 # Servers of tests are one process each, but for those that are about workers (`support.working`).
 os.environ["VAULT_WORKERS"] = "0"
+
+# The default opener would keep the proxy of whichever test calls `urlopen` first, such as that of a fake cloud.
+urllib.request.install_opener(urllib.request.build_opener(urllib.request.ProxyHandler({})))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

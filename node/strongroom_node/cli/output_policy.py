@@ -50,6 +50,8 @@ SUDO: Final = (
     "sys/raw",
     "sys/raw/{*}",
     "sys/remount",
+    "sys/replication/dr/primary/{}",
+    "sys/replication/dr/secondary/enable",
     "sys/revoke-force/{*}",
     "sys/revoke-prefix/{*}",
     "sys/rotate",

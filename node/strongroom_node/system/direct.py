@@ -68,6 +68,12 @@ PATHS: Final = (
         help="Show a share of the unseal key.",
     ),
     Path(
+        "replication/dr/link",
+        update=_reject_request,
+        unauthenticated=True,
+        help="Exchange an encrypted and signed message with another site. Only sites call this path.",
+    ),
+    Path(
         "storage/raft/join",
         fields={
             "leader_api_addr": Text("API address of a node of the cluster."),
