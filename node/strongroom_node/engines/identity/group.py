@@ -29,11 +29,11 @@ from strongroom_storage.transaction import Transaction
 MEMBERS_MAX: Final = 250_000
 """Maximum number of members in one request; the listener's default limit on strings in a body."""
 
-_LEAVE_STEP: Final = 250
+_LEAVE_STEP: Final = 5000
 """Number of memberships that one transaction removes when a group is deleted."""
 
-_MEMBERS_STEP: Final = 250
-"""Number of memberships that one transaction changes. Other requests run after each batch of about 15 ms."""
+_MEMBERS_STEP: Final = 1000
+"""Number of memberships that one transaction changes. Changes up to this size are atomic, so do not lower it."""
 _EXTERNAL_MEMBERS: Final = "member entities can't be set manually for external groups"
 _ALIAS_KEYS: Final = (
     "canonical_id",
