@@ -49,3 +49,9 @@ CURRENT_NAMESPACE_ID: Final[ContextVar[str]] = ContextVar("namespace", default=R
 
 A task inherits the value from its creator, so never base an authorization on it.
 """
+
+
+def get_tenant_id() -> str:
+    """Return the ID of the namespace that this task works for, or "" for root."""
+    namespace_id = CURRENT_NAMESPACE_ID.get()
+    return "" if namespace_id == ROOT_ID else namespace_id

@@ -18,6 +18,7 @@ from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process.notify import READY, STOPPING, notify, reloading
 from strongroom_node.process.pid_file import PidFile
+from strongroom_node.sdk.namespace import get_tenant_id
 from strongroom_node.server import banner, hardening, tuning
 from strongroom_node.server.development import DevCertificates, generate_certificates, generate_root_token, with_tls
 from strongroom_node.server.node import ServerNode
@@ -48,7 +49,7 @@ def run(options: ServerOptions) -> int:
     if not options.dev:
         hardening.disable_core_dumps()
     try:
-        log = ServerLog(build_log_settings(plan.config))
+        log = ServerLog(build_log_settings(plan.config), get_tenant_id=get_tenant_id)
     except OSError as error:
         return _report_failure(f"error opening the log file {plan.config.log_file}: {error.strerror}")
     log.install()

@@ -10,7 +10,6 @@ from typing import Any, Final, TextIO
 
 import structlog
 
-from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID, ROOT_ID
 from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
 
@@ -112,9 +111,18 @@ class ServerLog:
     """The log of a node. `install` makes it the log of the process."""
 
     def __init__(
-        self, settings: LogSettings, stream: TextIO | None = None, now: Callable[[], float] = time.time
+        self,
+        settings: LogSettings,
+        stream: TextIO | None = None,
+        now: Callable[[], float] = time.time,
+        *,
+        get_tenant_id: Callable[[], str] = str,
     ) -> None:
-        """Open the log file, if one is configured. Raises OSError. `stream` defaults to standard error."""
+        """Open the log file, if one is configured. Raises OSError.
+
+        `stream` defaults to standard error. `get_tenant_id` returns the namespace that a line belongs to, or "".
+        """
+        self._get_tenant_id = get_tenant_id
         self._stream = sys.stderr if stream is None else stream
         self._now = now
         self._default = settings.level
@@ -261,7 +269,7 @@ class ServerLog:
 
     def _finish(self, logger: Any, method: str, fields: structlog.typing.EventDict) -> str:
         named: _Named = logger
-        if (namespace_id := CURRENT_NAMESPACE_ID.get()) != ROOT_ID and not named.name.startswith(_NODE_LOGGERS):
+        if (namespace_id := self._get_tenant_id()) and not named.name.startswith(_NODE_LOGGERS):
             fields.setdefault("namespace", namespace_id)  # a mount's path alone could be any tenant's, or root's
         self.write(method, named.name, str(fields.pop(_EVENT, "")), fields)
         raise structlog.DropEvent

@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec import msgpack
 
+from strongroom_node.sdk.namespace import get_tenant_id
 from strongroom_node.telemetry.log import LEVELS, LogSettings, ServerLog
 from strongroom_node.workers.channel import MESSAGE_BYTES_MAX
 from strongroom_node.workers.messages import LOG_MESSAGE, WorkerLogMessage
@@ -15,7 +16,7 @@ class ForwardedLog(ServerLog):
 
     def __init__(self, send: Callable[[bytes], bool]) -> None:
         """Initialize the log with the channel's `send` method."""
-        super().__init__(LogSettings())
+        super().__init__(LogSettings(), get_tenant_id=get_tenant_id)
         self.verbosity = LEVELS["info"]
         self._send = send
 

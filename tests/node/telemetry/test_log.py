@@ -7,6 +7,7 @@ import structlog
 from support.namespaces import create_namespaces
 from support.node import running_node
 
+from strongroom_node.sdk.namespace import get_tenant_id
 from strongroom_node.telemetry.log import LEVELS, NAMES, LogSettings, ServerLog, get_display_name
 
 
@@ -19,7 +20,7 @@ def stream():
 def log(stream):
     handlers = list(logging.getLogger().handlers)
     level = logging.getLogger().level
-    made = ServerLog(LogSettings(), stream, lambda: 1_700_000_000.0)
+    made = ServerLog(LogSettings(), stream, lambda: 1_700_000_000.0, get_tenant_id=get_tenant_id)
     made.install()
     yield made
     made.uninstall()
