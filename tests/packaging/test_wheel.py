@@ -58,8 +58,9 @@ def test_wheel_holds_code_types_and_licence_only(wheel: zipfile.ZipFile) -> None
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
     inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith(DEPLOY)]
     ui = PROJECT / "node" / "strongroom_node" / "ui"
+    data_files = {"strongroom_node/engines/gcp/resource_types.txt"}
     ui_files = {f"strongroom_node/ui/{path.relative_to(ui)}" for path in ui.rglob("*") if path.is_file()}
-    assert {name for name in inside if not name.endswith((".py", ".typed"))} == ui_files
+    assert {name for name in inside if not name.endswith((".py", ".typed"))} == ui_files | data_files
 
 
 def test_wheel_holds_every_module_of_the_tree(wheel: zipfile.ZipFile) -> None:

@@ -104,6 +104,8 @@ DECLARED: Final = (
         "core.mount_table.num_entries", "gauge", "Entries in the mount tables", ("cluster", "local", "type")
     ),
     MetricDeclaration("core.open_namespaces", "gauge", "Namespaces other than root that the core process has open"),
+    MetricDeclaration("core.replication.dr.primary", "gauge", "1 on a DR primary"),
+    MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
     MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
     MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
@@ -158,13 +160,6 @@ DECLARED: Final = (
     MetricDeclaration("raft.read.time", "summary", "Milliseconds a read waits for its read index"),
     MetricDeclaration("raft.replication.installSnapshot", "summary", "Milliseconds to send a snapshot to a follower"),
     MetricDeclaration("raft.rpc.installSnapshot", "summary", "Milliseconds to receive a snapshot from the leader"),
-    MetricDeclaration("core.replication.dr.primary", "gauge", "1 on a DR primary"),
-    MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
-    MetricDeclaration("replication.fsm.last_remote_wal", "gauge", "The primary's last index that this secondary has"),
-    MetricDeclaration("replication.lag_seconds", "gauge", "Seconds by which this secondary is behind its primary"),
-    MetricDeclaration(
-        "replication.wal.last_dr_wal", "gauge", "The last index that this primary offers its secondaries"
-    ),
     MetricDeclaration("raft.state.candidate", "counter", "Elections this node has started"),
     MetricDeclaration("raft.state.follower", "counter", "Leaders this node has followed"),
     MetricDeclaration("raft.state.leader", "counter", "Elections this node has won"),
@@ -203,6 +198,11 @@ DECLARED: Final = (
     MetricDeclaration("raft_storage.stats.applied_index", "gauge", "Index of the last change applied"),
     MetricDeclaration("raft_storage.stats.commit_index", "gauge", "Index of the latest entry known to be committed"),
     MetricDeclaration("raft_storage.stats.fsm_pending", "gauge", "Entries committed and not applied"),
+    MetricDeclaration("replication.fsm.last_remote_wal", "gauge", "The primary's last index that this secondary has"),
+    MetricDeclaration("replication.lag_seconds", "gauge", "Seconds by which this secondary is behind its primary"),
+    MetricDeclaration(
+        "replication.wal.last_dr_wal", "gauge", "The last index that this primary offers its secondaries"
+    ),
     MetricDeclaration(
         "route.{operation}.{mount}", "summary", "Milliseconds to handle a request, by operation and mount"
     ),

@@ -12,7 +12,7 @@ from support.server import BINARY, free_port
 pytestmark = pytest.mark.integration
 
 ALLOWED_MODULES = re.compile(
-    r"(strongroom_client|h11|msgspec|structlog|typing_extensions)(\..*)?|strongroom_cluster(\.tcp_ports)?"
+    r"(strongroom_client|h11|msgspec|structlog|typing_extensions)(\..*)?|strongroom_cluster(\.network(\.tcp_ports)?)?"
     r"|strongroom_node(\.(agent|cli|config|gotemplate|hcl|process)(\..*)?|\.sdk(\.(durations|sizes))?|\.version"
     r"|\.telemetry(\.(exposition|log|log_file|log_format|series))?)?"
 )

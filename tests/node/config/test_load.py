@@ -291,7 +291,7 @@ def test_unreadable_files_are_named(tmp_path):
         ('user_lockout "kerberos" {}', 'f0.hcl:1:1: user_lockout "kerberos": there are all, userpass, ldap and approle'),
         (BASE + 'max_lease_ttl = "1h" default_lease_ttl = "2h"', "f0.hcl:4:22: default_lease_ttl is longer than max_lease_ttl"),
         (BASE + 'seal "ocikms" { key_id = "k" }',
-         'f0.hcl:4:1: seal "ocikms" is not available in this version; there are awskms, azurekeyvault, gcpckms, shamir, static, transit'),
+         'f0.hcl:4:1: seal "ocikms" is not available in this version; there are awskms, azurekeyvault, gcpckms, pkcs11, shamir, static, transit'),
         (BASE + 'seal "static" {}\nseal "transit" {}', "f0.hcl:5:1: several seals at once are not available in this version"),
         (BASE + 'seal "static" { disabled = "true" }\nseal "transit" { disabled = true }',
          "f0.hcl:5:1: only one seal may be disabled: the one that a migration leaves"),
