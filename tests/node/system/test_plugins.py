@@ -37,4 +37,4 @@ async def test_an_unknown_type_is_rejected_with_the_types_that_exist():
         error = await node.refusal("update", "sys/mounts/a", type="nomad")
         assert "plugin not found in the catalog: nomad (available: aws, azure, consul, database, " in error.messages[0]
         error = await node.refusal("update", "sys/auth/a", type="oci")
-        assert "plugin not found in the catalog: oci (available: approle, aws, cert," in error.messages[0]
+        assert "plugin not found in the catalog: oci (available: approle, aws, azure, cert," in error.messages[0]
