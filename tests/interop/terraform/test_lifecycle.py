@@ -108,6 +108,8 @@ def normalize(value):
     """Drop empty values, because the provider does not distinguish them from absent ones."""
     if isinstance(value, dict):
         return {name: normalized for name, item in value.items() if (normalized := normalize(item))}
+    if isinstance(value, list) and all(isinstance(item, dict) and "sub_key" in item for item in value):
+        value = sorted(value, key=lambda item: item["sub_key"])  # the provider lists these in a Go map's random order
     return [normalize(item) for item in value] if isinstance(value, list) else value
 
 
