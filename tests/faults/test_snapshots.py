@@ -388,8 +388,15 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
         thread = threading.Thread(target=restore)
         thread.start()
         removed = leader.ask("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name})
-        nodes.unseal(late)
+        rejection = ""
+        try:
+            nodes.unseal(late)
+        except AssertionError as error:
+            rejection = str(error)
         thread.join(60)
+        if rejection:  # the membership is frozen during a restore, so the operator enters the shares again
+            assert "a snapshot is being restored" in rejection
+            nodes.unseal(late)
         assert outcomes == [204]
         if removed.status != 204:  # the log took nothing while the entry was on its way
             nodes.eventually(
