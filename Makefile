@@ -99,12 +99,12 @@ dev: $(RUNS) ## Start an in-memory dev server on 127.0.0.1:8200, with the root t
 ##@ Tests
 
 .PHONY: quick
-quick: $(READY) ## Run the in-process tests (a minute and a half on two cores)
+quick: $(READY) ## Run the in-process tests (about two minutes on two cores)
 	@$(BIN)/pytest -n 2 --dist worksteal --quick -m "not slow and not integration" $(ARGS) \
 	  tests/storage tests/cluster tests/node tests/client
 
 .PHONY: test
-test: $(READY) ## Run the unit, property and integration tests (about twelve minutes on two cores)
+test: $(READY) ## Run the unit, property and integration tests (about fifteen minutes on two cores)
 	@$(BIN)/pytest -n 2 --dist worksteal -m "not slow" -rs $(ARGS) $(TESTS)
 
 # What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
