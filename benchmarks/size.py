@@ -12,10 +12,10 @@ from pathlib import Path
 
 RESULTS = Path(__file__).with_name("results")
 
-READ_US, WRITE_US, LOGIN_US = 287, 796, 86_000
+READ_US, WRITE_US, LOGIN_US = 90, 396, 63_000
 """Processor time of all nodes together; a read or write through any of three nodes, a login with a password."""
 
-MIXED = 1.4
+MIXED = 1.65
 """Reads and writes beside each other cost more than each alone: fewer writes share a sync."""
 
 BUSY = 0.5
