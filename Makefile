@@ -104,7 +104,7 @@ quick: $(READY) ## Run the in-process tests (about two minutes on two cores)
 	  tests/storage tests/cluster tests/node tests/client
 
 .PHONY: test
-test: $(READY) ## Run the unit, property and integration tests (about fifteen minutes on two cores)
+test: $(READY) ## Run the unit, property and integration tests (about thirteen minutes on two cores)
 	@$(BIN)/pytest -n 2 --dist worksteal -m "not slow" -rs $(ARGS) $(TESTS)
 
 # What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
