@@ -4,6 +4,7 @@ import re
 import unicodedata
 from collections.abc import Callable
 from typing import Final
+from urllib.parse import quote
 
 from strongroom_node.sdk.errors import UnsupportedPath
 
@@ -31,6 +32,11 @@ def validate_name(name: str) -> str:
     if not is_name(name):
         raise UnsupportedPath
     return name
+
+
+def encode_key_segment(name: str) -> str:
+    """Encode any name as one segment of a storage key. `urllib.parse.unquote` reverses this."""
+    return quote(name, safe="", errors="replace").replace(".", "%2E")
 
 
 def strip_accents(text: str) -> str:

@@ -1,13 +1,14 @@
 """An ldap mount and its stored records: the configuration, and the policies of users and groups."""
 
 from typing import Final
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 import msgspec
 
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.settings import Settings
+from strongroom_node.sdk.names import encode_key_segment
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 
@@ -39,7 +40,7 @@ class PolicyMapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
 def build_mapping_key(name: str) -> str:
     """Encode a name as one segment of a storage key. `unquote` reverses the encoding."""
-    return quote(name, safe="", errors="replace").replace(".", "%2E")
+    return encode_key_segment(name)
 
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})

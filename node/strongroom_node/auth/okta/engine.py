@@ -1,11 +1,12 @@
 """An okta mount and its stored records."""
 
 from typing import Final
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 import msgspec
 
 from strongroom_node.sdk.api import BadRequest, Engine, MountContext, Records, TokenParams, WebClient
+from strongroom_node.sdk.names import encode_key_segment
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -37,18 +38,13 @@ class User(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     policies: tuple[str, ...] = ()
 
 
-def build_user_key(name: str) -> str:
-    """Encode a name as one segment of a storage key."""
-    return quote(name, safe="", errors="replace").replace(".", "%2E")
-
-
 def build_group_key(name: str) -> str:
     """Encode a group's name, which is case-insensitive."""
-    return build_user_key(name.lower())
+    return encode_key_segment(name.lower())
 
 
 CONFIG: Final = Records("config", Config)
-USERS: Final = Records("user/", User, key=build_user_key, name_of=unquote)
+USERS: Final = Records("user/", User, key=encode_key_segment, name_of=unquote)
 GROUPS: Final = Records("group/", tuple[str, ...], key=build_group_key, name_of=unquote)
 """Policies by group name."""
 

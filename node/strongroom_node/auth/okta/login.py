@@ -14,7 +14,6 @@ from strongroom_node.auth.okta.engine import (
     OktaEngine,
     User,
     build_group_key,
-    build_user_key,
 )
 from strongroom_node.sdk.api import (
     BadRequest,
@@ -32,7 +31,7 @@ from strongroom_node.sdk.api import (
     Where,
 )
 from strongroom_node.sdk.login import require_same_policies, require_unchanged
-from strongroom_node.sdk.names import is_plain, lower_case
+from strongroom_node.sdk.names import encode_key_segment, is_plain, lower_case
 from strongroom_node.sdk.token_fields import sanitize_policies
 
 LOGINS_IN_FLIGHT_MAX: Final = 128
@@ -150,7 +149,7 @@ async def _build_login(
     require_unchanged(config, engine.get_config())
     full_name = account.profile.login or username
     user_keys = [
-        build_user_key(name)
+        encode_key_segment(name)
         for name in dict.fromkeys((username, full_name, lower_case(username), lower_case(full_name)))
     ]
     users = [USERS.get(engine.view, key) or User() for key in user_keys]

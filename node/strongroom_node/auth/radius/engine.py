@@ -1,11 +1,12 @@
 """A radius mount and its stored records: the configuration and the policies of users."""
 
 from typing import Any, Final
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 import msgspec
 
 from strongroom_node.sdk.engine import Engine
+from strongroom_node.sdk.names import encode_key_segment
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 
@@ -43,7 +44,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def build_user_key(username: str) -> str:
     """Encode a username as one case-insensitive segment of a storage key."""
-    return quote(username.lower(), safe="", errors="replace").replace(".", "%2E")
+    return encode_key_segment(username.lower())
 
 
 CONFIG: Final = Records("config", Config)
