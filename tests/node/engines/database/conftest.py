@@ -58,6 +58,18 @@ async def node(postgres):
         yield made
 
 
+@pytest.fixture
+def creation_waits(node, monkeypatch):
+    """Record the waits for unfinished creations instead of sleeping, for tests whose statements have returned."""
+    waits = []
+
+    async def record(seconds):
+        waits.append(seconds)
+
+    monkeypatch.setattr(node.core.parts.leases.removal, "_pause", record)
+    return waits
+
+
 def rows(server, statement, user=ADMIN, password=ADMIN_PASSWORD):
     """What a statement answers, in a session of its own."""
     host, port = server.address.split(":")

@@ -44,14 +44,14 @@ async def test_what_the_database_refuses_leaves_nothing(node, ask):
     assert node.core.parts.expiration._index.view.list_page("due") == []
 
 
-async def test_what_statements_commit_by_themselves_is_removed_after_a_failure(node, ask):
+async def test_what_statements_commit_by_themselves_is_removed_after_a_failure(node, ask, creation_waits):
     """PostgreSQL undoes only what stands behind the `COMMIT`."""
     half = 'CREATE ROLE "{{name}}" LOGIN PASSWORD \'{{password}}\'; COMMIT; GRANT nobody_here TO "{{name}}"'
     await node.ask("update", "database/roles/half", db_name="pg", creation_statements=half)
     assert 'role "nobody_here" does not exist' in str(await node.refusal("read", "database/creds/half"))
     node.time += 61
     await node.core.parts.expiration.revoke_all_due()
-    assert ask(USERS) == []
+    assert (ask(USERS), creation_waits) == ([], [25])
 
 
 async def test_a_nul_does_not_make_the_database_look_away(node, ask):

@@ -66,7 +66,7 @@ async def test_a_user_that_was_made_in_part_is_gone_when_the_error_is_answered(n
     assert made_users(mariadb) == []
 
 
-async def test_a_user_that_was_made_in_part_and_cannot_be_removed_is_not_forgotten(node, mariadb):
+async def test_a_user_that_was_made_in_part_and_cannot_be_removed_is_not_forgotten(node, mariadb, creation_waits):
     """Whoever may write to `mysql` may make users, and not remove them."""
     rows(mariadb, "CREATE USER maker@'%' IDENTIFIED BY 'first'")
     rows(mariadb, "GRANT SELECT, INSERT ON mysql.* TO maker@'%'")
@@ -78,7 +78,7 @@ async def test_a_user_that_was_made_in_part_and_cannot_be_removed_is_not_forgott
     await node.ask("update", "database/reset/my")
     node.time += 61
     await node.core.parts.expiration.revoke_all_due()
-    assert made_users(mariadb) == []
+    assert (made_users(mariadb), creation_waits) == ([], [40])
     rows(mariadb, "DROP USER maker@'%'")
 
 
