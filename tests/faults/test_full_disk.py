@@ -192,7 +192,7 @@ def test_one_full_disk(tmp_path: Path) -> None:
     with tiny_disks(*data(cluster, "n0"), mebibytes=LARGE) as (disk,):
         try:
             prepare(cluster)
-            cluster.wait(lambda: _leads(cluster, "n0"), "the first node leads")
+            cluster.activate(cluster["n0"])
             with Load(cluster) as load:
                 cluster.wait(lambda: len(load.acknowledged) > 50, "writes go on", 60)
                 disk.fill()
@@ -215,10 +215,3 @@ def test_one_full_disk(tmp_path: Path) -> None:
 
 def _reads(cluster: Cluster, node: Node) -> bool:
     return _can(cluster, node, "GET", "full/config")
-
-
-def _leads(cluster: Cluster, name: str) -> bool:
-    leader = cluster.leader()
-    if leader.name != name:
-        cluster.root(leader, "PUT", "sys/step-down")
-    return leader.name == name

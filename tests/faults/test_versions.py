@@ -90,9 +90,7 @@ def test_nodes_of_both_versions_come_in_and_restore(cluster: Cluster, released: 
 def test_an_old_node_joins_while_not_all_are_upgraded(cluster: Cluster, released: Path) -> None:
     join(cluster, released)
     change(cluster, cluster["n0"], BINARY)
-    if cluster.leader() is not cluster["n0"]:
-        cluster.root(cluster["n0"], "PUT", "sys/step-down")
-        cluster.wait(lambda: cluster.health(cluster["n0"]) == 200, "the upgraded node is active")
+    cluster.activate(cluster["n0"])
     join(cluster, released)
     assert cluster.format() == OLDEST_FORMAT
     require_restored(cluster)
@@ -105,8 +103,7 @@ def test_usage_is_counted_in_a_mixed_cluster_and_reported_as_incomplete(cluster:
     cluster.root(upgraded, "GET", "kv/db")
     change(cluster, upgraded, BINARY)  # its last flush is rejected, and must not disturb the shutdown
     cluster.root(upgraded, "GET", "kv/db")
-    cluster.root(cluster.leader(), "PUT", "sys/step-down")
-    cluster.wait(lambda: cluster.health(upgraded) == 200, "the upgraded node is active")
+    cluster.activate(upgraded)
     report = cluster.root(upgraded, "PUT", "sys/who", {"path": "kv/db"})
     assert [caller["requests"] for caller in report.data["callers"]] == [1]
     assert report.data["from"] is None

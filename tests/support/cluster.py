@@ -317,6 +317,18 @@ class Cluster:
         self.wait(is_one, "one node is active")
         return found[0]
 
+    def activate(self, node: Node) -> None:
+        """Step down other leaders until `node` is active. Any voter may win an election or receive a transfer."""
+
+        def step_down_other() -> bool:
+            leader = self.leader()
+            if leader is not node:
+                response = leader.ask("PUT", "sys/step-down", token=self.token)
+                assert response.status in {204, 503}, response  # 503: an election replaced the leader meanwhile
+            return leader is node
+
+        self.wait(step_down_other, f"{node.name} is active")
+
     def standbys(self) -> list[Node]:
         leader = self.leader()
         return [node for node in self.running() if node is not leader]

@@ -477,9 +477,7 @@ def test_a_node_that_missed_a_rekey_leads_when_the_one_that_made_it_dies(tmp_pat
         cluster.kill(leader)
         cluster.wait(lambda: {cluster.health(missing), cluster.health(other)} == {200, 429}, "another one leads")
         write(cluster, missing, "a", 2)
-        if cluster.leader() is not missing:
-            cluster.root(other, "PUT", "sys/step-down")
-            cluster.wait(lambda: cluster.health(missing) == 200, "it leads")
+        cluster.activate(missing)
         write(cluster, other, "a", 3)
         assert [read(cluster, node, "a") for node in (missing, other)] == [3, 3]
 
