@@ -3,7 +3,7 @@
 import pytest
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.system.sync.delivery import RESEND_DELAY_SECONDS
+from strongroom_node.system.sync.delivery import RESEND_DELAY_SECONDS, Delivery
 
 pytestmark = pytest.mark.integration
 only = lambda *kinds: pytest.mark.parametrize("kind", kinds)  # noqa: E731
@@ -170,6 +170,23 @@ async def test_aws_removes_an_unconfirmed_secret_whose_name_is_being_deleted(syn
     assert (await sync.associate("app"))["sync_status"] == "EXTERNAL_SERVICE_ERROR"
     await sync.associate("app", "remove")
     assert await sync.settle(60) == []
+
+
+@only("gcp-sm")
+async def test_a_change_during_a_failing_delivery_is_sent_even_if_the_clock_has_not_advanced(
+    synced, store, monkeypatch
+):
+    store_failure = Delivery._store_failure
+
+    async def recover_and_change(*arguments):
+        await store_failure(*arguments)
+        store.cloud.is_down = False
+        await synced.write("app", n=3)
+
+    monkeypatch.setattr(Delivery, "_store_failure", recover_and_change)
+    store.cloud.is_down = True
+    await synced.write("app", n=2)
+    assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":3}'})
 
 
 @only("azure-kv")
