@@ -54,7 +54,7 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "static-roles/{name}": "its user has to be there",
     },
     "gcp": {
-        "config": {"iam_alias": "unique_id", "gce_metadata": ["zone"], "custom_endpoint": {"iam": "https://iam.test"}},
+        "config": {"iam_alias": "unique_id", "gce_metadata": ["zone"], "custom_endpoint": {"api": "https://api.test"}},
         "role/{name}": {"type": "gce", "bound_projects": ["shop"], "bound_labels": {"tier": "web"}},
     },
     "github": {

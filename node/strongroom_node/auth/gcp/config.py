@@ -1,5 +1,6 @@
 """The configuration of a gcp mount: credentials, endpoints and identity aliases."""
 
+import re
 from functools import partial
 from typing import Any, Final
 
@@ -15,6 +16,8 @@ from strongroom_node.sdk.web import parse_base_url
 
 _ALIASES: Final = {"iam_alias": (ROLE_ID, "unique_id"), "gce_alias": (ROLE_ID, "instance_id")}
 _METADATA: Final = {"iam_metadata": IAM_METADATA, "gce_metadata": GCE_METADATA}
+_GOOGLE_ORIGIN: Final = re.compile(r"https://([a-z0-9-]+\.)+googleapis\.com(:443)?", re.ASCII | re.IGNORECASE)
+"""Includes the names for Private Google Access and Private Service Connect. A path could select another API."""
 _KEY_FIELDS: Final = {
     "client_email": Text("Service account of the configured key."),
     "client_id": Text("Unique ID of that account."),
@@ -44,12 +47,36 @@ def _merge_endpoints(before: dict[str, str], changes: dict[str, str]) -> dict[st
     return {service: url for service, url in (before | changes).items() if url}
 
 
+def _list_token_recipients(config: Config) -> set[str]:
+    """Return the endpoints outside Google that receive the mount's access tokens. `api` serves only public keys."""
+    urls = (config.get_endpoint(service) for service in ENDPOINTS if service != "api")
+    return {url for url in urls if not _GOOGLE_ORIGIN.fullmatch(url)}
+
+
+def _require_own_credentials(request: Request, before: Config, after: Config) -> None:
+    """Raise BadRequest if the write would give the caller access tokens of credentials that it does not have."""
+    recipients = _list_token_recipients(after)
+    if not recipients or request.get("credentials"):
+        return
+    if request.has("credentials") or before.credentials is None:
+        raise BadRequest(
+            "the node's own identity is used only with https://NAME.googleapis.com: change custom_endpoint, or set "
+            "credentials"
+        )
+    if not recipients <= _list_token_recipients(before):
+        raise BadRequest(
+            "custom_endpoint has a new URL outside googleapis.com: provide credentials too, because the stored ones "
+            "are never used with another host"
+        )
+
+
 def _update_config(request: Request, before: Config) -> Config:
     """Apply the request's fields. The value `default` resets a metadata list. Raises BadRequest."""
     defaults: dict[str, Any] = {name: names for name, names in _METADATA.items() if request.get(name) == ["default"]}
     defaults |= {name: ROLE_ID for name in _ALIASES if request.get(name) == ""}
     endpoints = _merge_endpoints(before.custom_endpoint, request.get("custom_endpoint", {}))
     config = apply_request_fields(before, request, custom_endpoint=endpoints, **defaults)
+    _require_own_credentials(request, before, config)
     for name, choices in _ALIASES.items():
         if getattr(config, name) not in choices:
             raise BadRequest(f"invalid {name}: must be one of {', '.join(choices)}")

@@ -1,5 +1,6 @@
 """What the gcp engine and auth method share: the credentials in `config`, and `config/rotate-root`."""
 
+import hashlib
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Final, TypeVar
 
@@ -53,6 +54,14 @@ class GCPKeyChange(msgspec.Struct, frozen=True, kw_only=True):
 
     old_key_id: str
     key: ServiceAccountKey
+    old_key_digest: str
+    """Proves that the old key is still configured. Its ID does not, because any key file can claim that."""
+    iam_url: str
+    """The endpoint that created the key. One that is configured with other credentials must not get its tokens."""
+
+
+def _compute_digest(key: ServiceAccountKey) -> str:
+    return hashlib.sha256(key.private_key.encode()).hexdigest()
 
 
 class GCPMount(Engine):
@@ -136,12 +145,18 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         if old_key is None:
             raise BadRequest("configuration does not have credentials: only a key that was set in config is rotated")
         await self.system.require_active()
+        iam_url = self._mount.iam_url
         try:
             created = await gcp_iam.create_key(self._gcp, self._locate_owner(old_key))
         except CloudError as error:
             hint = f" (an account has at most {gcp_iam.KEYS_MAX} keys)" if error.code == "FAILED_PRECONDITION" else ""
             raise BadRequest(f"{error}{hint}") from None
-        return GCPKeyChange(old_key_id=old_key.private_key_id, key=gcp_iam.parse_created_key(created))
+        return GCPKeyChange(
+            old_key_id=old_key.private_key_id,
+            key=gcp_iam.parse_created_key(created),
+            old_key_digest=_compute_digest(old_key),
+            iam_url=iam_url,
+        )
 
     async def is_new_key_accepted(self, change: GCPKeyChange) -> bool:
         """Request an access token with the new key."""
@@ -173,7 +188,7 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         """Write the new key to the configuration, unless an operator has configured another one."""
         records = self._mount.config_records
         before = records.get(tx)
-        if before is not None and before.credentials and before.credentials.private_key_id == change.old_key_id:
+        if before is not None and before.credentials and _compute_digest(before.credentials) == change.old_key_digest:
             records.put(tx, "", before, msgspec.structs.replace(before, credentials=change.key))
 
     async def delete_key(self, change: GCPKeyChange, key: RootKey) -> None:
@@ -182,8 +197,10 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         is_same_account = configured is not None and configured.client_email == change.key.client_email
         tokens = None if is_same_account else self._gcp.create_token_cache(change.key)
         key_id = change.old_key_id if key is RootKey.OLD else change.key.private_key_id
+        iam_url = self._mount.iam_url if is_same_account else change.iam_url
+        owner = gcp_iam.locate_account(change.key.client_email, change.key.project_id, iam_url)
         try:
-            await gcp_iam.delete_key(self._gcp, self._locate_owner(change.key), key_id, tokens=tokens)
+            await gcp_iam.delete_key(self._gcp, owner, key_id, tokens=tokens)
         except SystemRejected:
             if is_same_account or key is RootKey.OLD:  # otherwise the rejection shows that the key is gone
                 raise

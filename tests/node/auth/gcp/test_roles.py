@@ -75,6 +75,25 @@ async def test_a_role_that_any_project_could_use_gets_a_warning(mount):
 
 
 async def test_endpoints_are_merged_and_an_empty_one_is_removed(mount):
-    await mount.request("update", "config", {"custom_endpoint": {"iam": "https://a.test", "crm": "https://b.test"}})
+    endpoints = {"iam": "https://iam-vpc.p.googleapis.com", "crm": "https://private.googleapis.com:443/"}
+    await mount.request("update", "config", {"custom_endpoint": endpoints})
     await mount.request("update", "config", {"custom_endpoint": {"iam": ""}})
-    assert (await mount.body("read", "config"))["custom_endpoint"] == {"crm": "https://b.test"}
+    assert (await mount.body("read", "config"))["custom_endpoint"] == {"crm": endpoints["crm"]}
+
+
+@pytest.mark.parametrize("service", ["iam", "crm", "compute"])
+@pytest.mark.parametrize(
+    "url",
+    [
+        "https://proxy.test",
+        "http://iam.googleapis.com",
+        "https://iam.googleapis.com.test",
+        "https://notgoogleapis.com",
+        "https://proxy.test/.googleapis.com",
+        "https://storage.googleapis.com/bucket",
+    ],
+)
+async def test_the_nodes_identity_is_used_only_with_google(mount, service, url):
+    with pytest.raises(BadRequest, match="node's own identity"):
+        await mount.request("update", "config", {"custom_endpoint": {service: url}})
+    await mount.request("update", "config", {"custom_endpoint": {"api": url}})  # its calls carry no token

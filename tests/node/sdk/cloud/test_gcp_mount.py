@@ -4,9 +4,10 @@ import itertools
 from contextlib import suppress
 
 import pytest
+from support.gcp.iam import SigningKey
 from support.gcp.mounts import KEY_ADMIN, run_due_work, running_gcp_node
 
-from strongroom_node.sdk.errors import SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 
 pytestmark = pytest.mark.integration
 
@@ -107,3 +108,30 @@ async def test_a_rotation_that_missed_its_window_waits_for_the_next(node):
     node.time = midnight + 86400
     await run_due_work(node, 60)
     assert await read_key_id(node) != first
+
+
+async def test_another_endpoint_needs_the_credentials_again(node, gcp, account):
+    proxy, key = {"iam": f"{gcp.url}/proxy"}, gcp.iam.add_key(account).file
+    with pytest.raises(BadRequest, match="provide credentials too"):
+        await node.ask("update", CONFIG, custom_endpoint=proxy)
+    await node.ask("update", CONFIG, custom_endpoint=proxy, credentials=key)
+    await node.ask("update", CONFIG, custom_endpoint=proxy, iam_alias="unique_id")
+    with pytest.raises(BadRequest, match="provide credentials too"):
+        await node.ask("update", CONFIG, custom_endpoint={"crm": f"{gcp.url}/other"})
+    with pytest.raises(BadRequest, match="node's own identity"):
+        await node.ask("update", CONFIG, credentials="")
+    await node.ask("update", CONFIG, custom_endpoint={"iam": ""}, credentials="")
+
+
+@pytest.mark.parametrize("lag", [0, 60], ids=["switched", "pending"])
+async def test_a_rotated_key_is_not_used_with_an_endpoint_of_other_credentials(node, gcp, account, lag):
+    other = gcp.iam.add_account("other")
+    key = SigningKey(material=1, account=other, id=await read_key_id(node) if lag else "another")
+    gcp.lag_seconds = lag
+    await node.ask("update", f"{CONFIG}/rotate-root")
+    gcp.inject("iam-vpc", status=403, times=1000)
+    settings = {"custom_endpoint": {"iam": "https://iam-vpc.p.googleapis.com"}}
+    await node.ask("update", CONFIG, credentials=key.file, **settings)
+    await run_due_work(node, 900)
+    assert (await node.ask("read", CONFIG)).data["client_email"] == other.email
+    assert (gcp.find_requests("iam-vpc"), len(account.keys)) == ([], 1)
