@@ -180,6 +180,13 @@ async def test_a_rotation_warns_if_a_restart_would_undo_it():
             await node.ask("read", "database/creds/app")
 
 
+async def test_a_user_without_acl_save_can_revoke(node, redis):
+    await redis.execute("ACL", "SETUSER", "strongroom", "-acl|save")
+    await node.ask("read", "database/creds/app")
+    await revoke_all(node)
+    assert await redis.list_added_users() == []
+
+
 async def test_a_lease_is_revoked_once_redis_is_back(node, redis):
     await node.ask("read", "database/creds/app")
     redis.stop()
@@ -197,7 +204,9 @@ async def test_a_lease_is_revoked_once_redis_is_back(node, redis):
 async def test_the_server_s_certificate_is_verified(node, redis):
     other_ca = trustme.CA().cert_pem.bytes().decode()
     assert "not trusted" in str(await node.refusal("update", "database/config/cache", ca_cert=other_ca))
-    assert "not trusted" in str(await node.refusal("update", "database/config/cache", host="localhost"))
+    assert "not trusted" in str(
+        await node.refusal("update", "database/config/cache", host="localhost", password="initial")
+    )
     await node.ask("update", "database/config/cache", ca_cert=other_ca, insecure_tls=True)
     error = await node.refusal("update", "database/config/cache", password="marked-secret")
     assert "WRONGPASS" in str(error)

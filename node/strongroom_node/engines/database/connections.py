@@ -127,16 +127,28 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
         config = replace(config, root=config.root if account == given else Passwords(given=account), written=b"")
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
-        is_stored = config.root.given.password == given.password
-        if is_stored and parse_address(before).address.hosts != url.address.hosts:
-            raise BadRequest(
-                "hide_root is set: provide the password too, because the stored one is never sent to another host"
-            )
+    # After a failed login, the next password of a pending rotation is sent too.
+    if before is not None and (password != config.root.given.password or config.root.next):
+        _require_same_server(before, config)
     if config.host and not config.username:
         raise BadRequest("error creating database object: username cannot be empty")
     parse_statements(config.root_rotation_statements, plugin.dialect)
     generate_username(config.username_template, plugin, "display", "role", 0.0)
     return replace(config, connection_url=url.template)
+
+
+def _require_same_server(before: Config, after: Config) -> None:
+    """Raise BadRequest if a protected password, which the request does not contain, could reach another server.
+
+    Connections with a `connection_url` are protected only with `hide_root`, because earlier releases allowed this.
+    Changing to such a plugin would therefore lift the protection.
+    """
+    if not (before.hide_root or before.host):
+        return
+    is_protected = after.hide_root or after.host
+    if not is_protected or parse_address(before).address.hosts != parse_address(after).address.hosts:
+        cause = "hide_root is set" if before.hide_root else "the server has changed"
+        raise BadRequest(f"{cause}: provide the password too, because the stored one is never sent to another host")
 
 
 def _choose_credentials(

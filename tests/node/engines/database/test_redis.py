@@ -6,8 +6,9 @@ from types import SimpleNamespace
 import pytest
 from support.node import running_node
 
+from strongroom_node.engines.database.plugins.redis import Redis, RedisSession
 from strongroom_node.engines.database.plugins.resp import RedisConnection, RedisError
-from strongroom_node.sdk.errors import SystemUnreachable
+from strongroom_node.sdk.errors import RequestError, SystemUnreachable
 
 CONNECTION = {
     "plugin_name": "redis-database-plugin",
@@ -81,3 +82,78 @@ async def test_settings_that_a_plugin_ignores_give_a_warning(node):
     mysql = {"plugin_name": "mysql-database-plugin", "connection_url": "tcp(127.0.0.1:1)/", "tls": "skip-verify"}
     response = await node.ask("update", "database/config/my", verify_connection=False, **mysql)
     assert "ignores tls" in response.warnings[0]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"host": "localhost"},
+        {"port": 2},
+        {"plugin_name": "mysql-database-plugin", "connection_url": "{{username}}:{{password}}@tcp(127.0.0.1:1)/"},
+    ],
+    ids=["host", "port", "plugin"],
+)
+async def test_another_server_needs_the_password_again(node, change):
+    await node.ask("update", "database/config/cache", hide_root=change == {"port": 2}, **CONNECTION)
+    await node.ask("update", "database/config/cache", allowed_roles="*", verify_connection=False)
+    error = await node.refusal("update", "database/config/cache", verify_connection=False, **change)
+    assert "provide the password too" in str(error)
+    await node.ask("update", "database/config/cache", verify_connection=False, password="secret", **change)
+
+
+class FakeRedis:
+    """A connection to a server with users in memory and in its ACL file."""
+
+    def __init__(self):
+        self.users, self.saved_users, self.save_error = set(), set(), ""
+
+    async def execute(self, *words):
+        match words:
+            case "ACL", "GETUSER", name:
+                return [] if name in self.users else None
+            case "ACL", "SETUSER", name, *_:
+                self.users.add(name)
+            case "ACL", "DELUSER", *names:
+                self.users.difference_update(names)
+            case "ACL", "SAVE":
+                if self.save_error:
+                    raise RedisError(self.save_error)
+                self.saved_users = set(self.users)
+        return "OK"
+
+    def close(self):
+        pass
+
+
+@pytest.fixture
+async def redis(node, monkeypatch):
+    server = FakeRedis()
+
+    async def connect(*_arguments):
+        return RedisSession(server)
+
+    monkeypatch.setattr(Redis, "connect", connect)
+    await node.ask("update", "database/config/cache", allowed_roles="*", **CONNECTION)
+    await node.ask("update", "database/roles/app", db_name="cache", default_ttl=60)
+    return server
+
+
+async def test_a_revocation_is_retried_until_the_acl_file_is_saved(node, redis):
+    lease_id = (await node.ask("read", "database/creds/app")).secret.lease_id
+    redis.save_error = "ERR There was an error trying to save the ACLs."
+    with pytest.raises(RequestError, match="ACL SAVE failed"):
+        await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert (len(redis.users), len(redis.saved_users)) == (0, 1)
+    redis.save_error = ""
+    node.time += 70
+    await node.core.parts.expiration.revoke_all_due()
+    assert not redis.saved_users
+    await node.refusal("update", "sys/leases/lookup", lease_id=lease_id)
+
+
+@pytest.mark.parametrize("reply", ["ERR This Redis instance is not configured to use an ACL file.", "NOPERM no"])
+async def test_a_server_that_is_set_up_not_to_save_users_can_revoke_them(node, redis, reply):
+    redis.save_error = reply
+    lease_id = (await node.ask("read", "database/creds/app")).secret.lease_id
+    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert not redis.users

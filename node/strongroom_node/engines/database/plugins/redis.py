@@ -31,6 +31,7 @@ from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
 _TEMPORARY_CODES: Final = frozenset({"BUSY", "LOADING", "MASTERDOWN", "OOM", "TRYAGAIN"})
 _CLIENT_LIMIT: Final = "max number of clients"
 _NO_ACL_FILE: Final = "not configured to use an ACL file"
+_SAVE_FAILED: Final = "ACL SAVE failed; see its log"
 _GLOB_CHARACTERS: Final = re.compile(r"[][*?\\]")
 
 NOT_PERSISTENT: Final = "Redis will restore the previous password when it restarts"
@@ -96,23 +97,27 @@ class RedisSession:
         """Delete users, which also closes their connections.
 
         A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
+        Raises SystemRejected if the ACL file may still have the users, from which a restart would restore them.
         """
         if usernames := [removal.change.username for removal in removals if not removal.mark]:
             await self._execute("ACL", "DELUSER", *usernames)
-            await self._save_users()
+            if await self._save_users() == _SAVE_FAILED:
+                raise SystemRejected(
+                    f"the user is deleted, but a restart of Redis could restore it: {_SAVE_FAILED}. If the aclfile is "
+                    "read-only by design, add -acl|save to the rules of the connection's user"
+                )
 
     async def _save_users(self) -> str:
-        """Write the users to the server's ACL file. Return why they were not written, or "".
-
-        A failure does not fail the change, because the file may be read-only by design, as a ConfigMap is.
-        """
+        """Write the users to the server's ACL file. Return why they were not written, or ""."""
         try:
             await self._connection.execute("ACL", "SAVE")
         except RedisError as error:
             if _NO_ACL_FILE in str(error):
                 return "its configuration has no aclfile"
+            if error.code == "NOPERM":  # how an operator declares a read-only file, such as a ConfigMap
+                return "the connection's user may not run ACL SAVE"
             _log.warning("redis ACL file not saved", error=error.code)
-            return "ACL SAVE failed; see its log"
+            return _SAVE_FAILED
         return ""
 
     async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
