@@ -88,7 +88,8 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
     check = partial(_compute_watch_result, parts.descendants, parts.namespace.id, query)
     encode = partial(_encode_response, request.id)
-    pending = Watch(parts.watchers, request.token, seconds, check, encode, size=sum(map(len, previous)))
+    size, tenant = sum(map(len, previous)), parts.namespace.path.partition("/")[0]
+    pending = Watch(parts.watchers, request.token, seconds, check, encode, size=size, tenant=tenant)
     return Response(stream=Stream(pending, JSON))
 
 

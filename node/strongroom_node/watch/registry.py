@@ -20,6 +20,15 @@ WATCHES_PER_TOKEN_MAX: Final = 16
 PATH_CHARACTERS_MAX: Final = 64 << 20
 """Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
 
+TENANT_SHARE: Final = 0.25
+"""The part of both limits for a top-level namespace. It covers the descendants, which the tenant can create itself."""
+
+ALL_TENANTS_SHARE: Final = 0.75
+"""The part of both limits for all namespaces other than root, so that several tenants cannot lock out root."""
+
+_ALL_TENANTS: Final = "/"
+"""The key under which all tenants are counted together. No namespace has this name."""
+
 KEEPALIVE_SECONDS: Final = 15.0
 """Interval between keep-alive spaces, which JSON allows before a value. Load balancers time out after about 30 s."""
 
@@ -45,9 +54,13 @@ class Watch:
         encode: Callable[[Result], bytes],
         *,
         size: int = 0,
+        tenant: str = "",
     ) -> None:
-        """Reserve nothing before the first chunk is requested. `size` is the total length of the watched paths."""
-        self.token, self.check, self.size = token, check, size
+        """Reserve nothing before the first chunk is requested.
+
+        `size` is the total length of the watched paths. `tenant` is the top-level namespace's name, or "" for root.
+        """
+        self.token, self.check, self.size, self.tenant = token, check, size, tenant
         self.result: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
         self.task: asyncio.Task[Any] | None = None
         """The task that serves the request, once the watch is registered."""
@@ -86,6 +99,8 @@ class WatchRegistry:
         self._watches: dict[asyncio.Task[Any], Watch] = {}
         self._count_by_token: Counter[str] = Counter()
         self._size = 0
+        self._count_by_tenant: Counter[str] = Counter()
+        self._size_by_tenant: Counter[str] = Counter()
         self.indexes = IndexCache()
         self.site_offset = 0
         """Added to the record indexes that clients see; 0 without replication."""
@@ -107,6 +122,9 @@ class WatchRegistry:
             raise TooManyRequests(f"{WATCHES_PER_TOKEN_MAX} watches of this token are open; put more paths in each")
         if self._size + watch.size > PATH_CHARACTERS_MAX:
             raise TooManyRequests("the paths watched at this node have reached their size limit; poll them instead")
+        if watch.tenant:
+            self._require_share(watch, watch.tenant, TENANT_SHARE, "this top-level namespace and its descendants")
+            self._require_share(watch, _ALL_TENANTS, ALL_TENANTS_SHARE, "the namespaces other than root")
         watch.task = asyncio.current_task()
         if watch.task is None:
             raise Unavailable("only a task can wait")
@@ -114,6 +132,19 @@ class WatchRegistry:
         self._watches[watch.task] = watch
         self._count_by_token[watch.token] += 1
         self._size += watch.size
+        self._count_for_tenant(watch, 1)
+
+    def _require_share(self, watch: Watch, tenant: str, share: float, subject: str) -> None:
+        has_slot = self._count_by_tenant[tenant] < WATCHES_MAX * share
+        if not has_slot or self._size_by_tenant[tenant] + watch.size > PATH_CHARACTERS_MAX * share:
+            raise TooManyRequests(f"{subject} have used their share of this node's watches; poll the paths instead")
+
+    def _count_for_tenant(self, watch: Watch, change: int) -> None:
+        for tenant in (watch.tenant, _ALL_TENANTS) if watch.tenant else ():
+            self._count_by_tenant[tenant] += change
+            self._size_by_tenant[tenant] += change * watch.size
+            if not self._count_by_tenant[tenant]:
+                del self._count_by_tenant[tenant], self._size_by_tenant[tenant]
 
     def unregister(self, task: asyncio.Task[Any]) -> None:
         """Unregister the watch of a task whose client has disconnected, if it has one."""
@@ -122,6 +153,7 @@ class WatchRegistry:
             return
         watch.complete(build_empty_result())
         self._size -= watch.size
+        self._count_for_tenant(watch, -1)
         self._count_by_token[watch.token] -= 1
         if not self._count_by_token[watch.token]:
             del self._count_by_token[watch.token]

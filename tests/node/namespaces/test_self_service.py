@@ -7,8 +7,9 @@ import pytest
 from support.kv_tools import build_policy
 from support.namespaces import create_namespaces, create_token
 
-from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied
+from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, TooManyRequests
 from strongroom_node.system.watch import NAMESPACES_MAX
+from strongroom_node.watch import registry
 from strongroom_node.watch.protocol import LOCKED
 
 DENIED = "permission denied"
@@ -143,3 +144,29 @@ async def test_a_search_covers_one_namespace_with_the_rules_of_all_levels(node):
     for token, expected in ((await create_token(node, "a/"), ["hidden", "open", "x"]), (guest, ["open", "x"])):
         results = (await node.ask("update", "a/sys/search", token)).data["results"]
         assert [result["path"] for result in results] == [f"kv/{name}" for name in expected]
+
+
+@pytest.mark.parametrize(("limit", "value"), [("WATCHES_MAX", 4), ("PATH_CHARACTERS_MAX", 4 * len("kv/x"))])
+async def test_tenants_cannot_take_the_watches_of_others(node, monkeypatch, limit, value):
+    monkeypatch.setattr(registry, limit, value)
+    await create_namespaces(node, "d", "e")
+    for prefix in ("d/", "e/"):
+        await node.ask("update", f"{prefix}sys/mounts/kv", type="kv")
+        await node.ask("update", f"{prefix}kv/x", v="1")
+    tasks = {"a/": await start_watch(node, "a/", "root", "kv/x")}
+    for prefix in ("a/", "a/c/"):
+        with pytest.raises(TooManyRequests, match="top-level namespace"):
+            await start_watch(node, prefix, "root", "kv/x")
+    tasks |= {prefix: await start_watch(node, prefix, "root", "kv/x") for prefix in ("b/", "d/")}
+    with pytest.raises(TooManyRequests, match="other than root"):
+        await start_watch(node, "e/", "root", "kv/x")
+    tasks[""] = await start_watch(node, "", "root", "kv/x")
+    await node.ask("update", "a/kv/x", v="2")
+    await tasks.pop("a/")
+    tasks["a/c/"] = await start_watch(node, "a/c/", "root", "kv/x")
+    for prefix, task in tasks.items():
+        await node.ask("update", f"{prefix}kv/x", v="2")
+        await task
+    tasks = [await start_watch(node, "", "root", "kv/x") for _ in range(4)]
+    await node.ask("update", "kv/x", v="3")
+    await asyncio.gather(*tasks)
