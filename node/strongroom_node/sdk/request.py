@@ -149,6 +149,8 @@ class Request(Call):
     """For RENEW: the requested increment in seconds; 0 if none was given."""
     has_effect: bool = False
     """Set after handling if the request has changed something, or may yet, even though it failed."""
+    stores_input: bool = False
+    """Set by a revocation that stores what the caller supplied. A namespace's byte limit does not fully exempt it."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
 
-from strongroom_node.namespaces import descendants
+from strongroom_node.namespaces import descendants, ledger
 from strongroom_node.sdk.errors import RequestError, TooManyRequests
 
 COUNTS = ("bytes", "leases", "mounts", "namespaces")
@@ -130,6 +130,30 @@ async def test_a_tenant_at_its_byte_limit_can_shrink_and_revoke_but_not_grow(nod
     await node.ask("read", "a/accounts/creds", admin)
     await node.ask("update", "a/auth/token/revoke-self", admin)
     await node.ask("update", "b/kv/y", v="1")
+
+
+async def test_only_stored_certificates_can_be_revoked_beyond_the_reserve(node, monkeypatch):
+    monkeypatch.setattr(ledger, "REVOCATION_RESERVE_BYTES", 2000)
+    await node.ask("update", "a/c/sys/mounts/pki", type="pki")
+    await node.ask("update", "a/c/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="10h")
+
+    async def issue(*, no_store):
+        await node.ask("update", "a/c/pki/roles/web", allow_any_name=True, key_type="ec", no_store=no_store)
+        return (await node.ask("update", "a/c/pki/issue/web", common_name="web.test", ttl="1h")).data
+
+    stored, unstored = [await issue(no_store=False) for _ in range(2)], [await issue(no_store=True) for _ in range(6)]
+    limit = (await read_usage(node, "a/"))["bytes"]
+    await node.ask("update", "sys/quotas/namespace/a", max_bytes=limit)
+    for issued in unstored[:-1]:
+        with suppress(TooManyRequests):
+            await node.ask("update", "a/c/pki/revoke", certificate=issued["certificate"])
+    assert limit < (await read_usage(node, "a/"))["bytes"] < limit + 2500  # the CRL follows the last revocation
+    for path, names in (("revoke", ["certificate"]), ("revoke-with-key", ["certificate", "private_key"])):
+        with pytest.raises(TooManyRequests, match="max_bytes"):
+            await node.ask("update", f"a/c/pki/{path}", **{name: unstored[-1][name] for name in names})
+    for issued, name in zip(stored, ("certificate", "serial_number"), strict=True):
+        assert (await node.ask("update", "a/c/pki/revoke", **{name: issued[name]})).data["state"] == "revoked"
+    await node.ask("update", "a/c/pki/issuer/default/revoke")
 
 
 async def test_the_rate_covers_all_clients_of_a_subtree(node):

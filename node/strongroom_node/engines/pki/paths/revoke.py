@@ -114,7 +114,9 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
         certificate = await engine.system.run_blocking(parse_certificate, block.der)
     except DERInvalid as error:
         raise BadRequest(f"certificate cannot be read: {error}") from None
-    return certificate, await _find_signing_issuer(engine, certificate)
+    issuer = await _find_signing_issuer(engine, certificate)
+    request.stores_input = not engine.view.index_of(CERTIFICATES + format_serial_key(certificate.serial_number))
+    return certificate, issuer
 
 
 def find_stored_certificate(engine: PKIEngine, serial: int) -> tuple[ParsedCertificate, str] | None:
