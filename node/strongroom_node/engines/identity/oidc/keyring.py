@@ -44,9 +44,14 @@ class LoadedNamedKey:
         yield from (key.public for key in self.record.retired if key.ends > now)
 
 
+def find_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey | None:
+    """Return a named key, or None if it does not exist."""
+    return engine.store.oidc.get_checked(KEYS.folder + name, LoadedNamedKey)
+
+
 def require_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey:
     """Return a named key. Raise BadRequest if it does not exist."""
-    key = engine.store.oidc.get_checked(KEYS.folder + name, LoadedNamedKey)
+    key = find_named_key(engine, name)
     if key is None:
         raise BadRequest(f'cannot find key "{name[:100]}"')
     return key

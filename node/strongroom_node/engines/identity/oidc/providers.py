@@ -125,15 +125,8 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
     clients = await CLIENTS.load_all(engine.store.oidc)
     used = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
     now = keyring.get_unix_time(engine)
-    return plain(
-        {
-            "keys": [
-                public
-                for name in sorted(used)
-                for public in keyring.require_named_key(engine, name).iter_public_keys(now)
-            ]
-        }
-    )
+    keys = (keyring.find_named_key(engine, name) for name in sorted(used))  # one may be deleted between slices
+    return plain({"keys": [public for key in keys if key is not None for public in key.iter_public_keys(now)]})
 
 
 _NAME: Final = Text("Name of the provider.")

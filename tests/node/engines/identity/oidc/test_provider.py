@@ -5,6 +5,7 @@ import hashlib
 
 import pytest
 
+from strongroom_node.engines.identity.oidc import providers
 from strongroom_node.sdk.encoding import encode_base64url
 
 pytestmark = pytest.mark.integration
@@ -206,3 +207,19 @@ async def test_what_is_referred_to_stays(shop):
         assert "currently referenced" in (await harness.node.refusal("delete", f"identity/oidc/{path}")).messages[0]
     listed = await harness.node.ask("list", "identity/oidc/provider", allowed_client_id="x")
     assert listed.data["keys"] == ["default", "p"]
+
+
+async def test_the_jwks_omits_a_key_that_is_deleted_during_the_read(shop, monkeypatch):
+    harness, path, pace = shop.harness, "provider/p/.well-known/keys", providers.pace
+    expected = await harness.key_ids(path)
+    await harness.write("key/old", algorithm="ES256", allowed_client_ids="*")
+    await shop_of(harness, "old", key="old")
+
+    async def delete_between_slices(items):
+        async for item in pace(items):
+            yield item
+        for kind in ("client", "key"):
+            await harness.node.ask("delete", f"identity/oidc/{kind}/old")
+
+    monkeypatch.setattr(providers, "pace", delete_between_slices)
+    assert await harness.key_ids(path) == expected
