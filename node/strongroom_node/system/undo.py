@@ -106,6 +106,8 @@ class FolderUndo:
         location, has_hidden = self._location, False
         for name, _ in groupby(heapq.merge(location.iter_names(), sorted(self._trash_keys), self.archive.names)):
             yield
+            if not (location.engine.view.index_of(METADATA + name) or self._may_write(name)):
+                continue  # no listing or read shows a removed secret, so only a caller who may write it learns of it
             visibility = self._filter.check(name)
             if visibility is not Visibility.HIDDEN or not location.is_folder:
                 self._secret_count += 1
@@ -115,6 +117,10 @@ class FolderUndo:
         if has_hidden:  # whether or not they changed, which the caller must not learn
             self._secret_count += 1
             self._add_problem(location.name, Problem.DENIED, "the token may not list or read every secret below it")
+
+    def _may_write(self, name: str) -> bool:
+        path = self._location.build_api_path("data", name)
+        return any(self._caller.is_allowed(operation, path) for operation in (Operation.CREATE, Operation.UPDATE))
 
     def _scan_trash(self, time: int) -> Iterator[None]:
         """Find the secret that was at each path at the time. If several qualify, the one removed first was there."""

@@ -175,6 +175,18 @@ async def test_the_result_does_not_depend_on_the_names_or_changes_of_hidden_secr
     assert (await get(node, "secret/team/hr/first"), await get(node, "secret/team/changed")) == (2, "changed")
 
 
+@pytest.mark.parametrize("capability", ["list", "read"])
+async def test_a_caller_who_cannot_write_a_removed_secret_learns_nothing_of_it(node, mistake, capability):
+    rules = {"sys/undo": "update", "secret/metadata/team/*": "list", "secret/data/team/*": capability}
+    token = await create_token(node, rules)
+    plan = await undo(node, mistake, token=token, dry_run=True)
+    assert "team/changed" in repr(plan)
+    assert "team/removed" not in repr(plan)
+    kind = NotFound if capability == "read" else PermissionDenied
+    removed, unknown = [await reject(node, kind, mistake, f"secret/team/{name}", token) for name in ("removed", "none")]
+    assert removed.replace("team/removed", "team/none") == unknown
+
+
 async def test_more_changes_than_one_transaction_need_partial(node, mistake, monkeypatch):
     monkeypatch.setattr(undo_module, "CHANGES_MAX", 3)
     monkeypatch.setattr(undo_module, "PARTIAL_BATCH_SECRETS", 2)
