@@ -141,14 +141,14 @@ def _require_same_server(before: Config, after: Config) -> None:
     """Raise BadRequest if a protected password, which the request does not contain, could reach another server.
 
     Connections with a `connection_url` are protected only with `hide_root`, because earlier releases allowed this.
-    Changing to such a plugin would therefore lift the protection.
+    Changing to such a plugin would therefore lift the protection. Without `hide_root`, a Redis server may change its
+    port, for which Terraform does not send the password again.
     """
-    if not (before.hide_root or before.host):
-        return
-    is_protected = after.hide_root or after.host
-    if not is_protected or parse_address(before).address.hosts != parse_address(after).address.hosts:
-        cause = "hide_root is set" if before.hide_root else "the server has changed"
-        raise BadRequest(f"{cause}: provide the password too, because the stored one is never sent to another host")
+    advice = "provide the password too, because the stored one is never sent to another host"
+    if before.hide_root and parse_address(before).address.hosts != parse_address(after).address.hosts:
+        raise BadRequest(f"hide_root is set: {advice}")
+    if before.host and before.host != after.host:
+        raise BadRequest(f"host has changed: {advice}")
 
 
 def _choose_credentials(

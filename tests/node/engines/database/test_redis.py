@@ -94,8 +94,11 @@ async def test_settings_that_a_plugin_ignores_give_a_warning(node):
     ids=["host", "port", "plugin"],
 )
 async def test_another_server_needs_the_password_again(node, change):
-    await node.ask("update", "database/config/cache", hide_root=change == {"port": 2}, **CONNECTION)
+    await node.ask("update", "database/config/cache", hide_root="port" in change, **CONNECTION)
     await node.ask("update", "database/config/cache", allowed_roles="*", verify_connection=False)
+    if "port" not in change:  # only hide_root pins the port
+        for port in (3, 1):
+            await node.ask("update", "database/config/cache", verify_connection=False, port=port)
     error = await node.refusal("update", "database/config/cache", verify_connection=False, **change)
     assert "provide the password too" in str(error)
     await node.ask("update", "database/config/cache", verify_connection=False, password="secret", **change)
