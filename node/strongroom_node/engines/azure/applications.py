@@ -3,10 +3,8 @@
 Every name is chosen before its call, so an `Application` record is enough to find whatever exists after a crash.
 """
 
-import asyncio
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
@@ -15,16 +13,13 @@ from msgspec.structs import replace
 from strongroom_node.engines.azure.engine import Application, AzureRoleGrant, Role
 from strongroom_node.sdk.cloud import azure_passwords
 from strongroom_node.sdk.cloud.azure import AzureClient, quote_odata, quote_segment, require_text
-from strongroom_node.sdk.cloud.rest import CONSISTENCY_TIMEOUT_SECONDS, CloudError
-from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.errors import BadRequest, RequestError
 
 T = TypeVar("T")
 
 AUTHORIZATION: Final = "/providers/Microsoft.Authorization"
 AUTHORIZATION_API_VERSION: Final = "2022-04-01"
-
-CREATION_TIMEOUT_SECONDS: Final = 85.0
-"""Bounds slow, throttled and numerous calls, so that a request has its response within the default limit of 90 s."""
 
 _QUOTA_EXCEEDED: Final = "Directory_QuotaExceeded"
 # Graph reports both of these with the general code Request_BadRequest.
@@ -44,24 +39,6 @@ class Deletion(NamedTuple):
 
     is_application_deleted: bool
     is_complete: bool
-
-
-@asynccontextmanager
-async def limit_creation_time(client: AzureClient, advice: str) -> AsyncIterator[float]:
-    """Yield the deadline that all of a request's waits for replication share. Raises Unavailable when time runs out."""
-    deadline = client.rest.compute_deadline()
-    try:
-        async with asyncio.timeout(CREATION_TIMEOUT_SECONDS):
-            yield deadline
-    except TimeoutError:
-        cause = f"Azure did not complete the calls within {CREATION_TIMEOUT_SECONDS:.0f} seconds"
-        raise Unavailable(f"{cause}; {advice}") from None
-    except CloudError as error:
-        is_pending = is_replicating(error) or _is_application_unknown(error)
-        if not is_pending or client.rest.clock.monotonic() < deadline:
-            raise
-        cause = f"Azure did not replicate the new objects within {CONSISTENCY_TIMEOUT_SECONDS:.0f} seconds"
-        raise Unavailable(f"{cause}, or denies the change ({error}); {advice}") from None
 
 
 def plan_application(client: AzureClient, role: Role, now: float) -> Application:
@@ -93,7 +70,7 @@ def build_assignment_id(application: Application, grant: AzureRoleGrant) -> str:
 
 
 async def create_application(
-    client: AzureClient, send: SendChange, application: Application, role: Role, deadline: float
+    client: AzureClient, send: SendChange, application: Application, role: Role
 ) -> Application:
     """Create the application and its service principal, and return their IDs."""
 
@@ -111,9 +88,7 @@ async def create_application(
         )
         options = {"operation": "create a service principal", "json": {"appId": application.client_id}}
         call = partial(client.call_graph, "POST", "/servicePrincipals", **options)
-        principal = await client.rest.retry_until_consistent(
-            partial(send, call), is_pending=_is_application_unknown, deadline=deadline
-        )
+        principal = await client.rest.retry_until_consistent(partial(send, call), is_pending=_is_application_unknown)
     except CloudError as error:
         if error.code != _QUOTA_EXCEEDED:
             raise
@@ -122,19 +97,16 @@ async def create_application(
     return replace(application, principal_id=require_text(principal, "id"))
 
 
-async def update_application(
-    client: AzureClient, send: SendChange, application: Application, role: Role, deadline: float
-) -> None:
+async def update_application(client: AzureClient, send: SendChange, application: Application, role: Role) -> None:
     """Set the tags and the sign-in audience of an existing application."""
     options = {"operation": "update an application", "json": _describe(application, role), "is_idempotent": True}
     call = partial(client.call_graph, "PATCH", f"/applications/{quote_segment(application.object_id)}", **options)
-    await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating, deadline=deadline)
+    await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating)
 
 
-async def add_grants(
-    client: AzureClient, send: SendChange, application: Application, role: Role, deadline: float
-) -> Application:
+async def add_grants(client: AzureClient, send: SendChange, application: Application, role: Role) -> Application:
     """Assign a role's Azure roles to the service principal, and add it to the role's groups. Idempotent."""
+    deadline = client.rest.compute_deadline()
     calls = {
         build_assignment_id(application, grant): partial(_assign_role, client, application, grant)
         for grant in role.azure_roles

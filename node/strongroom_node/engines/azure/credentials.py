@@ -21,7 +21,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 INTENT_DUE_SECONDS: Final = 200.0
-"""A creation takes up to 85 s, and its last object may need another 80 s to become visible to the revocation."""
+"""A creation may wait 80 s for the application to replicate, and again for the service principal."""
 IN_FLIGHT_SECONDS_MAX: Final = 15.0
 """How long revocation waits for a call that may be in flight. A call times out after 10 seconds."""
 REPLICATION_SECONDS: Final = 120.0
@@ -86,15 +86,11 @@ async def _create_objects(
 ) -> tuple[AzureLease, str]:
     """Create what the lease names. Return the lease with Azure's IDs, and the password."""
     application, expires_at = lease.application, lease.created_at + lease.max_ttl + EXPIRY_MARGIN_SECONDS
-    advice = "retry" if application is None else "the new application will be deleted: retry, or use persist_app"
-    async with (
-        Creation(intent, rejections=_REJECTIONS) as creation,
-        applications.limit_creation_time(client, advice) as deadline,
-    ):
+    async with Creation(intent, rejections=_REJECTIONS) as creation:
         with engine.system.connection().asking("make"):
             if application is not None:
-                application = await applications.create_application(client, creation.send, application, role, deadline)
-                application = await applications.add_grants(client, creation.send, application, role, deadline)
+                application = await applications.create_application(client, creation.send, application, role)
+                application = await applications.add_grants(client, creation.send, application, role)
             object_id = lease.object_id if application is None else application.object_id
 
             async def add_password() -> azure_passwords.NewPassword:
@@ -106,9 +102,7 @@ async def _create_objects(
             if application is not None:
                 is_pending = applications.is_ownership_replicating
             try:
-                password = await client.rest.retry_until_consistent(
-                    add_password, is_pending=is_pending, deadline=deadline
-                )
+                password = await client.rest.retry_until_consistent(add_password, is_pending=is_pending)
             except CloudError as error:
                 if "size of the object has exceeded" not in error.reason:
                     raise

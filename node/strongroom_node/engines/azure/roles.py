@@ -5,7 +5,7 @@ removes whatever the stored role does not name: the whole application, or the gr
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -20,8 +20,6 @@ from strongroom_node.sdk.response import Response
 
 T = TypeVar("T")
 
-_TIMEOUT_ADVICE: Final = "the role is unchanged: retry, or with persist_app add azure_groups in a second write"
-
 
 async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response | None:
     """Resolve a role's names in Azure and store it."""
@@ -33,12 +31,9 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
             engine.get_client(),
             engine.require_setting(CONFIG.get(engine.view), "subscription_id"),
         )
-        async with applications.limit_creation_time(client, _TIMEOUT_ADVICE) as deadline:
-            with engine.system.connection().asking("make"):
-                role = await resolve_role(client, subscription_id, role)
-            application = (
-                await _provision_application(engine, name, before, role, deadline) if role.persist_app else None
-            )
+        with engine.system.connection().asking("make"):
+            role = await resolve_role(client, subscription_id, role)
+        application = await _provision_application(engine, name, before, role) if role.persist_app else None
         with engine.view.transaction() as tx:
             if application is not None:
                 ids = {"application_object_id": application.object_id, "client_id": application.client_id}
@@ -54,9 +49,7 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
     return None
 
 
-async def _provision_application(
-    engine: AzureSecretsEngine, name: str, before: Role | None, role: Role, deadline: float
-) -> Application:
+async def _provision_application(engine: AzureSecretsEngine, name: str, before: Role | None, role: Role) -> Application:
     """Create or update a role's application. New grants are added before old ones are removed, so access has no gap."""
 
     async def send(call: Callable[[], Awaitable[T]], /) -> T:
@@ -72,10 +65,10 @@ async def _provision_application(
     await cleanup.store_pending(engine, application)
     with engine.system.connection().asking("make"):
         if stored is None:
-            application = await applications.create_application(client, send, application, role, deadline)
+            application = await applications.create_application(client, send, application, role)
         elif before is None or (before.tags, before.sign_in_audience) != (role.tags, role.sign_in_audience):
-            await applications.update_application(client, send, application, role, deadline)
-        application = await applications.add_grants(client, send, application, role, deadline)
+            await applications.update_application(client, send, application, role)
+        application = await applications.add_grants(client, send, application, role)
     return replace(application, changed_at=engine.system.now())
 
 

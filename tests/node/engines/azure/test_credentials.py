@@ -9,7 +9,6 @@ from structlog.testing import capture_logs
 from support.fake_azure import TENANT, advance
 from support.fake_azure_graph import ALL_APPLICATIONS, Password
 
-from strongroom_node.engines.azure import applications
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable, Unavailable
 
@@ -67,7 +66,7 @@ async def test_disabling_the_mount_purges_its_service_principals(mount, azure):
 
 @pytest.mark.parametrize("kind", ["principal", "password", "persistent"])
 async def test_credentials_are_issued_despite_lag_and_throttling(mount, azure, kind):
-    azure.lag_seconds, azure.throttle_every = 60 if kind == "password" else 25, 3  # groups need two replications
+    azure.lag_seconds, azure.throttle_every = 60, 3
     await write_role_of_kind(mount, kind)
     if kind == "persistent":
         await mount.write_role(persist_app=True)
@@ -87,42 +86,9 @@ async def test_without_groups_a_request_waits_for_only_one_replication(mount, az
     assert sum(azure.clock.sleeps) < 70
 
 
-@pytest.mark.parametrize("persist_app", [False, True])
-async def test_two_slow_replications_fail_within_the_request_limit_and_leave_nothing(mount, azure, persist_app):
-    await mount.write_role(["Reader"], ["ops"])
-    azure.lag_seconds = 60
-    with pytest.raises(Unavailable, match=r"within 80 seconds.*add a group member.*persist_app"):
-        await (mount.write_role(persist_app=True) if persist_app else mount.issue())
-    assert sum(azure.clock.sleeps) < 90
-    await mount.assert_nothing_remains()
-    if persist_app:  # as the error advises
-        await mount.write_role(groups=[], persist_app=True)
-        await mount.write_role(groups=["ops"])
-        assert mount.list_access((await mount.issue()).data["client_id"]) == ["Reader", "ops"]
-
-
-async def test_slow_calls_are_canceled_before_the_request_limit(mount, monkeypatch):
-    timeouts, create_timeout = {}, asyncio.timeout
-
-    def record_timeout(seconds):
-        timeouts[seconds] = create_timeout(seconds)
-        return timeouts[seconds]
-
-    async def use_up_time(*_arguments):
-        timeouts[applications.CREATION_TIMEOUT_SECONDS].reschedule(0)
-        await asyncio.Event().wait()
-
-    await mount.write_role(["Reader"], ["ops"])
-    monkeypatch.setattr(asyncio, "timeout", record_timeout)
-    monkeypatch.setattr(applications, "_add_member", use_up_time)
-    with pytest.raises(Unavailable, match="within 85 seconds"):
-        await mount.issue()
-    await mount.assert_nothing_remains()
-
-
 @pytest.mark.parametrize("kind", ["principal", "password"])
 @pytest.mark.parametrize("is_after", [False, True], ids=["before", "after"])
-@pytest.mark.parametrize("lag", [0, 35])
+@pytest.mark.parametrize("lag", [0, 60])
 async def test_a_creation_that_is_interrupted_at_any_call_leaves_nothing(mount, azure, kind, is_after, lag):
     await write_role_of_kind(mount, kind)
     await mount.write_role(ttl=300)
