@@ -58,6 +58,8 @@ class LogHistory:
     def __init__(self, machine: StateMachine, read_stored: StoredReader = _read_nothing) -> None:
         self.keep_bytes = 0
         """How much of the log compaction must leave, beyond what recovery needs."""
+        self.last_write: CommittedEntry | None = None
+        """The last applied entry with a command, if there was one since `retain` and since the state was replaced."""
         self._machine = machine
         self._read_stored = read_stored
         self._tail: dict[int, CommittedEntry] = {}
@@ -77,6 +79,7 @@ class LogHistory:
         if not keep_bytes:
             self._machine.on_entry = None
             self._tail.clear()
+            self.last_write = None
         elif not was_retaining:
             self._machine.on_entry = self._append_to_tail
             self._append_to_tail(self._machine.applied_index, self._machine.applied_term, None)
@@ -129,8 +132,10 @@ class LogHistory:
     def _append_to_tail(self, index: int, term: int, command: bytes | None) -> None:
         if command is None:
             self._tail.clear()
-            self._tail_bytes, self._tail_first = 0, index
+            self._tail_bytes, self._tail_first, self.last_write = 0, index, None
         entry = self._tail[index] = CommittedEntry(index, term, command)
+        if command:
+            self.last_write = entry
         self._tail_bytes += entry.size_bytes
         while self._tail_bytes > TAIL_BYTES_MAX and self._tail_first < index:
             self._tail_bytes -= self._tail.pop(self._tail_first).size_bytes

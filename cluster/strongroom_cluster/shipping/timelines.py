@@ -5,6 +5,7 @@ from typing import Final
 from zlib import crc32
 
 import msgspec
+from msgspec.structs import replace
 
 from strongroom_cluster.history import CommittedEntry
 
@@ -13,20 +14,32 @@ TIMELINES_MAX: Final = 32
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """An entry in the log of the site with the cluster ID `site`. `checksum` is 0 if the command is unknown.
+    """An entry in the log of the site with the cluster ID `site`.
 
-    Terms alone do not identify an entry: after a quorum recovery, a term may be used a second time.
+    Terms alone do not identify an entry: after a quorum recovery, a term may be used a second time. Nor does the empty
+    command of an election or a membership change. `checksum` is therefore that of the last write up to `index`, whose
+    index is `write_index`. Both are 0 if that write is unknown.
     """
 
     site: str = ""
     index: int = 0
     term: int = 0
     checksum: int = 0
+    write_index: int = 0
+
+    def advance(self, entries: Sequence[CommittedEntry]) -> "Position":
+        """Return the position after the entries that follow this one."""
+        end = entries[-1] if entries else CommittedEntry(self.index, self.term, None)
+        write = next((entry for entry in reversed(entries) if entry.command), None)
+        return replace(self, index=end.at, term=end.term) if write is None else build_position(self.site, end, write)
 
     def matches(self, entry: CommittedEntry) -> bool:
-        """Return whether a log's entry at this index is the one that the position was taken from."""
-        checksum = _compute_checksum(entry)
-        return entry.term == self.term and (checksum == self.checksum or not checksum or not self.checksum)
+        """Return whether a log's entry at `index` or `write_index` agrees with the log that the position is from."""
+        if entry.at == self.index and entry.term != self.term:
+            return False
+        if entry.command is None or not self.write_index:
+            return True
+        return crc32(entry.command) == self.checksum if entry.at == self.write_index else not entry.command
 
 
 class Timeline(msgspec.Struct, frozen=True, array_like=True):
@@ -51,13 +64,11 @@ class Timeline(msgspec.Struct, frozen=True, array_like=True):
         return self.number > other.number or (self.number == other.number and self.site < other.site)
 
 
-def _compute_checksum(entry: CommittedEntry) -> int:
-    return 0 if entry.command is None else crc32(entry.command) + 1
-
-
-def build_position(site: str, entry: CommittedEntry) -> Position:
-    """Return the position of an entry in a site's log."""
-    return Position(site, entry.at, entry.term, _compute_checksum(entry))
+def build_position(site: str, entry: CommittedEntry, last_write: CommittedEntry | None) -> Position:
+    """Return the position of an entry in a site's log. `last_write` is the last entry up to it that has a command."""
+    if last_write is None or not last_write.command:
+        return Position(site, entry.at, entry.term)
+    return Position(site, entry.at, entry.term, crc32(last_write.command), last_write.at)
 
 
 def is_switchover(own: Sequence[Timeline], other: Sequence[Timeline]) -> bool:

@@ -5,13 +5,16 @@ import hashlib
 import math
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
+from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.shipping.envelope import LinkKeys
+from strongroom_cluster.shipping.timelines import Position, build_position
 from strongroom_node.sites.messages import SiteView
 from strongroom_node.sites.state import SiteStore
 from strongroom_storage.barrier.keyring import Keyring
@@ -55,6 +58,7 @@ class SiteContext:
         self.started_time = 0.0
         """When this node was unsealed, in Unix seconds."""
         self.load_keys = lru_cache(2 * LINKS_MAX)(LinkKeys)
+        self._verified_position = Position()  # an idle secondary repeats its position, whose write may be on disk
         self._cluster_reads = self.barrier.all_read
         self.barrier.all_read = self._all_sites_read
 
@@ -88,6 +92,21 @@ class SiteContext:
         return SiteView(
             self.site_id, state.phase, state.timelines, self.list_addresses(), self.cluster_format, state.own_report
         )
+
+    def build_end_position(self) -> Position:
+        """Return the position of the last applied entry of this site's log."""
+        return build_position(self.site_id, self.history.end, self.history.last_write)
+
+    async def has_position(self, position: Position) -> bool:
+        """Return whether an applied index of this site's log still has the same history. Raises LogTruncated."""
+        if not position.matches(await self.history.read_entry(position.index)):
+            return False
+        if position.write_index not in {0, position.index} and position != self._verified_position:
+            with suppress(LogTruncated):
+                if not position.matches(await self.history.read_entry(position.write_index)):
+                    return False
+            self._verified_position = position
+        return True
 
     def get_keyring(self) -> Keyring:
         """Return a keyring that decrypts every applied record."""

@@ -62,7 +62,7 @@ async def build_loss_report(context: SiteContext, surviving: Position | None) ->
 async def _read_changed_keys(context: SiteContext, surviving: Position) -> dict[bytes, None]:
     """Return the shared keys of all later commands. Raises LogTruncated."""
     history, index = context.history, surviving.index
-    if not surviving.matches(await history.read_entry(index)):
+    if not await context.has_position(surviving):
         raise LogTruncated("the log has another entry at the last surviving index")
     keys: dict[bytes, None] = {}
     while entries := await history.read_after(index, _READ_BYTES_MAX):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 from msgspec.structs import replace
 
-from strongroom_cluster.shipping.timelines import TIMELINES_MAX, Timeline, build_position
+from strongroom_cluster.shipping.timelines import TIMELINES_MAX, Timeline
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
@@ -52,7 +52,7 @@ async def enable_primary(context: SiteContext, keep_log_bytes: int | None) -> No
         raise BadRequest("replication is already enabled on this cluster")
     require_replication_format(context)
     if state.phase is Phase.DISABLED:
-        timeline = Timeline(1, build_position(context.site_id, context.history.end))
+        timeline = Timeline(1, context.build_end_position())
         state = replace(state, phase=Phase.RUNNING, cluster_id=random_uuid(), timelines=(timeline,))
     await context.store.write(replace(state, keep_log_bytes=keep_log_bytes or state.keep_log_bytes))
 
@@ -83,7 +83,7 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
         await asyncio.sleep(_SETTLE_SECONDS)
     state, progress = store.read_latest(), store.read_progress()
     _require_promotable(context, state, is_forced=is_forced)
-    start = build_position(context.site_id, context.history.end)
+    start = context.build_end_position()
     if state.timelines[-1].site == context.site_id:  # it continues its own history
         fork, last_time, is_exact = start, context.core.now(), False
     else:

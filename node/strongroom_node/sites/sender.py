@@ -11,7 +11,6 @@ from strongroom_cluster.command import encode_write
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.history import CommittedEntry
 from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
-from strongroom_cluster.shipping.timelines import build_position
 from strongroom_cluster.snapshots.stream import ReadView, stream_snapshot
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sites.context import SiteContext, hash_keyring
@@ -61,7 +60,7 @@ class LogSender:
             return Shipment("truncated", phase=phase)
         context.get_contact(link.id).index = position.index
         try:
-            if position.index > end or not position.matches(await history.read_entry(position.index)):
+            if position.index > end or not await context.has_position(position):
                 return Shipment("diverged", phase=phase)
             if pull.may_wait:
                 await history.wait_for_entry(position.index, PULL_WAIT_SECONDS)
@@ -71,7 +70,7 @@ class LogSender:
         self._require_source(link)
         keyring = context.get_keyring()
         context.barrier.keys.by_term[keyring.active.term].sealed += max(pull.encryptions, 0)
-        reached = build_position(position.site, entries[-1]) if entries else position
+        reached = position.advance(entries)
         return Shipment(
             "commands",
             tuple(_strip_local_records(entries)),
@@ -130,7 +129,7 @@ class LogSender:
 
     def _start_copy(self, copy_id: bytes) -> _Copy:
         context = self._context
-        position, keyring = build_position(context.site_id, context.history.end), context.get_keyring().encode()
+        position, keyring = context.build_end_position(), context.get_keyring().encode()
         last_part = CopyPart(b"", position, context.core.now(), keyring, context.store.state.timelines)
         view, index, term = context.core.store.open_read_view()
         records = (record for record in view.items() if is_shared_key(record[0]))

@@ -26,11 +26,22 @@ def test_exactly_one_of_two_different_timelines_wins(one, other):
 
 
 def test_a_position_matches_only_the_entry_that_it_was_taken_from():
-    position = build_position("a", CommittedEntry(7, 2, b"one"))
+    position = build_position("a", CommittedEntry(7, 2, b"one"), CommittedEntry(7, 2, b"one"))
     assert position.matches(CommittedEntry(7, 2, b"one"))
     assert position.matches(CommittedEntry(7, 2, None))
     assert not position.matches(CommittedEntry(7, 2, b"two"))
     assert not position.matches(CommittedEntry(7, 3, b"one"))
+
+
+@given(st.lists(st.sampled_from([b"", b"one", b"two"]), min_size=1, max_size=6), st.integers(0, 6))
+def test_a_position_identifies_the_last_write_however_the_entries_were_shipped(commands, split):
+    log = [CommittedEntry(at, 2, command) for at, command in enumerate([b"first", *commands], 1)]
+    position = Position("a").advance(log[:split]).advance(log[split:])
+    write = [entry for entry in log if entry.command][-1]
+    assert position == build_position("a", log[-1], write)
+    for entry in (log[-1], write):
+        assert position.matches(entry)
+        assert not position.matches(entry._replace(command=b"other"))
 
 
 def test_only_an_exact_promotion_from_the_latest_timeline_is_a_switchover():

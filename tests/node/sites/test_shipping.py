@@ -7,7 +7,7 @@ import shutil
 import pytest
 from support.raft_node import Body
 
-from strongroom_node.sites import sender
+from strongroom_node.sites import announcer, sender
 from strongroom_node.sites.link_client import LinkClient
 
 pytestmark = pytest.mark.integration
@@ -93,23 +93,37 @@ async def test_a_cluster_that_restores_a_sites_snapshot_does_not_get_its_links(p
     assert north.store.backend.get(b"core/config/site") is None
 
 
-async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data(pair):
+@pytest.mark.parametrize("last_entry", ["write", "election"])
+async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data(pair, monkeypatch, last_entry):
     east, west = pair.east, pair.west
     await pair.link()
     await east.stop()
+    end = east.store.applied_index + 8  # beyond the entries of a restart
+
+    async def extend_log(name):
+        """Write up to the same index in both histories. An election then adds an entry that is equal in both."""
+        while east.store.applied_index < end:
+            await east.ask("update", f"kv/data/{name}", data={"a": "b"})
+        if last_entry == "election":
+            await east.core.keeper.seal()
+            await east.unseal()
+
+    monkeypatch.setattr(announcer, "STARTUP_TIMEOUT_SECONDS", 0)
     shutil.copytree(east.folder, pair.folder / "backup")
     await east.start()
-    await east.ask("update", "kv/data/kept", data={"a": "b"})
+    await pair.converge(east, west)
+    await pair.partition()  # sealing would leave a pull waiting for its timeout
+    await extend_log("kept")
+    pair.is_partitioned = False
     await pair.converge(east, west)
     await pair.partition()
     await east.stop()
     shutil.rmtree(east.folder)
     shutil.move(pair.folder / "backup", east.folder)
-    pair.is_partitioned, records = False, west.read_records()
     await west.stop()
     await asyncio.gather(east.start(), west.start())
-    for _ in range(5):
-        await east.ask("update", "kv/data/other", data={"a": "b"})
+    await extend_log("other")
+    pair.is_partitioned, records = False, west.read_records()
     await pair.until(lambda: west.phase == "diverged")
     assert "has lost entries" in (await west.read("sys/replication/dr/status"))["last_error"]
     assert west.read_records() == records
