@@ -18,6 +18,7 @@ PROGRAMS = {
     "micro": "benchmarks.micro.run",
     "profile": "benchmarks.macro.profile",
     "replication": "benchmarks.macro.replication",
+    "replication-cost": "benchmarks.macro.replication_cost",
     "report": "benchmarks.report.run",
     "scale": "benchmarks.macro.scale",
     "move": "benchmarks.macro.move",

@@ -6,7 +6,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -50,7 +50,9 @@ class CountedNode:
         subprocess.run(["callgrind_control", "--instr=on", str(self.peer.pids[0])], capture_output=True, check=True)
         self._send_command(Command.HOLD_TIMERS)
 
-    def count_instructions(self, requests: Iterator[bytes], *, is_audited: bool) -> float:
+    def count_instructions(
+        self, requests: Iterator[bytes], *, is_audited: bool, after_burst: Callable[[], None] = lambda: None
+    ) -> float:
         """Return the instructions per request: the lowest of several windows, of which the first fills the caches."""
         totals = []
         with self._connect() as callers:
@@ -58,6 +60,7 @@ class CountedNode:
                 records_before = self._count_audit_records()
                 for _ in range(WINDOW_REQUESTS // BURST_REQUESTS):
                     self._send_burst(callers, requests)
+                    after_burst()
                 if is_audited:
                     self._wait_for_audit_records(records_before + 2 * WINDOW_REQUESTS)
                 totals.append(self._dump_counts())

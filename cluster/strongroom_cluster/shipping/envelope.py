@@ -4,8 +4,11 @@ A message is: version (1) | receiver's public keys (64) | sender's public keys (
 HPKE (RFC 9180) is used in base mode, which does not authenticate the sender, so the sender signs everything before the
 signature with Ed25519 (section 9.1.1). HPKE's `info` is the header and the direction: a third party that replaces the
 signature with its own cannot make the ciphertext decrypt.
+
+The signature is over the SHA-512 digest, because Ed25519 would hash a large message twice to sign it.
 """
 
+from hashlib import sha512
 from typing import Final, Literal, NamedTuple
 
 from cryptography.exceptions import InvalidSignature, InvalidTag
@@ -64,7 +67,7 @@ class LinkKeys:
             signed = header + _SUITE.encrypt(plaintext, receiver, direction + header)
         except ValueError as error:
             raise EnvelopeInvalid("the other site's public key is invalid") from error
-        return signed + self._signing.sign(signed)
+        return signed + self._signing.sign(sha512(signed).digest())
 
     def open(self, peer: bytes, direction: Direction, message: bytes) -> bytes:
         """Verify that the site with the public keys `peer` sent a message, then decrypt it. Raises EnvelopeInvalid."""
@@ -72,7 +75,8 @@ class LinkKeys:
             raise EnvelopeInvalid("the message belongs to another link")
         signed = message[:-_SIGNATURE_BYTES]
         try:
-            Ed25519PublicKey.from_public_bytes(peer[_KEY_BYTES:]).verify(message[-_SIGNATURE_BYTES:], signed)
+            sender = Ed25519PublicKey.from_public_bytes(peer[_KEY_BYTES:])
+            sender.verify(message[-_SIGNATURE_BYTES:], sha512(signed).digest())
             return _SUITE.decrypt(signed[_HEADER_BYTES:], self._decryption, direction + signed[:_HEADER_BYTES])
         except (InvalidSignature, InvalidTag, ValueError) as error:
             raise EnvelopeInvalid("the message was modified, or is not from the other site") from error

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 LINKS_MAX: Final = 16
-"""Each secondary costs the primary ten pulls per second, and pins a view of its store during a full copy."""
+"""Each secondary costs the primary five pulls per second, and pins a view of its store during a full copy."""
 
 _INLINE_BYTES_MAX: Final = 256 << 10
 """Encrypting and signing a message of this size takes about a millisecond."""

@@ -1,0 +1,118 @@
+"""Count the instructions of a KV write on a primary, without replication and with a secondary. Needs valgrind.
+
+A real secondary pulls by the clock, and valgrind slows only the primary. This program therefore takes the secondary's
+place on the link, and pulls after a fixed number of writes.
+"""
+
+import argparse
+import itertools
+import os
+import shutil
+import tempfile
+from collections.abc import Sequence
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+from msgspec import msgpack
+from support.sites import DR
+
+from benchmarks import results
+from benchmarks.figures import Figure, report_figures
+from benchmarks.macro.callgrind import BURST_REQUESTS, WINDOW_REQUESTS, CountedNode, run_counted_node
+from benchmarks.macro.peers import PATIENCE_SECONDS, Peer
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, LinkKeys
+from strongroom_node.sites import messages
+from strongroom_node.sites.context import hash_keyring
+from strongroom_node.sites.receiver import PULL_INTERVAL_SECONDS
+from strongroom_storage.barrier.keyring import Keyring
+
+ADDED_PERCENT_MAX_BY_RATE = {100: 0.0, 500: 20.0, 2000: 20.0}
+"""The target holds from the write rate of the lag benchmark. Below it, the fixed cost of the pulls dominates."""
+
+
+class ScriptedSecondary:
+    """Enables replication on a node, activates a link, and discards what it pulls."""
+
+    def __init__(self, primary: Peer) -> None:
+        primary.ask("POST", DR + "primary/enable")
+        wrapped = primary.ask("POST", DR + "primary/secondary-token", {"id": "bench"})
+        self._token = messages.decode_token(wrapped["wrap_info"]["token"])
+        self._connection = HTTPConnection(*primary.targets("leader")[0], timeout=PATIENCE_SECONDS)
+        self._keys = LinkKeys(os.urandom(KEYS_BYTES))
+        self._view = messages.SiteView("bench", "stream-wals", (self._token.timeline,), (), LATEST_FORMAT)
+        self._position, self._keyring_hash, self._ticket = self._token.timeline.start, b"", b""
+        self._call(messages.Announce())  # obtains the first ticket
+        self._call(messages.Activate(self._token.secret))
+
+    def pull(self) -> None:
+        """Pull the commands since the previous call. Exits unless there are some, and they reach the log's end."""
+        shipment = self._call(messages.Pull(self._position, self._keyring_hash, may_wait=True))
+        if not (isinstance(shipment, messages.Shipment) and shipment.commands and shipment.is_complete):
+            raise SystemExit(f"the primary did not ship its writes: {getattr(shipment, 'reason', shipment)}")
+        self._position = shipment.position
+        if shipment.keyring:
+            self._keyring_hash = hash_keyring(Keyring.decode(shipment.keyring))
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def _call(self, body: messages.RequestBody) -> messages.ResponseBody:
+        request = msgpack.encode(messages.LinkRequest(os.urandom(16), self._ticket, self._view, body))
+        sealed = self._keys.seal(self._token.public_keys, REQUEST, request)
+        self._connection.request("POST", f"/v1/{messages.LINK_PATH}", sealed, {"Content-Type": messages.MEDIA_TYPE})
+        opened = self._keys.open(self._token.public_keys, RESPONSE, self._connection.getresponse().read())
+        response = msgpack.decode(opened, type=messages.LinkResponse)
+        self._ticket = response.ticket
+        return response.body
+
+
+def count_writes(node: CountedNode) -> list[Figure]:
+    """Count the same writes without replication, and with two pull intervals, whose difference is a pull's cost."""
+    requests = node.prepare_workload("kv-write")
+    node.start_counting()
+    alone = node.count_instructions(requests, is_audited=False)
+    with closing(ScriptedSecondary(node.peer)) as secondary:
+
+        def count_with_pulls(writes_per_pull: int) -> float:
+            written = itertools.count(BURST_REQUESTS, BURST_REQUESTS)
+            return node.count_instructions(
+                requests,
+                is_audited=False,
+                after_burst=lambda: None if next(written) % writes_per_pull else secondary.pull(),
+            )
+
+        frequent, rare = count_with_pulls(BURST_REQUESTS), count_with_pulls(WINDOW_REQUESTS)
+    per_pull = (frequent - rare) / (1 / BURST_REQUESTS - 1 / WINDOW_REQUESTS)
+    per_write = rare - per_pull / WINDOW_REQUESTS - alone
+    figures: list[Figure] = [
+        ("Instructions per write without replication", round(alone, -3), 0.0),
+        ("Instructions added per write, without the pull's fixed cost", round(per_write, -3), 0.0),
+        ("Instructions per pull, fixed", round(per_pull, -4), 0.0),
+    ]
+    for rate, target in ADDED_PERCENT_MAX_BY_RATE.items():
+        added = per_write + per_pull / (rate * PULL_INTERVAL_SECONDS)
+        figures.append((f"Added at {rate:,} writes per second, %", round(100 * added / alone, 1), target))
+    return figures
+
+
+def main(arguments: Sequence[str]) -> int:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks replication-cost", description=__doc__)
+    parser.add_argument("--keep", metavar="FILE", help="leave the profile with a secondary for callgrind_annotate")
+    parser.add_argument("--no-write", action="store_true", help="print only")
+    options = parser.parse_args(arguments)
+    if shutil.which("callgrind_control") is None:
+        raise SystemExit("valgrind is missing; install the package of that name")
+    machine = results.describe_machine()
+    with tempfile.TemporaryDirectory() as folder, run_counted_node(results.PROJECT, Path(folder), "") as node:
+        figures = count_writes(node)
+        if options.keep:
+            shutil.copy(node.last_profile, options.keep)
+    method = (
+        "One primary node runs under callgrind, without TLS, and takes KV writes of 1 KiB. A scripted secondary pulls"
+        f" after every {BURST_REQUESTS} writes, and then after every {WINDOW_REQUESTS}. The percentages are computed"
+        f" from these counts, for the {1 / PULL_INTERVAL_SECONDS:.0f} pulls per second of a real secondary."
+    )
+    title = "Cost of a secondary"
+    return report_figures("replication-cost", title, method, machine, figures, write=not options.no_write)
