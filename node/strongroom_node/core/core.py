@@ -330,6 +330,8 @@ class Core:
         status = self.cluster.get_leader_status(format_micros(micros(self.active_since)))
         if self.cluster.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
             status |= {"leader_address": "", "leader_cluster_address": ""}
+        if self.replication.store.state.is_secondary:
+            status |= {"replication_dr_mode": "secondary"}
         return status
 
     # --- failover

@@ -90,6 +90,13 @@ def test_standby(strongroom, vault: FakeVault) -> None:
     assert "Active Since" not in out
 
 
+def test_a_secondary_says_so_in_the_last_row(strongroom, vault: FakeVault) -> None:
+    vault.answer("GET", "sys/seal-status", UNSEALED)
+    vault.answer("GET", "sys/leader", {**LEADER, "replication_dr_mode": "secondary"})
+    outcome = strongroom("status")
+    assert (outcome.code, outcome.out) == (0, UNSEALED_TABLE + "DR Replication Mode     secondary\n")
+
+
 def test_recovery_seal(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**UNSEALED, "type": "awskms", "recovery_seal": True})
     vault.answer("GET", "sys/leader", {"ha_enabled": False})

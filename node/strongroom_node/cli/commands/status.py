@@ -47,6 +47,7 @@ LEADER_KEYS: Final = (
     "last_wal",
     "raft_committed_index",
     "raft_applied_index",
+    "replication_dr_mode",
 )
 _OMITTED_WHEN_EMPTY: Final = frozenset({"cluster_name", "cluster_id", *LEADER_KEYS}) - {"ha_enabled"}
 
@@ -116,6 +117,7 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
         ("raft_committed_index", "Raft Committed Index"),
         ("raft_applied_index", "Raft Applied Index"),
         ("last_wal", "Last WAL"),
+        ("replication_dr_mode", "DR Replication Mode"),
     ):
         if status.get(key):
             rows.append((title, cell(key)))
