@@ -101,7 +101,9 @@ class Sites:
         active: list[Node] = []
 
         def is_one_active() -> bool:
-            active[:] = [node for node in site.running() if not node.ask("GET", "sys/health").body["standby"]]
+            active[:] = [
+                node for node in site.running() if not node.ask("GET", "sys/health", seconds=60).body["standby"]
+            ]
             return len(active) == 1
 
         site.wait(is_one_active, "one node is active")
@@ -130,7 +132,9 @@ class Sites:
     def wait_until_current(self, primary: Cluster, secondary: Cluster) -> None:
         """Wait until the secondary streams, and has everything that the primary has now."""
         self.wait_for_state(primary, "running")
-        index = self.read_status(primary)["last_wal"]
+        # A standby may not have applied the last acknowledged write yet.
+        replies = [node.ask("GET", DR + "status", seconds=60) for node in primary.running()]
+        index = max(reply.data["last_wal"] for reply in replies if reply.status == 200)
 
         def is_current() -> bool:
             status = self.read_status(secondary)

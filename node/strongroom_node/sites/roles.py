@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 _log = structlog.get_logger("replication")
 
 PROBE_TIMEOUT_SECONDS: Final = 2.0
-"""How long a promotion waits for each address of the primary before it considers that site lost."""
+"""How long a forced promotion waits for each address of the primary before it considers that site lost."""
+
+UNFORCED_PROBE_TIMEOUT_SECONDS: Final = 25.0
+"""The same for all addresses together, without `force`. A switchover must not lose writes to a slow primary."""
 
 CATCH_UP_TIMEOUT_SECONDS: Final = 20.0
 """How long a promotion pulls from a primary that responds. Clients time out after a minute."""
@@ -124,8 +127,9 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
     link = state.links.get(state.upstream)
     if link is None or state.timelines[-1].site == context.site_id:
         return False
+    seconds = PROBE_TIMEOUT_SECONDS if is_forced else UNFORCED_PROBE_TIMEOUT_SECONDS / max(len(link.addresses), 1)
     try:
-        _, view = await client.call(link, Announce(), Acknowledgment, PROBE_TIMEOUT_SECONDS)
+        _, view = await client.call(link, Announce(), Acknowledgment, seconds)
     except LinkFailed as error:
         if isinstance(error, LinkRejected) and not is_forced:
             raise BadRequest(
