@@ -283,8 +283,6 @@ class Core:
         self.parts.watchers.end_all(RESTORED)
         self.namespaces.close_engines()
         self.replication.store.reload()
-        if self.replication.store.state.is_secondary:  # a full copy is no restore
-            self._replaced_at = -math.inf
         self.activity.restart()
 
     def on_role_changed(self) -> None:

@@ -26,6 +26,7 @@ from strongroom_node.sites.messages import (
 )
 from strongroom_node.sites.roles import require_phase, require_replication_format
 from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, SiteState
+from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("replication")
@@ -91,7 +92,7 @@ async def enable_secondary(
     require_replication_format(context)
     if not is_forced and (contents := _describe_contents(context)):
         raise BadRequest(f"this cluster has {contents}, and a secondary's data is replaced; set force to discard it")
-    link, _ = await _activate_link(context, client, token, access)
+    link, _, _ = await _activate_link(context, client, token, access)
     state = context.store.read_latest()
     require_phase(state, {Phase.DISABLED}, problem)
     state = replace(state, phase=Phase.COPYING, cluster_id=token.cluster_id, upstream=link.id).with_link(link)
@@ -114,7 +115,10 @@ async def update_primary(
     is_behind = bool(state.timelines) and state.timelines[-1].supersedes(token.timeline)
     if is_behind and not is_forced:
         raise BadRequest("the token is from a primary that a later one replaced; set force to discard the later writes")
-    link, view = await _activate_link(context, client, token, access)
+    link, view, keyring = await _activate_link(context, client, token, access)
+    # A former node knows the old key terms, and could read the new link keys in a later copy of the storage.
+    if context.store.read_latest().phase is Phase.STREAMING:
+        await context.barrier.keyring.adopt(Keyring.decode(keyring))
     state = context.store.read_latest()
     _require_secondary(state)
     if state.phase is Phase.DEMOTED:
@@ -152,16 +156,18 @@ def _create_link(context: SiteContext, link_id: str, own_id: str, access: PeerAc
 
 async def _activate_link(
     context: SiteContext, client: LinkClient, token: ActivationToken, access: PeerAccess
-) -> tuple[Link, SiteView]:
+) -> tuple[Link, SiteView, bytes]:
+    """Use an activation token. Return the link, and the primary's view and encoded keyring. Raises BadRequest."""
     link = _create_link(context, token.primary_name, token.secondary_id, access)
     link = replace(link, peer_keys=token.public_keys, peer_addresses=token.addresses)
     try:
-        _, view = await client.call(link, Activate(token.secret, access.ca_certificates), Acknowledgment)
+        response, view = await client.call(link, Activate(token.secret, access.ca_certificates), Acknowledgment)
     except LinkRejected as error:
         raise BadRequest(f"the primary rejected the token: {error}") from error
     except LinkFailed as error:
         raise BadRequest(f"the primary is unreachable; check primary_api_addr and ca_file: {error}") from error
-    return replace(link, peer_site=view.site, peer_format=view.format, peer_addresses=view.addresses), view
+    link = replace(link, peer_site=view.site, peer_format=view.format, peer_addresses=view.addresses)
+    return link, view, response.data
 
 
 def _describe_contents(context: SiteContext) -> str:

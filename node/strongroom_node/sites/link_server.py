@@ -104,7 +104,8 @@ class LinkServer:
         tickets.remove(request.ticket)
         try:
             if isinstance(request.body, Activate):
-                return await self._activate(link, sender, request.body, request.view)
+                await self._activate(link, sender, request.body, request.view)
+                return Acknowledgment(self._context.get_keyring().encode())
             if not link.peer_keys:
                 raise BadRequest("the link has not been activated")  # noqa: TRY301 -- encrypted like the others
             return await self._dispatch(link, request)
@@ -131,15 +132,15 @@ class LinkServer:
             await context.core.usage.store_encoded_chunk(body.namespace_id, body.chunk)
         return Acknowledgment()
 
-    async def _activate(self, addressed: Link, sender: bytes, request: Activate, view: SiteView) -> Acknowledgment:
+    async def _activate(self, addressed: Link, sender: bytes, request: Activate, view: SiteView) -> None:
         """Pin the sender's keys if it has the link's secret, and delete the secret."""
         context = self._context
         state = context.store.read_latest()
         link = state.links.get(addressed.id)
         if link is None or link.public_keys != addressed.public_keys:
             raise BadRequest(UNKNOWN_LINK)
-        if link.peer_keys == sender:
-            return Acknowledgment()  # the first response was lost
+        if link.peer_keys == sender and state.phase is Phase.RUNNING:  # only a primary discloses its keyring
+            return  # the first response was lost
         if link.peer_keys:
             raise BadRequest(TOKEN_USED)
         if not hmac.compare_digest(hashlib.sha256(request.secret).digest(), link.secret_hash):
@@ -164,4 +165,3 @@ class LinkServer:
         others = {name: other for name, other in state.links.items() if other.peer_site != view.site}
         await context.store.write(replace(state, links=others).with_link(activated))
         _log.info("secondary activated", id=link.id, cluster_id=view.site)
-        return Acknowledgment()

@@ -115,7 +115,7 @@ class CopyPart(SiteMessage, frozen=True, tag="copy-part"):
 
 
 class Acknowledgment(SiteMessage, frozen=True, tag="done"):
-    """The response to the other requests. `data` is an encoded loss report."""
+    """The response to the other requests. `data` is an encoded loss report, or the keyring after an activation."""
 
     data: bytes = b""
 

@@ -43,6 +43,12 @@ STATUS_INTERVAL_SECONDS: Final = 0.25
 
 STATUS_TIMEOUT_SECONDS: Final = 2.0
 
+REKEY_WARNING: Final = (
+    "A rekey does not replace the keys of replication links, with which a former node can obtain all later data and"
+    " keys. To lock such a node out: call sys/replication/dr/primary/revoke-secondary first, then rekey the primary and"
+    " the secondary, and then call sys/replication/dr/secondary/update-primary with a new activation token."
+)
+
 
 class ActiveStatus(msgspec.Struct):
     """What only the active node knows, because it alone talks to the other sites."""
@@ -68,6 +74,7 @@ class ReplicationService:
         self.operation_tokens = GenerateRoot(
             core.keeper.key_store, gate.create_operation_token, gate.revoke_operation_token
         )
+        core.keeper.rekey.list_warnings = self._list_rekey_warnings
         gate.attach(context, self._announcer)
         if core.cluster.gateway is not None:
             core.cluster.gateway.wait_for_foreign_index = gate.wait_for_foreign_index
@@ -117,6 +124,9 @@ class ReplicationService:
         self.context.load_keys.cache_clear()
         await self.client.close()
         self.store.unload()
+
+    def _list_rekey_warnings(self) -> list[str]:
+        return [REKEY_WARNING] if self.store.state.active_links else []
 
     def _on_state_changed(self, previous: SiteState) -> None:
         state, context = self.store.state, self.context

@@ -178,6 +178,11 @@ def test_rekey(strongroom, vault: FakeVault) -> None:
     assert vault.asked[-1].json == {"key": "a2V5", "nonce": "n1"}
 
 
+def test_rekey_prints_the_servers_warnings(strongroom, vault: FakeVault) -> None:
+    vault.answer("PUT", "sys/rekey/init", {"nonce": "n1", "started": True, "warnings": ["Links keep their keys."]})
+    assert "* Links keep their keys." in strongroom("operator", "rekey", "-init").err
+
+
 def test_rekey_of_a_seal_without_unseal_keys(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "t": 1, "n": 1, "progress": 0, "required": 1}
     vault.answer("PUT", "sys/rekey/init", status)

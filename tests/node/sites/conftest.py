@@ -69,6 +69,14 @@ class Site:
     async def read(self, path, **more):
         return decode_data(await self.ask("read", path, **more))
 
+    async def rekey(self):
+        """Replace the only key share, and return the warnings of the first step."""
+        started = await self.write("sys/rekey/init", secret_shares=1, secret_threshold=1)
+        [self.node.share] = (await self.write("sys/rekey/update", key=self.share, nonce=started["nonce"]))[
+            "keys_base64"
+        ]
+        return started.get("warnings", [])
+
     @property
     def phase(self):
         return self.core.replication.store.state.phase

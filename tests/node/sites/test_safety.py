@@ -5,9 +5,12 @@ import asyncio
 import pytest
 from support.raft_node import Body
 
+from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sites import roles
 from strongroom_node.sites.link_client import LinkRejected
-from strongroom_node.sites.messages import Acknowledgment, Announce
+from strongroom_node.sites.messages import Acknowledgment, Activate, Announce, CopyPart, CopyRequest
+from strongroom_storage.barrier.frame import read_frame_term
 
 pytestmark = pytest.mark.integration
 
@@ -67,6 +70,13 @@ async def test_a_revoked_secondary_needs_force_because_it_cannot_fence_its_prima
     assert not (await pair.west.dr("secondary/promote", force=True)).data["exact"]
 
 
+async def test_a_switchover_waits_for_a_slow_primary(pair, monkeypatch):
+    await pair.link()
+    await pair.east.dr("primary/demote")
+    monkeypatch.setattr(roles, "PROBE_TIMEOUT_SECONDS", 1e-6)
+    assert (await pair.west.dr("secondary/promote")).data["exact"]
+
+
 async def test_a_merged_loss_report_is_kept_but_not_offered_again(pair):
     east, west = pair.east, pair.west
     await pair.link()
@@ -101,3 +111,31 @@ async def test_replacing_a_link_locks_out_its_old_keys_without_a_copy(pair):
     await east.ask("update", "kv/data/a", data={"a": "b"})
     await pair.converge(east, west)
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
+
+
+async def test_the_runbook_for_a_compromised_node_locks_out_the_keys_of_either_site(pair):
+    east, west = pair.east, pair.west
+    assert await east.rekey() == []
+    await pair.link()
+    old_links = {site: site.core.replication.store.state.active_links[0] for site in pair.sites}
+    old_term = east.store.barrier.keyring.status().term
+    await east.dr("primary/revoke-secondary", id="west")
+    await east.rekey()
+    [warning] = await west.rekey()
+    assert "revoke-secondary" in warning
+    await east.ask("update", "kv/data/a", data={"a": "b"})
+    with pytest.raises(LinkRejected, match="does not know the link"):
+        await west.core.replication.client.call(old_links[west], CopyRequest(b"id"), CopyPart)
+    with pytest.raises(LinkRejected, match="already been used"):
+        await east.core.replication.client.call(old_links[east], Activate(b""), Acknowledgment)
+    assert west.store.barrier.keyring.status().term == old_term
+
+    await pair.follow("update-primary", west, await pair.issue_token(east))
+    for site, link in old_links.items():
+        assert read_frame_term(site.read_records(is_shared=False)[SITE_STATE_KEY], 1) == old_term + 2
+        with pytest.raises(LinkRejected, match="does not know the link"):
+            await site.core.replication.client.call(link, Announce(), Acknowledgment)
+    await west.ask("update", "sys/storage/raft/authority")
+    await pair.converge(east, west)
+    assert (await west.read("sys/replication/dr/status"))["copies"] == 1
+    assert await east.rekey() == [warning]

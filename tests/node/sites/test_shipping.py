@@ -13,11 +13,6 @@ from strongroom_node.sites.link_client import LinkClient
 pytestmark = pytest.mark.integration
 
 
-async def rekey(site):
-    nonce = (await site.ask("update", "sys/rekey/init", secret_shares=1, secret_threshold=1)).data["nonce"]
-    site.node.share = (await site.ask("update", "sys/rekey/update", key=site.share, nonce=nonce)).data["keys_base64"][0]
-
-
 async def save_snapshot(site):
     chunks = (await site.ask("read", "sys/storage/raft/snapshot")).stream.pieces
     return b"".join([chunk async for chunk in chunks])
@@ -27,10 +22,10 @@ async def test_a_restarted_secondary_unseals_with_its_own_shares_after_key_chang
     east, west = pair.east, pair.west
     await pair.link()
     await east.ask("update", "sys/rotate")
-    await rekey(east)
+    await east.rekey()
     await east.ask("update", "kv/data/a", data={"value": "1"})
     await pair.converge(east, west)
-    await rekey(west)
+    await west.rekey()
     await west.stop()
     await east.ask("update", "sys/rotate")
     await east.ask("update", "kv/data/a", data={"value": "2"})
@@ -52,7 +47,7 @@ async def test_no_local_record_leaves_the_primary(pair, monkeypatch):
 
     monkeypatch.setattr(LinkClient, "call", record)
     await pair.link()
-    await rekey(pair.east)
+    await pair.east.rekey()
     await pair.issue_token(pair.east, "another")
     await pair.converge(pair.east, pair.west)
     shipped = b"".join(bodies)

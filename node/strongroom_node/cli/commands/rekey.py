@@ -10,7 +10,7 @@ from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.formats.table import format_key_value_table
-from strongroom_node.cli.output import print_secret, print_unrecoverable_output, print_value
+from strongroom_node.cli.output import print_secret, print_unrecoverable_output, print_value, print_warnings
 from strongroom_node.cli.streams import NotTerminal
 
 _COMMON: Final = "Common Options"
@@ -104,6 +104,8 @@ def _start_rekey(context: Context, base: str) -> int:
         "require_verification": flags.get_bool("verify"),
     }
     status = context.call("Error initializing rekey", "PUT", f"{base}/init", body).data()
+    if context.format == "table":
+        print_warnings(context, _coerce_strings(status.get("warnings")))
     if _parse_target(context) == "unseal" and status.get("n") == 1 != flags.get_int("key-shares"):
         context.streams.print_stderr(wrap_text(NO_SHARES, 0) + "\n")
     elif context.format == "table" and not keys:

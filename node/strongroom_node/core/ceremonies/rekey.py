@@ -39,6 +39,8 @@ class Rekey:
     """
 
     def __init__(self, key_store: RootKeyStore, succeed: OnRootKeyChange, *, is_recovery: bool) -> None:
+        self.list_warnings: Callable[[], list[str]] = list
+        """Returns the warnings for the operator who starts a rekey."""
         self._succeed = succeed
         self._key_store = key_store
         self._is_recovery = is_recovery
@@ -86,7 +88,8 @@ class Rekey:
         await self._key_store.run_exclusive(
             lambda: self._start_rekey(RekeyProgress(order, random_uuid(), is_guarded=is_entitled))
         )
-        return self.get_status()
+        warnings = self.list_warnings()
+        return self.get_status() | ({"warnings": warnings} if warnings else {})
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""
