@@ -13,7 +13,7 @@ from cryptography import x509
 from support.certificates import SERVER, Authority
 from support.cluster import PATIENT, SHAMIR, Cluster
 from support.conda import find_program
-from support.database_cluster import DatabaseCluster
+from support.database_cluster import DatabaseCluster, running_database
 from support.server import BINARY, clean_environment, free_port
 from support.sites import DR, running_sites
 
@@ -70,7 +70,7 @@ def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothi
         assert sites.switch_over(east, west)["exact"]
         write(sites, west, "switched")
         sites.wait_until_current(west, east)
-        assert [east.health(node) for node in east.running()] == [472, 472]
+        assert [node.ask("GET", "sys/health", seconds=60).status for node in east.running()] == [472, 472]
 
     traffic = b"".join(relay.traffic for relay in sites.relays.values())
     assert b"/v1/sys/replication/dr/link" in traffic
@@ -83,8 +83,25 @@ def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothi
 @pytest.mark.parametrize("count", [200, pytest.param(20_000, marks=pytest.mark.slow)])
 def test_a_first_copy_under_writes_goes_from_raft_to_postgresql_and_back(tmp_path, postgres, count):
     east = Cluster(tmp_path / "east", 1, environment=PATIENT)
-    west = DatabaseCluster(tmp_path / "west", postgres.url, 1, table=f"vault_{uuid4().hex}")
+    copy_there_and_back(east, DatabaseCluster(tmp_path / "west", postgres.url, 1, table=f"vault_{uuid4().hex}"), count)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("database", ["mysql", "mariadb"])
+def test_a_first_copy_under_writes_goes_from_one_mysql_storage_to_another_and_back(tmp_path, database):
+    with running_database(database) as server:
+        east, west = (DatabaseCluster(tmp_path / name, server.url, 2, table=name) for name in ("east", "west"))
+        copy_there_and_back(east, west, 500)
+
+
+def copy_there_and_back(east, west, count):
+    """Link the sites under writes, force a promotion, fail back with a second copy, and switch over."""
     with running_sites(east, west) as sites, ThreadPoolExecutor(16) as threads:
+
+        def count_seals():
+            return [node.log.count("vault is sealed") for node in (*east, *west)]
+
+        seals = count_seals()  # a database's standby reopens its store when another node initializes it
         sites.succeed(east, "sys/mounts/kv", {"type": "kv"})
         list(threads.map(lambda number: write(sites, east, f"before-{number}"), range(count)))
         names = {f"before-{number}" for number in range(count)}
@@ -106,7 +123,7 @@ def test_a_first_copy_under_writes_goes_from_raft_to_postgresql_and_back(tmp_pat
         assert sites.switch_over(west, east)["exact"]
         assert list_names(sites, east) == names
         assert [sites.read_status(site)["copies"] for site in (east, west)] == [1, 1]
-        assert not [node for node in (*east, *west) if "vault is sealed" in node.log]
+        assert count_seals() == seals
 
 
 def test_the_cli_generates_an_operation_token_and_promotes_with_it(tmp_path):
@@ -131,7 +148,9 @@ def run_operation_token_commands(tmp_path, binary):
             result = subprocess.run([binary, *words], env=environment, capture_output=True, timeout=120, check=True)
             return json.loads(result.stdout)
 
-        assert not run("status")["sealed"]
+        status = run("status")
+        assert not status["sealed"]
+        assert status.get("replication_dr_mode") == ("secondary" if binary == BINARY else None)
         command = ("operator", "generate-root", "-dr-token")
         attempt = run(*command, "-init")
         encoded = run(*command, f"-nonce={attempt['nonce']}", west.shares[0])["encoded_token"]
