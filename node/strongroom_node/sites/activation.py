@@ -91,7 +91,9 @@ async def enable_secondary(
     require_copy_support(context)
     require_replication_format(context)
     if not is_forced and (contents := _describe_contents(context)):
-        raise BadRequest(f"this cluster has {contents}, and a secondary's data is replaced; set force to discard it")
+        raise BadRequest(
+            f"this cluster has {contents}, and a secondary's data is replaced; set force=true to discard it"
+        )
     link, _, _ = await _activate_link(context, client, token, access)
     state = context.store.read_latest()
     require_phase(state, {Phase.DISABLED}, problem)
@@ -114,7 +116,9 @@ async def update_primary(
         )
     is_behind = bool(state.timelines) and state.timelines[-1].supersedes(token.timeline)
     if is_behind and not is_forced:
-        raise BadRequest("the token is from a primary that a later one replaced; set force to discard the later writes")
+        raise BadRequest(
+            "the token is from a primary that a later one replaced; set force=true to discard the later writes"
+        )
     link, view, keyring = await _activate_link(context, client, token, access)
     # A former node knows the old key terms, and could read the new link keys in a later copy of the storage.
     if context.store.read_latest().phase is Phase.STREAMING:

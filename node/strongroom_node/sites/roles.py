@@ -117,7 +117,7 @@ def _require_promotable(context: SiteContext, state: SiteState, *, is_forced: bo
         raise BadRequest("this secondary has not completed its first copy, so it has none of the primary's data")
     if state.timelines[-1].site == context.site_id and not is_forced:
         raise BadRequest(
-            "this site was the primary, and another one may have been promoted since; set force to promote it anyway"
+            "this site was the primary, and another may have been promoted since; set force=true to promote it anyway"
         )
 
 
@@ -134,11 +134,11 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
         if isinstance(error, LinkRejected) and not is_forced:
             raise BadRequest(
                 f"the primary responds but rejects this site, so it cannot be fenced ({error});"
-                " stop it or call update-primary, or set force to have two writable sites"
+                " stop it or call update-primary, or set force=true to have two writable sites"
             ) from error
         return False
     if view.phase == Phase.RUNNING and not is_forced:
-        raise BadRequest("the primary is still accepting writes; demote it first, or set force to fence it")
+        raise BadRequest("the primary is still accepting writes; demote it first, or set force=true to fence it")
     if view.timelines and view.timelines[-1].number > state.superseded_by:
         await context.store.write(replace(context.store.read_latest(), superseded_by=view.timelines[-1].number))
     deadline, problem = time.monotonic() + CATCH_UP_TIMEOUT_SECONDS, "this secondary is still behind"
@@ -151,4 +151,4 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
         problem = str(error)
     if is_forced:
         return False
-    raise Unavailable(f"the last writes of the old primary were not received ({problem}); retry, or set force")
+    raise Unavailable(f"the last writes of the old primary were not received ({problem}); retry, or set force=true")
