@@ -40,9 +40,12 @@ _QUIT: Final = b"\x01\x00\x00\x00\x01"  # COM_QUIT; without it, the server logs 
 _LOGIN_REJECTED: Final = frozenset({1044, 1045, 1130, 1698, 1862, 3118, 3159, 4151, NO_TLS})
 _DISK_FULL: Final = frozenset({1021, 1114})
 _READ_ONLY: Final = frozenset({1290, 1792, 1836})  # another server is now the primary
-_UNCERTAIN: Final = frozenset({1026, 1053, 1152, 1180, 1181, 1317, 1598, 1927, 1969, 3100, 4031, *range(1156, 1162)})
-"""Errors of the binary log, the commit, the network or a kill: they do not prove that the statement was rolled back."""
-_CLIENT_ERRORS: Final = range(2000, 3000)
+_UNCERTAIN: Final = frozenset(
+    {1026, 1053, 1105, 1152, 1180, 1181, 1184, 1317, 1598, 1927, 1969, 3100, 3169, 4031, *range(1156, 1162)}
+)
+"""Errors of the binary log, the commit, the network or a kill, and "unknown error". None of them proves a rollback."""
+_SERVER_ERRORS: Final = (range(1000, 2000), range(3000, 7000))
+"""Other numbers come from the driver or from a proxy, which cannot know what the server did."""
 # The driver raises the last four for a stream that it has closed, and for a peer that is no MySQL server.
 _BROKEN: Final = (OSError, RuntimeError, AttributeError, ValueError, struct.error, IndexError)
 
@@ -113,7 +116,7 @@ class MySQLConnection:
             return int(await self._driver.query(statement))
         except Error as error:
             code, reason = _describe_error(error)
-            if self.is_open and code and not (code in _READ_ONLY or code in _UNCERTAIN or code in _CLIENT_ERRORS):
+            if self.is_open and _proves_rollback(code) and code not in _READ_ONLY:
                 raise StatementFailed(code, reason) from error
             self.terminate()
             raise DatabaseUnreachable(f"{self.server}: {reason}") from error
@@ -194,6 +197,10 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
     except _BROKEN as error:
         raise DatabaseUnreachable(f"{server} closed the connection, or is not a MySQL server") from error
     return MySQLConnection(driver, server)
+
+
+def _proves_rollback(code: int) -> bool:
+    return code not in _UNCERTAIN and any(code in codes for codes in _SERVER_ERRORS)
 
 
 def _describe_error(error: Error) -> tuple[int, str]:

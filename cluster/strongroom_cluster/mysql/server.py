@@ -20,6 +20,7 @@ VARIABLES: Final = (
     "group_replication_group_name",
     "group_replication_single_primary_mode",
     "innodb_flush_log_at_trx_commit",
+    "innodb_read_only",
     "log_bin",
     "max_allowed_packet",
     "read_only",
@@ -56,7 +57,8 @@ def assess_server(variables: Mapping[str, str]) -> ServerProfile:
         raise DatabaseUnsupported("; ".join(reasons))
     is_semisync = any(variables.get(f"{prefix}_enabled") == "ON" for prefix in _SEMISYNC)
     return ServerProfile(
-        is_read_only=not is_off(variables.get("read_only", "OFF")),
+        # A reader of Amazon Aurora lags behind its writer, and sets only innodb_read_only.
+        is_read_only=not all(is_off(variables.get(name, "OFF")) for name in ("read_only", "innodb_read_only")),
         packet_bytes_max=int(variables["max_allowed_packet"]),
         are_reads_durable=variables.get("log_bin") == "ON" and variables.get("sync_binlog") == "1",
         is_synchronous=is_semisync or bool(variables.get("group_replication_group_name")),

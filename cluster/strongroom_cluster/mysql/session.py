@@ -37,6 +37,8 @@ _DELETE_ENTRIES_MAX: Final = 100
 _DELETE_PARTS_MAX: Final = 4
 _MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the log and keeps no request waiting
 
+_TERM_DRAWS_MAX: Final = 3  # a competitor may draw the same number
+
 _NO_SUCH_DATABASE_OR_TABLE: Final = frozenset({1049, 1146})
 _SILENCE: Final = "TIMESTAMPDIFF(MICROSECOND, renewed, UTC_TIMESTAMP(6))"
 _MICROSECONDS: Final = 1_000_000
@@ -187,16 +189,21 @@ class MySQLSession:
 
     async def _start_term(self, term: int, assignments: str = "", condition: str = "") -> int:
         """Choose the next term and take its lock first, so that no node sees the term without a live owner."""
-        following = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
-        lock = self._registration.locks.name_term(following)
-        if not (await self._query(f"SELECT GET_LOCK({lock}, 0)"))[0][0]:
-            return 0  # a competitor drew the same number
+        following = await self._lock_next_term(term)
         if await self._update_leader_row(
             term, f"term = {following}, renewed = UTC_TIMESTAMP(6){assignments}", condition
         ):
             return following
-        await self._execute(f"DO RELEASE_LOCK({lock})")
+        await self._execute(f"DO RELEASE_LOCK({self._registration.locks.name_term(following)})")
         return 0
+
+    async def _lock_next_term(self, term: int) -> int:
+        """Choose a later term and take its lock. A failure raises, because 0 would mean that `term` is fenced."""
+        for _ in range(_TERM_DRAWS_MAX):
+            following = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
+            if (await self._query(f"SELECT GET_LOCK({self._registration.locks.name_term(following)}, 0)"))[0][0]:
+                return following
+        raise DatabaseRejected("GET_LOCK does not grant the lock for a new term")
 
     async def renew(self, term: int) -> bool:
         """Renew the lease."""

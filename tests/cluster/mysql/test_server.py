@@ -70,3 +70,10 @@ def test_a_setting_that_can_lose_writes_is_named(changes, name):
 def test_a_server_that_cannot_keep_the_guarantees_is_rejected(changes, name):
     with pytest.raises(DatabaseUnsupported, match=name):
         assess_server(SAFE | changes)
+
+
+@pytest.mark.parametrize("name", ["read_only", "innodb_read_only"])
+def test_a_replica_is_recognized_by_either_variable(name):
+    assert name in VARIABLES
+    assert not assess_server(SAFE | {name: "OFF"}).is_read_only
+    assert assess_server(SAFE | {name: "ON"}).is_read_only

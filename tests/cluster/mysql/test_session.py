@@ -194,3 +194,19 @@ async def test_a_read_only_server_counts_as_unreachable(sessions, database_serve
     finally:
         database_server.sql("SET GLOBAL read_only = OFF")
     assert not sessions[0].is_open
+
+
+async def test_a_term_whose_lock_is_taken_does_not_leave_the_old_one_unfenced(sessions, monkeypatch):
+    own, competitor = sessions
+    term = await own.take_leadership(0, "a:1")
+    await competitor._query(f"SELECT GET_LOCK({competitor._registration.locks.name_term(term + 1)}, 0)")
+    steps = iter([bytes(8), (5).to_bytes(8)])
+    monkeypatch.setattr(session_module, "random_bytes", lambda _count: next(steps))
+    assert await own.raise_term(term) == term + 6
+
+
+@pytest.mark.parametrize("code", [1105, 3169, 9001])
+async def test_an_error_of_a_proxy_or_a_kill_does_not_prove_a_rollback(sessions, code):
+    with pytest.raises(DatabaseUnreachable, match=f"error {code}"):
+        await sessions[0]._execute(f"SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}")
+    assert not sessions[0].is_open
