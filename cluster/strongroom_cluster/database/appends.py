@@ -14,6 +14,9 @@ from strongroom_cluster.stats import ObservationRing
 RENEW_INTERVAL_SECONDS: Final = 1.0
 """The leader renews its lease after this long without an append: a third of the lease duration."""
 
+APPEND_ATTEMPTS_MAX: Final = 3
+"""A statement that a proxy or a slow network never lets through must not block all later writes."""
+
 _APPLIED_SECONDS_MAX: Final = 5.0
 
 
@@ -109,11 +112,10 @@ class AppendQueue:
             self._in_flight = []
             return
         try:
-            term = 0
-            while not term and self._lead.term:  # an append that certainly failed can be retried, in the same order
-                term = await self._lead.append(first, [proposal.entry for proposal in batch])
+            term = await self._append_with_retries(first, [proposal.entry for proposal in batch])
         except DatabaseRejected as error:
-            _fail_proposals(batch, (ProposalDiskFull if error.is_full else ProposalRejected)(str(error)))
+            waiting, self._waiting = self._waiting, []  # they may depend on the rejected ones
+            _fail_proposals(batch + waiting, (ProposalDiskFull if error.is_full else ProposalRejected)(str(error)))
         except ProposalTimedOut as error:
             _fail_proposals(batch, error)
         else:
@@ -123,6 +125,20 @@ class AppendQueue:
             else:
                 _fail_proposals(batch, ProposalRejected("another node has become active"))
         self._in_flight = []
+
+    async def _append_with_retries(self, first: int, entries: list[bytes]) -> int:
+        """Append entries, and retry if they certainly did not commit. Return their term, or 0 if leadership is lost.
+
+        Raises DatabaseRejected or ProposalTimedOut.
+        """
+        for _ in range(APPEND_ATTEMPTS_MAX):
+            term = await self._lead.append(first, entries)
+            if term or not self._lead.term:
+                return term
+        raise DatabaseRejected(
+            f"the connection to the database was lost or timed out in {APPEND_ATTEMPTS_MAX} attempts to write"
+            f" {sum(map(len, entries))} bytes; nothing was written"
+        )
 
     async def _restore_snapshot(self, proposal: _Proposal, state: StoredSnapshot, at: int) -> None:
         """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""

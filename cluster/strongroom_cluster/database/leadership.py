@@ -153,7 +153,7 @@ class LeaderLease:
                 return session, await session.find_entry(index)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 if loop.time() >= deadline:
-                    self._lose_leadership("the database is unreachable")
+                    self._lose_leadership(f"the database is unreachable: {error}")
                     raise ProposalTimedOut("the database is unreachable") from error
             await asyncio.sleep(RETRY_SECONDS)
 

@@ -31,6 +31,7 @@ DISK_FULL_RETRY_SECONDS: Final = 1.0
 """The retry delay after the local copy ran out of disk space."""
 
 _APPLIED_SECONDS_MAX: Final = 1.0
+_OUTAGE_REASONS_MAX: Final = 16  # warnings per outage, in case each error message differs
 _Readers = list["asyncio.Future[int | None]"]
 
 
@@ -80,6 +81,7 @@ class DatabaseLog:
         self._may_lead = False
         self._yields_until = 0.0
         self._missed = (0, 0.0)  # the term whose session is missing, and since when
+        self._outage_reasons: set[str] = set()  # already logged for the current outage
         self._running: asyncio.Task[None] | None = None
         self._leading: asyncio.Task[None] | None = None
         self._is_closing = False
@@ -264,11 +266,14 @@ class DatabaseLog:
     async def _run(self) -> None:
         while not self._is_closing:
             readers = await self._follower.wait()
+            if self._lead.since and not readers:
+                continue  # the leader has nothing to fetch
             try:
                 await self._run_iteration(readers)
                 self.is_blocked_by_full_disk = False
+                self._log_recovery()
             except (DatabaseUnreachable, DatabaseRejected, ProposalTimedOut) as error:
-                _log.debug("database does not answer", reason=str(error))
+                self._log_outage(str(error))
                 resolve_readers(readers, None)
                 await asyncio.sleep(RETRY_SECONDS)
             except StoreFull as error:
@@ -282,11 +287,20 @@ class DatabaseLog:
                 self._fail_log(error)
                 return
 
+    def _log_outage(self, reason: str) -> None:
+        if reason not in self._outage_reasons and len(self._outage_reasons) < _OUTAGE_REASONS_MAX:
+            self._outage_reasons.add(reason)
+            _log.warning("database unavailable", reason=reason)
+
+    def _log_recovery(self) -> None:
+        if self._outage_reasons:
+            self._outage_reasons.clear()
+            _log.info("database available again")
+
     async def _run_iteration(self, readers: _Readers) -> None:
         """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
         if self._lead.since:
-            if readers:
-                resolve_readers(readers, await self._prove_leadership())
+            resolve_readers(readers, await self._prove_leadership())
             return
         seen = None if readers else await self._follower.read_leader_row(proves=False)
         if seen is None or seen.last_index > self.applied_index:

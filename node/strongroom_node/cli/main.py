@@ -194,6 +194,7 @@ def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
         return (
             "\nA quorum of voters must be running, unsealed and able to reach each other. Check each node:"
             f'\n"{program} status -address=https://NODE:8200"'
+            '\nWith PostgreSQL or MySQL storage, search the node\'s log for "database unavailable".'
         )
     if "path disabled in replication DR secondary mode" in reason:
         return (

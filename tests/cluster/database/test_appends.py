@@ -5,6 +5,7 @@ import pytest
 from cluster.database.conftest import DatabaseHarness, until, write
 
 from strongroom_cluster.database.appends import AppendQueue
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_storage.errors import StoreFull
 
@@ -65,3 +66,28 @@ async def test_a_lead_that_is_given_up_before_its_first_step_ends():
     appends.stop()
     async with asyncio.timeout(60):
         await appends.run()
+
+
+@pytest.mark.parametrize("failure", [DatabaseUnreachable, DatabaseRejected])
+async def test_an_append_that_keeps_failing_is_rejected_with_those_behind_it(harness, monkeypatch, failure):
+    await harness.start("a")
+    leader = await harness.leader()
+    behind = []
+
+    async def fail(session, _append):
+        if not behind:
+            behind.append(leader.log.propose(write("dependent", b"v")))
+        if failure is DatabaseUnreachable:
+            session.terminate()  # as a proxy does with a statement above its size limit
+        else:
+            patch.undo()
+        raise failure("too large")
+
+    with monkeypatch.context() as patch:
+        harness.wrap_operation(patch, "append", fail)
+        async with asyncio.timeout(20):
+            with pytest.raises(ProposalRejected):
+                await asyncio.shield(leader.log.propose(write("large", b"v")))
+            with pytest.raises(ProposalRejected):
+                await behind[0]
+    assert await leader.log.propose(write("small", b"v")) == 2

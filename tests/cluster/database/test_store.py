@@ -3,9 +3,10 @@ from urllib.parse import urlsplit
 
 import pytest
 from cluster.database.conftest import DatabaseHarness, until, write
+from structlog.testing import capture_logs
 
-from strongroom_cluster.database import connector
-from strongroom_cluster.database.port import DatabaseUnreachable
+from strongroom_cluster.database import connector, follower
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StorageError, StoreCorrupt
@@ -241,3 +242,24 @@ async def test_tables_are_made_once_by_nodes_that_start_together(harness: Databa
     await asyncio.gather(*(harness.start(name) for name in "abc"))
     leader = await harness.leader()
     assert leader.log.active_term > 0
+
+
+async def test_an_outage_is_logged_once_for_each_cause(harness: DatabaseHarness, monkeypatch):
+    standby = await harness.start("a", enters=False)
+    causes = ["connection lost", "access denied", "access denied", "connection lost"]
+
+    async def fail(_session, read):
+        if causes:
+            raise DatabaseRejected(causes.pop(0))
+        return await read()
+
+    monkeypatch.setattr(follower, "POLL_INTERVAL_SECONDS", 0.001)
+    with capture_logs() as logs:
+        harness.wrap_operation(monkeypatch, "read_leader_row", fail)
+        await until(lambda: not causes)
+        await standby.log.read_index()
+    assert [(line["log_level"], line.get("reason")) for line in logs] == [
+        ("warning", "connection lost"),
+        ("warning", "access denied"),
+        ("info", None),
+    ]
