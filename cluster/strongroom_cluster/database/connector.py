@@ -98,10 +98,14 @@ class DatabaseConnector:
             await asyncio.sleep(delay)
             delay = min(delay * _BACKOFF_FACTOR, BACKOFF_SECONDS_MAX)
 
-    async def create_tables(self, retries_max: int) -> None:
-        """Find the tables, or create them. Raises DatabaseUnreachable or DatabaseRejected."""
+    async def create_tables(self, retries_max: int, *, must_exist: bool) -> None:
+        """Find the tables, or create them unless they `must_exist`. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._connect_with_retries(retries_max)
         try:
+            if must_exist and not await session.has_tables():
+                raise DatabaseRejected(
+                    "it has no Strongroom tables: check the database's name and `table`. Vault's table cannot be read"
+                )
             await session.create_tables()
         finally:
             session.terminate()

@@ -91,6 +91,9 @@ class DatabaseSession(Protocol):
 
     # Setup
 
+    async def has_tables(self) -> bool:
+        """Return whether the tables exist, without changing anything."""
+
     async def create_tables(self) -> None:
         """Find the tables, or create them. Several nodes may do so at the same time."""
 

@@ -48,6 +48,7 @@ class DatabaseSettings:
     """How often the first connection is retried; 0 for no limit."""
     log_bytes_min: int = LOG_BYTES_MIN
     trailing_entries: int = TRAILING_ENTRIES
+    tables_must_exist: bool = False
 
 
 class DatabaseStore:
@@ -126,7 +127,9 @@ class DatabaseStore:
     async def start(self) -> None:
         """Create the tables if they are missing, and catch up with the database. Raises StorageError."""
         try:
-            await self._database.create_tables(self.settings.connect_retries_max)
+            await self._database.create_tables(
+                self.settings.connect_retries_max, must_exist=self.settings.tables_must_exist
+            )
             await self._database.claim_node_id(self.settings.address)
             await self.log.start()
         except LocalCopyDiverged as error:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -28,7 +29,7 @@ async def import_state_into_database(settings: DatabaseSettings, state: Exported
 @asynccontextmanager
 async def open_database_state(settings: DatabaseSettings) -> AsyncIterator[ExportedState]:
     """Yield the state in the tables, while holding leadership so that no node can write. Raises StorageError."""
-    async with hold_leadership(settings) as store:
+    async with hold_leadership(replace(settings, tables_must_exist=True)) as store:
         with open_state(store.backend) as state:
             yield state
 
@@ -44,7 +45,7 @@ async def hold_leadership(settings: DatabaseSettings) -> AsyncIterator[DatabaseS
             deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
             while not store.log.is_active:
                 if asyncio.get_running_loop().time() > deadline:
-                    raise TransferRejected("a node works with this database: stop all nodes first")
+                    raise TransferRejected("a node is active in this database: stop all nodes first")
                 await store.log.wait_for_change(LEADERSHIP_TIMEOUT_SECONDS)
             yield store
         finally:

@@ -82,15 +82,18 @@ class MySQLSession:
 
     # Setup
 
-    async def create_tables(self) -> None:
-        """Create the database and the tables unless the leader row exists, and check their storage engine."""
+    async def has_tables(self) -> bool:
+        """Return whether the leader row exists, which is created last."""
         try:
-            is_complete = bool(await self._query(f"SELECT 1 FROM {self._tables.lead}"))
+            return bool(await self._query(f"SELECT 1 FROM {self._tables.lead}"))
         except StatementFailed as error:
             if error.code not in _NO_SUCH_DATABASE_OR_TABLE:
                 raise
-            is_complete = False
-        if not is_complete:
+            return False
+
+    async def create_tables(self) -> None:
+        """Create the database and the tables unless the leader row exists, and check their storage engine."""
+        if not await self.has_tables():
             for statement in self._tables.build_create_statements(random_bytes(16).hex()):
                 await self._execute(statement, seconds=CREATE_TIMEOUT_SECONDS)
             _log.info("tables created", server=self._connection.server)

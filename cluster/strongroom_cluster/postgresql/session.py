@@ -55,6 +55,10 @@ class PostgresqlSession:
         """Close the connection immediately."""
         self._connection.terminate()
 
+    async def has_tables(self) -> bool:
+        """Return whether the tables are on the role's search path."""
+        return bool(await self._query(self._sql.find_schema, self._connection.schemas))
+
     async def create_tables(self) -> None:
         """Find the tables on the role's search path, or create them in its first schema."""
         find, schemas, context = self._sql.find_schema, self._connection.schemas, self._context
@@ -71,7 +75,12 @@ class PostgresqlSession:
 
     async def register(self, index: int, node_format: int) -> LogExtent:
         """Take the advisory locks that name this node and its format, and show that the session can commit."""
-        row = (await self._query(self._sql.prepare, index, self._node_id, self._context.process, node_format))[0]
+        rows = await self._query(self._sql.prepare, index, self._node_id, self._context.process, node_format)
+        if not rows:
+            raise DatabaseRejected(
+                f"the row of {self._context.table}_lead is missing: restore all tables from one backup"
+            )
+        row = rows[0]
         if row["standbys"]:
             await self._run_proving_query(self._sql.prove)
         return LogExtent(row["history"], row["last_index"], row["term"], row["format"])

@@ -20,7 +20,7 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
         *_report_ignored_top_level(config, locations),
         *_report_ignored_in_stanzas(config),
         *_report_risky_settings(config, locations),
-        *_report_mysql_settings(config.storage),
+        *report_mysql_settings(config.storage),
     ]
 
 
@@ -82,7 +82,8 @@ def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceL
             )
 
 
-def _report_mysql_settings(storage: StorageConfig | None) -> Iterator[ConfigNotice]:
+def report_mysql_settings(storage: StorageConfig | None) -> Iterator[ConfigNotice]:
+    """Report the ignored settings of a MySQL storage, and a connection without TLS."""
     if storage is None or storage.type != "mysql":
         return
     settings, place = storage.settings, storage.place

@@ -263,3 +263,12 @@ async def test_an_outage_is_logged_once_for_each_cause(harness: DatabaseHarness,
         ("warning", "access denied"),
         ("info", None),
     ]
+
+
+async def test_a_missing_leader_row_is_named(harness: DatabaseHarness):
+    await harness.start("a")
+    await harness.leader()
+    await harness.stop("a")
+    await harness.sql("DELETE FROM {lead}")
+    with pytest.raises(StorageError, match="restore all tables from one backup"):
+        await harness.start("a")

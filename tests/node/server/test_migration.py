@@ -11,7 +11,10 @@ from support.cluster import SHAMIR, Cluster
 from support.database_cluster import DatabaseCluster, format_stanza
 from support.server import BINARY, clean_environment
 
+from strongroom_cluster.database.store import DatabaseSettings
+from strongroom_cluster.database.transfer import hold_leadership
 from strongroom_node.server.migration import MigrationFailed, migrate, read_storage_stanza
+from strongroom_node.storages.database import build_dialect
 from strongroom_node.storages.transfers import TRANSFERS
 
 
@@ -96,6 +99,27 @@ def test_what_cannot_be_copied_is_named(tmp_path, text, reason):
     file.write_text(text.replace("PLACE", str(tmp_path)))
     with pytest.raises(MigrationFailed, match=reason):
         migrate([str(file)], {})
+
+
+def test_a_database_without_data_is_no_source(tmp_path, database_server, capsys):
+    stanza = format_stanza(database_server.url, f"mistyped_{uuid4().hex}", tabel="vault")
+    file = tmp_path / "migrate.hcl"
+    file.write_text(f'storage_source {stanza}\nstorage_destination "file" {{ path = "{tmp_path}/file" }}')
+    for _ in range(2):  # the first attempt has created no tables
+        with pytest.raises(MigrationFailed, match="no Strongroom tables"):
+            migrate([str(file)], {})
+    output = capsys.readouterr()
+    assert (output.out, output.err.count("unknown or unsupported field tabel")) == ("", 2)
+
+    async def start_uninitialized_node() -> None:
+        dialect = build_dialect(read_storage_stanza([str(file)], {}, "storage_source")[1])
+        async with hold_leadership(DatabaseSettings("n0", "127.0.0.1", 0, "127.0.0.1:1", dialect)):
+            pass
+
+    asyncio.run(start_uninitialized_node())
+    with pytest.raises(MigrationFailed, match="the source is empty"):
+        migrate([str(file)], {})
+    assert not (tmp_path / "file").exists()
 
 
 @pytest.mark.integration

@@ -55,7 +55,7 @@ which other nodes join with empty directories.""",
     _run_migrate,
     flags=(
         Flag("config", "The file with storage_source and storage_destination.", kind="strings"),
-        Flag("log-level", "The command prints only its result.", placeholder="ignored"),
+        Flag("log-level", "The command prints only warnings and its result.", placeholder="ignored"),
         Flag("max-parallel", "Accepted for compatibility; the copy is sequential.", default="10"),
         Flag("reset", "Accepted for compatibility; there is no lock to reset.", kind="bool"),
         Flag("start", "Not supported: a migration is atomic and cannot be resumed."),
