@@ -2,6 +2,9 @@
 
 from collections.abc import Sequence
 
+UNKNOWN_NAMESPACE = "namespace not found"
+"""The error of a 404 that concerns the request's namespace, and not its path."""
+
 
 class ClientError(Exception):
     """Base of every error the client raises."""

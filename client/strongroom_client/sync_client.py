@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, BinaryIO
 
-from strongroom_client.errors import APIError, ClientError, ConnectionFailed, ResponseInvalid
+from strongroom_client.errors import UNKNOWN_NAMESPACE, APIError, ClientError, ConnectionFailed, ResponseInvalid
 from strongroom_client.request import (
     Query,
     Request,
@@ -87,17 +87,20 @@ class SyncClient:
         """Send a request and read the full response.
 
         `ignore_dry_run` sends the request even in a dry run, for the lookups that a command needs to build its main
-        request. `not_found_ok` returns a 404 response, which is empty or has only warnings, instead of raising. Raises
-        ClientError.
+        request. `not_found_ok` returns a 404 response, which is empty or has only warnings, instead of raising; an
+        unknown namespace still raises. Raises ClientError.
         """
         content = None if body is None else encode_json(body)
         request = self.build(method, path, content, query, is_wrapped=is_wrapped)
         if self.is_dry and not ignore_dry_run:
             raise DryRun(request)
         response = self._send_with_retries(request)
-        if response.status < 300 or (not_found_ok and response.status == 404):
+        if response.status < 300:
             return response
-        raise build_api_error(request, response)
+        error = build_api_error(request, response)
+        if not_found_ok and response.status == 404 and UNKNOWN_NAMESPACE not in error.errors:
+            return response
+        raise error
 
     def build(
         self,

@@ -34,6 +34,8 @@ def test_the_commands_of_vault_manage_namespaces(tmp_path):
         environment["VAULT_MAX_RETRIES"] = "0"
         assert "locked" in run("kv get -namespace=a/c kv-v2/x", 2)
         run(f"namespace unlock -unlock-key={key} a")
+        run("namespace lock a")
+        run("namespace unlock a")  # with sudo
         assert run("kv get -namespace=a -field=password c/kv-v2/x") == "s3cret"
         assert "child namespaces" in run("namespace delete a", 2)
         run("namespace delete -namespace=a c")

@@ -10,6 +10,13 @@ _PREFLIGHT: Final = "sys/internal/ui/mounts/"
 """The `kv` commands look up the mount first. A 403 there concerns the rest of the path."""
 _TOOL_DENIAL: Final = re.compile(r'permission denied: (?:the token lacks "(\w+)" on (.+))?')
 """A tool such as `kv move` was allowed, but one of the paths that it touches was not."""
+_TENANT_TOKEN: Final = re.compile(r"hv[sb]\.[^.]+\.[A-Za-z0-9]+")
+"""Outside the root namespace, a token ends in the ID of its namespace."""
+
+
+def is_namespace_missing(token: str, cause: BaseException | None) -> bool:
+    """Return whether a denied request had a token of a namespace, but no namespace header."""
+    return _TENANT_TOKEN.fullmatch(token) is not None and not getattr(cause, "namespace", "").strip("/")
 
 
 def format_explain_hint(program: str, cause: BaseException | None) -> str:

@@ -60,6 +60,10 @@ class Flags:
         """Omit the values, some of which are secret."""
         return f"<flags {sorted(self._given)}>"
 
+    def override(self, name: str, value: str) -> "Flags":
+        """Return a copy in which the command line has given a string flag this value."""
+        return Flags({**self._values, name: value}, self._given | {name})
+
     def is_provided(self, name: str) -> bool:
         """Return whether the flag appeared on the command line."""
         return name in self._given

@@ -29,7 +29,7 @@ HTTP_FLAGS: Final = (
     _declare_flag("disable-redirects", "Do not follow a redirect.", "DISABLE_REDIRECTS", kind="bool"),
     _declare_flag("header", "A key=value header to send with requests. May be repeated.", kind="key=value"),
     _declare_flag("mfa", "Credentials for the X-Vault-MFA header. May be repeated.", "MFA", kind="strings"),
-    _declare_flag("namespace", "The namespace to work in. -ns is short for it.", "NAMESPACE", aliases=("ns",)),
+    _declare_flag("namespace", "The namespace to work in.", "NAMESPACE", aliases=("ns",)),
     _declare_flag("non-interactive", "Never prompt for input.", kind="bool"),
     _declare_flag("output-curl-string", "Print a curl command that does the request, and do nothing.", kind="bool"),
     _declare_flag("output-policy", "Print the policy the request needs, and do nothing.", kind="bool"),

@@ -179,8 +179,10 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         note(f'\nNo token was sent. To have one: "{program} login"')
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if command.completes == "paths" and context.arguments else ""
-        from strongroom_node.cli.explain_hint import format_explain_hint
+        from strongroom_node.cli.explain_hint import format_explain_hint, is_namespace_missing
 
+        if is_namespace_missing(context.resolve_token(), error.__cause__):
+            note("\nThe token belongs to a namespace, but the request named none. Set -namespace or VAULT_NAMESPACE.")
         note(format_explain_hint(program, error.__cause__))
         note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
         note(f'To check whether the token has expired: "{program} token lookup"')

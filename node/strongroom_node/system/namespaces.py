@@ -24,6 +24,8 @@ METADATA_KEY_BYTES_MAX: Final = 128
 METADATA_VALUE_BYTES_MAX: Final = 512
 """The limits of a KV secret's custom metadata."""
 
+_KEY_NOT_SET: Final = "(not set)"  # what Vault's CLI sends without -unlock-key
+
 
 def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict[str, Any]:
     data: dict[str, Any] = {
@@ -136,7 +138,8 @@ async def lock_namespace(engine: "SystemEngine", request: Request) -> Response:
 async def unlock_namespace(engine: "SystemEngine", request: Request) -> None:
     """Unlock the API of the request's namespace or of a descendant."""
     sudo_depth = _find_granting_depth(engine, request, needs_sudo=True)
-    await engine.parts.descendants.unlock(request.get("path", ""), request.get("unlock_key", ""), sudo_depth)
+    key = request.get("unlock_key", "")
+    await engine.parts.descendants.unlock(request.get("path", ""), "" if key == _KEY_NOT_SET else key, sudo_depth)
 
 
 def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int | None:

@@ -65,3 +65,35 @@ def test_the_hint_after_a_denial_names_the_namespace(command):
     hint = command("read sys/mounts", 2).partition("To see why: strongroom ")[2].splitlines()[0]
     assert hint.split()[:3] == ["policy", "explain", f"-namespace={name}"]
     assert "no rule matches" in command(hint, 3)
+
+
+def test_a_token_that_is_used_outside_its_namespace_gets_a_hint(command):
+    command.environment["VAULT_TOKEN"] = command("token create -policy=default -field=token")
+    assert "VAULT_NAMESPACE" not in command("read sys/mounts", 2)
+    del command.environment["VAULT_NAMESPACE"]
+    assert "VAULT_NAMESPACE" in command("kv get secret/x", 2)
+
+
+def test_every_command_accepts_the_paths_that_a_scan_prints(command):
+    assert command("namespace create -field=path a/c/d").endswith("/a/c/d/")
+    command("namespace patch -custom-metadata=owner=ann a/c/d/")
+    assert "owner:ann" in command("namespace lookup a/c/d/")
+    assert " a/c/d/" in command("namespace delete a/c/d/")
+
+
+def test_a_mount_is_not_taken_for_a_parent_namespace(command):
+    command("secrets enable kv")
+    for words in ("create kv/x", "limit -rate=1 kv/x", "delete kv/x", "usage kv"):
+        assert "namespace not found" in command(f"namespace {words}", 2)
+    assert "No value found" in command("list kv", 2)
+
+
+@pytest.mark.parametrize(
+    "words", ["read %s kv/x", "kv list %s kv", "policy list %s", "policy read %s default", "namespace delete %s a"]
+)
+def test_an_unknown_namespace_is_not_reported_as_an_empty_one(command, words):
+    assert "namespace not found" in command(words % "-namespace=absent", 2)
+
+
+def test_the_root_namespace_is_not_reported_as_deleted(command):
+    assert "name of a namespace" in command("namespace delete /", 1)

@@ -101,3 +101,9 @@ async def test_a_lock_from_above_needs_its_key(node):
     ):
         assert isinstance(await node.refusal(operation, path, admin, **data), BadRequest)
     await node.ask("update", f"a/{UNLOCK}/c", admin, unlock_key=key)
+
+
+async def test_the_placeholder_of_vaults_cli_is_no_unlock_key(node):
+    await node.ask("update", f"{LOCK}/a")
+    await node.ask("update", f"{UNLOCK}/a", unlock_key="(not set)")
+    assert not (await node.ask("read", "sys/namespaces/a")).data["locked"]

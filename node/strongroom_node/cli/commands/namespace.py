@@ -10,6 +10,7 @@ from strongroom_node.cli.commands.data import fetch_and_print_keys
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
+from strongroom_node.cli.http_flags import build_client_settings
 from strongroom_node.cli.output import print_secret, print_value, print_warnings
 
 METADATA: Final = Flag("custom-metadata", "Metadata as key=value. May be repeated.", kind="key=value")
@@ -25,8 +26,25 @@ _LIMIT_FLAGS: Final = (
 )
 
 
+def _enter_namespace(context: Context, path: str) -> Context:
+    """Return a context for a descendant. As a prefix of the URL, `path` could name a mount and change its secrets."""
+    if not path:
+        return context
+    current = build_client_settings(context.flags, context.environment).namespace.strip("/")
+    namespace = path if current in {"", "root"} else f"{current}/{path}"
+    return context._replace(flags=context.flags.override("namespace", namespace))
+
+
+def _enter_parent(context: Context) -> tuple[Context, str]:
+    """Return a context for the parent of the namespace in the argument, and that namespace's own name."""
+    parent, _, name = clean_path(context.arguments[0]).rpartition("/")
+    if not name:
+        raise UsageFailed("PATH must be the name of a namespace, such as team or team/staging")
+    return _enter_namespace(context, parent), name
+
+
 def _create_namespace(context: Context) -> int:
-    path = clean_path(context.arguments[0])
+    context, path = _enter_parent(context)
     body = {"custom_metadata": context.flags.get_pairs("custom-metadata")}
     reply = context.call("Error creating namespace", "PUT", f"sys/namespaces/{path}", body)
     secret = reply.envelope()
@@ -36,7 +54,7 @@ def _create_namespace(context: Context) -> int:
 
 
 def _patch_namespace(context: Context) -> int:
-    path = clean_path(context.arguments[0])
+    context, path = _enter_parent(context)
     notes: dict[str, str | None] = {**context.flags.get_pairs("custom-metadata")}
     notes.update(dict.fromkeys(context.flags.get_list("remove-custom-metadata")))
     reply = context.call("Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": notes})
@@ -45,8 +63,9 @@ def _patch_namespace(context: Context) -> int:
 
 def _delete_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0]) + "/"
+    context, name = _enter_parent(context)
     query: Query = {"force": "true"} if context.flags.get_bool("force") else {}
-    url = f"sys/namespaces/{path}"
+    url = f"sys/namespaces/{name}/"
     secret = context.call("Error deleting namespace", "DELETE", url, query=query, not_found_ok=True).envelope()
     if secret is not None and secret.warnings:
         print_warnings(context, secret.warnings)
@@ -83,9 +102,10 @@ def _print_namespaces(context: Context, verb: str) -> int:
 
 
 def _print_usage(context: Context) -> int:
-    failed, path = "Error reading usage", "".join(f"{clean_path(name)}/" for name in context.arguments)
-    own = context.call(failed, "GET", f"{path}sys/usage/namespace").data()
-    listing = context.call(failed, "GET", f"{path}sys/usage/namespace", query={"list": "true"}, not_found_ok=True)
+    failed = "Error reading usage"
+    context = _enter_namespace(context, clean_path("".join(context.arguments)))
+    own = context.call(failed, "GET", "sys/usage/namespace").data()
+    listing = context.call(failed, "GET", "sys/usage/namespace", query={"list": "true"}, not_found_ok=True)
     children = listing.data().get("key_info") or {}
     if context.format != "table":
         return print_value(context, {**own, "children": children})
@@ -103,8 +123,8 @@ def _format_usage(usage: dict[str, int], key: str) -> str:
 
 
 def _set_limits(context: Context) -> int:
-    parent, slash, name = clean_path(context.arguments[0]).rpartition("/")
-    url = f"{parent}{slash}sys/quotas/namespace/{name}"
+    context, name = _enter_parent(context)
+    url = f"sys/quotas/namespace/{name}"
     limits = {
         flag.name.replace("-", "_"): _parse_limit(flag.name, text)
         for flag in _LIMIT_FLAGS
@@ -126,7 +146,7 @@ def _parse_limit(name: str, text: str) -> int:
 
 
 def _look_up_namespace(context: Context) -> int:
-    path = clean_path(context.arguments[0])
+    context, path = _enter_parent(context)
     secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{path}", not_found_ok=True).envelope()
     if secret is None or secret.data is None:
         raise CommandFailed("Namespace not found")
@@ -156,7 +176,8 @@ CREATE: Final = Command(
     "[options] PATH",
     """Creates a namespace below the one of -namespace.
 
-    $ vault namespace create team""",
+    $ vault namespace create team
+    $ vault namespace create team/staging""",
     _create_namespace,
     flags=(*OUTPUT, METADATA),
     arguments_min=1,

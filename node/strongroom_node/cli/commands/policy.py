@@ -3,6 +3,7 @@
 from typing import Final
 
 from strongroom_client.decoding import decode_document
+from strongroom_client.errors import UNKNOWN_NAMESPACE
 from strongroom_client.files import write_atomically
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
@@ -28,7 +29,7 @@ def _read_policy(context: Context) -> int:
     try:
         data = context.call(f"Error reading policy named {name}", "GET", f"sys/policies/acl/{name}").data()
     except CommandFailed as error:
-        if error.status == 404:
+        if error.status == 404 and UNKNOWN_NAMESPACE not in str(error):
             raise CommandFailed(f"No policy named: {name}") from error
         raise
     rules = str(data.get("policy") or data.get("rules") or "")
