@@ -78,16 +78,23 @@ class RequestFailed(ClientError):
     """A request of the async client failed, after all retries.
 
     `status` is the HTTP status, or 0 without a response. `errors` holds the server's messages. `retry_after_seconds`
-    is the delay that the server requested, if any.
+    is the delay that the server requested, if any. `is_raw` means that the body was not Vault's JSON, as from a proxy.
     """
 
     def __init__(
-        self, message: str, *, status: int = 0, errors: Sequence[str] = (), retry_after_seconds: float | None = None
+        self,
+        message: str,
+        *,
+        status: int = 0,
+        errors: Sequence[str] = (),
+        retry_after_seconds: float | None = None,
+        is_raw: bool = False,
     ) -> None:
         super().__init__(message)
         self.status = status
         self.errors = tuple(errors)
         self.retry_after_seconds = retry_after_seconds
+        self.is_raw = is_raw
 
     @property
     def is_transient(self) -> bool:

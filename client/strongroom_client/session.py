@@ -245,4 +245,5 @@ def build_error(method: str, path: str, response: Response, *, is_unknown: bool 
         status=response.status,
         errors=errors,
         retry_after_seconds=parse_retry_after(response),
+        is_raw=is_raw,
     )
