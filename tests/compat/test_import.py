@@ -79,7 +79,7 @@ class TestOpenBao(ImportSuite):
         importer.run("-yes")
         source.delete("sys/mounts/secret")
         source.mount_kv("secret")
-        importer.run("-yes")
+        assert "replaced on the source" in list_paths(importer.run("-yes"), "kept")["secret/"]
         assert target.get("secret/data/a")["data"] == {"k": MARKED}
 
     def test_a_standby_of_a_tls_cluster_is_both_a_target_and_a_source(self, source, target, tmp_path_factory):
@@ -109,3 +109,14 @@ class TestOpenBao(ImportSuite):
         target.post("sys/import/secret/secret/a", history=history)
         report = Importer(source, target, tmp_path).run("-yes", code=1)
         assert list_paths(report, "problems") == {"secret/a": "the metadata is equal, but the values are not"}
+
+    def test_each_item_that_is_not_copied_has_its_own_line(self, source, target, tmp_path):
+        for name in ("config", "data/config"):
+            for api in (source, target):
+                api.post(f"secret/data/{name}", data={"k": MARKED})
+        source.post("secret/metadata/guarded", metadata_cas_required=True)
+        source.post("sys/auth/jwt", type="jwt")
+        source.post("auth/jwt/cel/role/ci", cel_program={"expression": "false"})
+        report = Importer(source, target, tmp_path).run("-yes", code=1)
+        assert list_paths(report, "problems").keys() == {"secret/data/config", "secret/data/data/config"}
+        assert {"secret/guarded", "auth/jwt/cel/role/ci"} <= list_paths(report, "omitted").keys()

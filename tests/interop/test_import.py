@@ -17,6 +17,7 @@ class TestVault(ImportSuite):
         for method in ("github", "ldap", "okta", "radius"):
             source.post(f"sys/auth/{method}", type=method)
         source.post("auth/ldap/config", url="ldap://127.0.0.1:1", binddn="cn=x", bindpass=MARKED, userdn="ou=people")
+        source.post("auth/ldap/config", userfilter="")
         source.post("auth/ldap/groups/eng", policies="a,b")
         source.post("auth/ldap/users/bob", groups="eng,ops", policies="a")
         source.post("auth/radius/config", host="127.0.0.1", secret=MARKED)
@@ -50,3 +51,7 @@ class TestVault(ImportSuite):
         assert not [entry for entry in report["omitted"] if "does not have" in entry["reason"]]
         for path in ("auth/okta/groups/eng", "consul/roles/app", "kubernetes/roles/app", "ldap/role/app"):
             assert target.get(path) is not None
+
+    def test_a_source_that_ignores_the_namespace_is_not_imported(self, source, target, tmp_path):
+        code, _, err = Importer(source, target, tmp_path).run_text("-yes", "-from-namespace=team")
+        assert (code, "does not have the namespace team" in err) == (1, True)

@@ -209,6 +209,7 @@ def fill_engines(source):
     source.post("transit/keys/aes128-gcm96/config", min_decryption_version=2)
     source.post("transit/keys/locked")
     source.post("pki/roles/web", allowed_domains="example.com", allow_subdomains=True, max_ttl="72h", key_type="ec")
+    source.post("pki/roles/bare", key_usage=[])
     source.post("pki/config/urls", issuing_certificates="http://127.0.0.1:1/ca")
     source.post("pki/config/crl", expiry="48h")
     source.post(
@@ -223,6 +224,12 @@ def fill_engines(source):
     url = "postgresql://{{username}}:{{password}}@127.0.0.1:1/app"
     connection = {"connection_url": url, "username": "vault", "password": MARKED, "verify_connection": False}
     source.post("database/config/main", plugin_name="postgresql-database-plugin", allowed_roles="app", **connection)
+    for plugin, url in (
+        ("postgresql", "postgresql://vault:{}@127.0.0.1:1/app"),
+        ("mysql", "vault:{}@tcp(127.0.0.1:1)/"),
+    ):
+        connection = {"connection_url": url.format(MARKED), "verify_connection": False}
+        source.post(f"database/config/{plugin}", plugin_name=f"{plugin}-database-plugin", **connection)
     source.post("database/roles/app", db_name="main", creation_statements=["SELECT 2", "SELECT 1"], default_ttl="1h")
     source.post("totp/keys/ann", generate=True, issuer="me", account_name="ann")
 
@@ -334,6 +341,7 @@ class ImportSuite:
         assert target.get("transit/keys/convergent")["auto_rotate_period"] == 0
         assert target.get("database/roles/app")["creation_statements"] == ["SELECT 2", "SELECT 1"]
         assert target.get("pki/roles/web")["max_ttl"] == 72 * 3600
+        assert not target.get("pki/roles/bare")["key_usage"]
         assert target.get("ssh/roles/ops")["allowed_user_key_lengths"] == {"rsa": [4096]}
 
     def test_later_changes_follow_and_the_targets_own_are_never_overwritten(self, source, target, tmp_path):

@@ -139,6 +139,53 @@ async def test_names_from_the_source_cannot_leave_their_mount_or_drive_the_termi
 
 
 @pytest.mark.parametrize(
+    "response",
+    [
+        respond(404, b"404 page not found"),
+        respond(404, {"message": "no route"}),
+        respond(200, b""),
+        respond(200, {"data": None, "wrap_info": {"ttl": 60}}),
+    ],
+    ids=["text", "json", "empty", "wrapped"],
+)
+async def test_a_proxys_response_does_not_count_as_a_deletion(strongroom, source, target, response):
+    assert (await strongroom("-yes"))[0] == 0
+    source.script("kv", response)
+    source.script("kv/a", response)
+    code, _ = await strongroom("-yes")
+    assert (code, [request for request in target.requests if request.method == "DELETE"]) == (1, [])
+
+
+@pytest.mark.parametrize(("name", "path"), [("b", "kv/b"), ("/", "kv//"), ("", "kv//")])
+async def test_a_listed_name_that_cannot_be_read_is_a_problem(strongroom, source, name, path):
+    source.script("kv", data({"keys": ["a", name]}))
+    code, text = await strongroom("-yes", "-format=json")
+    assert (code, [entry["path"] for entry in json.loads(text)["problems"]]) == (1, [path])
+
+
+async def test_a_secret_that_is_deleted_between_the_list_and_the_read_is_deleted(strongroom, source, target):
+    await strongroom("-yes")
+    source.script("kv", data({"keys": ["a"]}), fail(404))
+    source.script("kv/a", fail(404))
+    target.script("kv/a", data({MARKED: MARKED}), respond(204, b""), fail(404))
+    code, text = await strongroom("-yes", "-format=json")
+    assert (code, json.loads(text)["counts"]["secrets"]["deleted"]) == (0, 1)
+
+
+async def test_mfa_is_reported_if_the_source_fails_to_list_it(strongroom, source):
+    source.script("identity/mfa/login-enforcement", respond(404, b"no backend"))
+    assert "login MFA" in (await strongroom())[1]
+
+
+async def test_a_kubernetes_configuration_that_may_have_a_reviewer_token_is_not_copied(strongroom, source, target):
+    for server in (source, target):
+        server.script("sys/auth", data({"k8s/": {"type": "kubernetes", "accessor": "auth_1"}}))
+    source.script("auth/k8s/config", data({"kubernetes_host": "https://k8s"}))  # older servers do not say
+    target.script("sys/import/fields/auth/k8s/config", data({"fields": {"kubernetes_host": "text"}}))
+    assert "does not return token_reviewer_jwt" in (await strongroom())[1]
+
+
+@pytest.mark.parametrize(
     ("flags", "message"),
     [
         (["-follow"], "-follow needs -yes"),

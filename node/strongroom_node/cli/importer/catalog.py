@@ -26,6 +26,9 @@ def _config(path: str, secret: str = "", secret_if: str = "", *, is_manual: bool
 
 _ROLE: Final = SettingSpec("role/")
 _ROLES: Final = SettingSpec("roles/")
+_KUBERNETES_CONFIG: Final = _config("config", "token_reviewer_jwt", "token_reviewer_jwt_set", is_manual=True)._replace(
+    absent_means=(("token_reviewer_jwt_set", True),)  # older servers do not say whether they have one
+)
 
 AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "approle": (SettingSpec("role/", secret="secret IDs", secret_if="bind_secret_id"),),
@@ -43,7 +46,7 @@ AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "gcp": (_config("config", "credentials", "client_email", is_manual=True), SettingSpec("role/", list_path="roles/")),
     "github": (_config("config"), SettingSpec("map/teams/"), SettingSpec("map/users/", "users")),
     "jwt": (_config("config", "oidc_client_secret", "oidc_client_id", is_manual=True), _ROLE),
-    "kubernetes": (_config("config", "token_reviewer_jwt", "token_reviewer_jwt_set", is_manual=True), _ROLE),
+    "kubernetes": (_KUBERNETES_CONFIG, _ROLE),
     "ldap": (_config("config", "bindpass", "binddn"), SettingSpec("groups/"), SettingSpec("users/", "users")),
     "okta": (_config("config", "api_token", is_manual=True), SettingSpec("groups/"), SettingSpec("users/", "users")),
     "radius": (_config("config", "secret", is_manual=True), SettingSpec("users/", "users")),
@@ -69,18 +72,23 @@ ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
 }
 
 _STATIC_ROLE: Final = "static role: creating it rotates the credential, so create it at the cutover"
+_CEL_ROLE: Final = "CEL role: not supported, so replace it with an ordinary role"
 _GCP_ACCOUNT: Final = "GCP account: writing it calls GCP, so write it again once the mount has credentials"
 
 AUTH_OMISSIONS: Final[dict[str, dict[str, str]]] = {
     "aws": {"roletag-denylist/": "denied role tag: the key that signs tags is not returned, so issue new tags"},
     "cert": {"crls/": "CRL: the source returns only its serial numbers, so upload it again"},
+    "jwt": {"cel/role/": _CEL_ROLE},
 }
 ENGINE_OMISSIONS: Final[dict[str, dict[str, str]]] = {
     "aws": {"static-roles/": _STATIC_ROLE},
     "database": {"static-roles/": _STATIC_ROLE},
     "gcp": dict.fromkeys(("rolesets/", "static-accounts/", "impersonated-accounts/"), _GCP_ACCOUNT),
     "ldap": {"static-role/": _STATIC_ROLE, "library/": "library set: create it at the cutover"},
-    "pki": {"issuers/": "issuer, its key, certificates, and ACME and tidy settings: import the CA, or sign a new one"},
+    "pki": {
+        "issuers/": "issuer, its key, certificates, and ACME and tidy settings: import the CA, or sign a new one",
+        "cel/roles/": _CEL_ROLE,
+    },
     "rabbitmq": {"config/connection": "the source does not return the connection: write it again"},
     "ssh": {"config/ca": "the CA's private key: write your copy of it, or generate a CA and distribute it"},
     "totp": {"keys/": "TOTP key: the source does not return it, so enroll again"},
@@ -91,6 +99,7 @@ _MFA: Final = "login MFA: set it up again; until then, logins on the target need
 SYSTEM_OMISSIONS: Final = {
     "auth/token/": "tokens and their cubbyholes: clients must log in again",
     "sys/leases": "leases: keep the source running until they have expired",
+    "sys/config": "CORS, audited request headers and other server settings: set them again",
     "sys/audit": "audit devices: enable them on the target",
 }
 SYSTEM_LISTINGS: Final = {

@@ -44,6 +44,8 @@ class Collection:
     """
 
     can_delete = True
+    lists_absent_items = False
+    """Whether it is normal that `read` returns None for a name from `list_names`."""
 
     def __init__(self, migration: Migration, kind: str, folder: str, key: str = "") -> None:
         self.migration = migration

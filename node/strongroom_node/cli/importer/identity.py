@@ -69,6 +69,8 @@ class IdentityRecords(_IdentityCollection):
 class GroupMembers(_IdentityCollection):
     """The members of groups. They are written after all groups, which may contain each other."""
 
+    lists_absent_items = True  # a group without members
+
     def __init__(self, migration: Migration) -> None:
         super().__init__(migration, "group member lists", "identity/group/id/", "group members")
 

@@ -15,6 +15,17 @@ from strongroom_node.cli.importer.state import ImportState
 from strongroom_node.cli.importer.survey import run_round
 
 
+async def _check_namespace(source: ReadOnlyServer) -> None:
+    """Reject a namespace on a server without namespaces, which ignores the header and would return all its data."""
+    if source.namespace in {"", "root"}:
+        return
+    try:
+        await source.list_names("sys/namespaces/")
+    except ItemFailed as error:
+        if error.is_unsupported:
+            raise ImportFailed(f"the source does not have the namespace {source.namespace} ({error})") from error
+
+
 class ImportJob:
     """An import between two servers. Its methods raise ImportFailed, and OSError for the state file."""
 
@@ -36,6 +47,7 @@ class ImportJob:
         cluster_ids = [await source.identify(), await target.identify()]
         if cluster_ids[0] == cluster_ids[1] and source.namespace == target.namespace:
             raise ImportFailed(f"{source.address} and {target.address} are the same cluster; check -from and -address")
+        await _check_namespace(source)
         try:
             support = await target.read("sys/import")
         except ItemFailed as error:

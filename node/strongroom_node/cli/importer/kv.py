@@ -118,8 +118,9 @@ class VersionedSecrets(UnversionedSecrets):
         self._mount = mount
 
     def locate(self, name: str) -> str:
-        """Return the path as `kv get` takes it."""
-        return f"{self._mount}data/{name}" if name == "config" else self._mount + name
+        """Return the path as `kv get` takes it, unless that is also the path of the configuration or another secret."""
+        is_ambiguous = name == "config" or name.startswith("data/")
+        return f"{self._mount}data/{name}" if is_ambiguous else self._mount + name
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the history without data, and for the target also the digest that check-and-set needs."""
@@ -128,6 +129,8 @@ class VersionedSecrets(UnversionedSecrets):
             return None
         history = parse_history(response["data"])
         if server is self.migration.source:
+            if response["data"].get("metadata_cas_required"):
+                self.omit(name, "settings that the target does not have: metadata_cas_required")
             return {"history": history}
         return {"history": history, "cas": hashlib.sha256(encode_canonical(response["data"])).hexdigest()}
 

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from enum import Enum
 from typing import NamedTuple
 
@@ -48,10 +49,10 @@ class _Reading(NamedTuple):
 
 
 def _check_name(name: str) -> None:
+    if name and not {"", ".", ".."}.isdisjoint(name.removesuffix("/").split("/")):
+        raise ItemFailed("the name has an empty, '.' or '..' segment; rename it on the source")
     if name.endswith("/"):
         raise ItemFailed("the source does not list this folder; check the policy of its token")
-    if name and not {"", ".", ".."}.isdisjoint(name.split("/")):
-        raise ItemFailed("the name has an empty, '.' or '..' segment, which could address another path")
 
 
 class Round:
@@ -65,6 +66,7 @@ class Round:
         self._show_progress = show_progress
         self._removed: list[tuple[Collection, list[str]]] = []
         self._unlisted: set[str] = set()
+        self._unreturned: dict[Collection, set[str]] = {}
         self._failed: list[tuple[Collection, str]] = []
 
     async def visit(self, collections: Sequence[Collection]) -> None:
@@ -90,6 +92,9 @@ class Round:
         Deletions come last, because deleting an entity also changes its groups, which would then look edited.
         """
         for collection, names in reversed(self._removed):
+            if unreturned := self._unreturned.get(collection):  # these may have been deleted after the listing
+                with suppress(ItemFailed):
+                    names.extend(unreturned.difference(await collection.list_names()))
             self._unlisted.update(map(collection.locate, names))
             await self._visit_items(collection, names, 0, len(names))
         if self.mode is Mode.COPY:
@@ -130,7 +135,11 @@ class Round:
             self.outcomes[path] = Outcome(collection.kind, status, reason, path not in self._unlisted)
 
     async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
-        reading = await self._read(collection, name, await collection.read(collection.migration.source, name))
+        source = await collection.read(collection.migration.source, name)
+        if source is None and not collection.lists_absent_items and collection.locate(name) not in self._unlisted:
+            self._unreturned.setdefault(collection, set()).add(name)
+            return Status.FAILED, "the source lists this name, but returns nothing for it"
+        reading = await self._read(collection, name, source)
         current, recorded = self._observe(reading), self.state.get(collection.key, name)
         if recorded is None and reading.source is None:
             return Status.EQUAL, ""  # whatever the target has did not come from the source

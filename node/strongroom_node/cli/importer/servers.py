@@ -15,6 +15,8 @@ CONCURRENCY: Final = 8
 RETRIES: Final = 6
 """The delays add up to between 8 and 16 seconds, which outlasts a failover."""
 
+_NOT_VAULT: Final = "but not with Vault's JSON; check the proxy or load balancer"
+
 
 class ImportFailed(Exception):
     """The import cannot continue."""
@@ -22,6 +24,12 @@ class ImportFailed(Exception):
 
 class ItemFailed(Exception):
     """One item cannot be read or written. The import continues with the others."""
+
+    @property
+    def is_unsupported(self) -> bool:
+        """Whether the server itself responded that it does not have the path."""
+        cause = self.__cause__
+        return isinstance(cause, RequestFailed) and cause.status in {404, 405} and not cause.is_raw
 
 
 class ReadOnlyServer:
@@ -56,14 +64,22 @@ class ReadOnlyServer:
     async def read(self, path: str, query: Query | None = None) -> Body | None:
         """Return the data at a path, or None if nothing is there. Raises ItemFailed or ImportFailed."""
         try:
-            data = (await self._session.request("GET", path, query=query, token=self.token)).json().get("data")
+            response = await self._session.request("GET", path, query=query, token=self.token)
+            body = response.json()
         except NotFound as error:
+            if error.is_raw:  # a proxy without a backend responds with 404 for every path
+                raise ItemFailed(f"{self.role}: {error}, {_NOT_VAULT}") from error
             # Any other message means that a mount or namespace is missing, which must not count as a deletion.
             if all(not message or "policy does not exist" in message for message in error.errors):
                 return None
             raise self._translate(error) from error
         except ClientError as error:
             raise self._translate(error) from error
+        if body.get("wrap_info"):
+            raise ItemFailed(f"the {self.role} wraps its response, as a control group does; use a token without one")
+        if "data" not in body and response.status != 204:
+            raise ItemFailed(f"{self.role}: GET {path}: status {response.status}, {_NOT_VAULT}")
+        data = body.get("data")
         if not isinstance(data, dict | None):
             raise ItemFailed(f"the {self.role}'s response has no object as its data")
         return data
@@ -86,9 +102,12 @@ class ReadOnlyServer:
                 elif isinstance(listed, BaseException):
                     raise listed
                 else:
-                    for name in filter(lambda name: name.strip("/"), listed):
-                        (folders if name.endswith("/") else names).append(folder + name)
-        return sorted(names)
+                    for name in listed:
+                        if name.strip("/"):
+                            (folders if name.endswith("/") else names).append(folder + name)
+                        else:  # an empty segment, as in `a//b`: a request would address another path
+                            names.append(folder + "/")
+        return sorted(set(names))
 
     def _translate(self, error: ClientError) -> Exception:
         """Convert a client error to one that ends the import if the server is down, or else only the item."""

@@ -1,5 +1,6 @@
 """Configurations, roles and users, which are read from a path and written back to it."""
 
+import re
 from contextlib import suppress
 from typing import Any, Final
 
@@ -22,6 +23,22 @@ _READ_ONLY: Final = frozenset({"name", "key", "role_id", "status", "token_review
 
 _IMPLIED: Final = {"callback_mode": "client", "issuer_ref": "default"}
 """OpenBao's defaults of fields that the target lacks, and that describe how the target behaves anyway."""
+
+_URL_PASSWORDS: Final = (
+    re.compile(r"^(postgres(?:ql)?://[^:/@]*:)[^/@]+(?=@)"),
+    re.compile(r"((?:^|[\s?&])password=)(?:'[^']*'|[^\s&]+)"),
+    re.compile(r"^([^:/=]*:)(?!//).+(?=@\w*(?:\([^)]*\))?/)"),  # MySQL
+)
+
+
+def replace_url_password(url: str) -> str:
+    """Replace the password in a connection URL with the placeholder, as the target does.
+
+    Vault returns `xxxxx` instead of such a password, which the target would store as the real one.
+    """
+    for pattern in _URL_PASSWORDS:
+        url = pattern.sub(r"\1{{password}}", url)
+    return url
 
 
 def normalize_value(value: Any, field_type: str) -> Any:
@@ -118,8 +135,17 @@ class Settings(Collection):
         """Return whether a configuration has never been written."""
         return self._is_single and (self._is_mount_new or not any(value and value != "0s" for value in target.values()))
 
-    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
-        """Write the fields. An empty one is sent only if it changes something, because not every path accepts it."""
+    async def write(self, name: str, source: Body, target: Body | None, intend: RecordIntent) -> None:
+        """Write the fields. If a new item got a default for a field that is empty on the source, clear it."""
+        await self._write_fields(name, source, target)
+        if target is None and (created := await self.read(self.migration.target, name)) is not None:
+            wanted, actual = await self.project(name, source, created)
+            if actual and actual.keys() - wanted.keys():
+                intend(actual)
+                await self._write_fields(name, source, created)
+
+    async def _write_fields(self, name: str, source: Body, target: Body | None) -> None:
+        """Send an empty field only if it changes something, because not every path accepts it."""
         fields, body = await self._load_fields(name), {}
         for field, value in self._select_fields(name, source, fields).items():
             stored = (target or {}).get(field)
@@ -167,6 +193,16 @@ class TokenRoles(Settings):
         return body
 
 
+class LDAPConfig(Settings):
+    """An LDAP configuration. Older ones have an empty `userfilter`, which means the default."""
+
+    async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
+        config = await server.read(self.folder + name)
+        if config is not None and config.get("userfilter") == "":
+            config["userfilter"] = "({{.UserAttr}}={{.Username}})"
+        return config
+
+
 class DatabaseConnections(Settings):
     """Database connections. They are not verified, because they have no password yet."""
 
@@ -177,6 +213,8 @@ class DatabaseConnections(Settings):
         document |= document.pop("connection_details", None) or {}
         document["root_rotation_statements"] = document.pop("root_credentials_rotate_statements", None)
         document.pop("verify_connection", None)
+        if document.get("connection_url"):
+            document["connection_url"] = replace_url_password(document["connection_url"])
         return document
 
     def _complete_body(self, body: Body, _source: Body, _target: Body | None) -> Body:
@@ -186,6 +224,7 @@ class DatabaseConnections(Settings):
 SPECIAL_CASES: Final[dict[tuple[str, str], type[Settings]]] = {
     ("approle", "role/"): AppRoles,
     ("database", "config/"): DatabaseConnections,
+    ("ldap", "config"): LDAPConfig,
     ("token", "roles/"): TokenRoles,
     ("userpass", "users/"): UserpassUsers,
 }

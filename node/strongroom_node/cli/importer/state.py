@@ -80,6 +80,10 @@ class ImportState:
         """Return an item's baseline, or None if the import has never recorded one."""
         return self._baselines.get(collection, {}).get(name)
 
+    def list_collections(self) -> list[str]:
+        """Return the collections that have a baseline."""
+        return [collection for collection, baselines in self._baselines.items() if baselines]
+
     def list_names(self, collection: str) -> list[str]:
         """Return the names in a collection that have a baseline."""
         return list(self._baselines.get(collection, ()))

@@ -10,9 +10,10 @@ from strongroom_node.cli.importer.identity import GroupMembers, IdentityRecords
 from strongroom_node.cli.importer.kv import UnversionedSecrets, VersionedSecrets
 from strongroom_node.cli.importer.mounts import BUILTIN_PATHS, Mounts, identify_type, read_mount_table
 from strongroom_node.cli.importer.policies import ACLPolicies, PasswordPolicies
-from strongroom_node.cli.importer.rounds import Mode, Round
+from strongroom_node.cli.importer.rounds import Mode, Outcome, Round
 from strongroom_node.cli.importer.servers import ItemFailed
 from strongroom_node.cli.importer.settings import SPECIAL_CASES, Settings
+from strongroom_node.cli.importer.state import ImportState
 from strongroom_node.cli.importer.transit import TransitKeys
 
 _NEW_MOUNTS: Final = "new mounts"
@@ -35,6 +36,9 @@ async def run_round(migration: Migration, current: Round) -> None:
         ):
             continue
         migration.accessors[entry["accessor"]] = (counterpart or entry)["accessor"]
+        if _was_replaced(current.state, path, entry):
+            reason = "replaced on the source; the target keeps what was imported from the earlier mount"
+            current.outcomes.setdefault(path, Outcome("mounts", Status.KEPT, reason, is_listed=True))
         is_new = current.state.get(_NEW_MOUNTS, path) is not None
         for collection in _list_collections(migration, path, entry, is_mount_new=is_new):
             collection.is_target_missing = is_planned
@@ -57,6 +61,12 @@ async def run_round(migration: Migration, current: Round) -> None:
     if current.mode is Mode.COPY:
         for path in current.state.list_names(_NEW_MOUNTS):
             current.state.put(_NEW_MOUNTS, path, None)
+
+
+def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:
+    """Return whether the state has items of another mount at this path. A key is a path, an accessor and a folder."""
+    current_prefix = f"{path} {entry['accessor']} "
+    return any(key.startswith(f"{path} ") and not key.startswith(current_prefix) for key in state.list_collections())
 
 
 def _list_collections(migration: Migration, path: str, entry: Body, *, is_mount_new: bool) -> list[Collection]:
@@ -88,6 +98,6 @@ async def _report_omissions(migration: Migration, prefix: str, reasons: dict[str
             try:
                 names = await migration.source.list_names(prefix + path)
             except ItemFailed as error:
-                if getattr(error.__cause__, "status", 0) == 403:  # other errors mean that the source lacks the feature
-                    migration.omissions.add((prefix + path, f"the token cannot list this; if used: {reason}"))
+                if not error.is_unsupported:
+                    migration.omissions.add((prefix + path, f"the source does not list this; if used: {reason}"))
         migration.omissions.update((prefix + path + name, reason) for name in names)
