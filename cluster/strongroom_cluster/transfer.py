@@ -23,6 +23,8 @@ from strongroom_storage.files import sync_directory
 _APPLIED: Final = Struct(">QQ")
 _RUN_RECORDS: Final = 256
 _DRAFT: Final = "arriving"
+_ROSTER_PREFIX: Final = b"core/raft/nodes/"
+"""The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
 
 
 class TransferRejected(StorageError):
@@ -37,8 +39,8 @@ class ExportedState(NamedTuple):
     term: int
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate in key order over the records that are independent of the storage type."""
-        return (item for item in self.moment.items() if is_archived(item[0]))
+        """Iterate in key order over the records that are independent of the storage type and of its nodes."""
+        return (item for item in self.moment.items() if is_archived(item[0]) and not item[0].startswith(_ROSTER_PREFIX))
 
 
 @contextmanager

@@ -36,9 +36,16 @@ def _require_directory(config: ServerConfig) -> Path:
     return Path(config.storage.path)
 
 
+def _require_source_directory(config: ServerConfig) -> Path:
+    """Return a directory that exists. Opening a store would create a mistyped one."""
+    if not (path := _require_directory(config)).is_dir():
+        raise ConfigInvalid(f"the source {path} is not a directory")
+    return path
+
+
 @asynccontextmanager
 async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
-    store = open_store(_require_directory(config))
+    store = open_store(_require_source_directory(config))
     try:
         await store.start()
         if store.shared_backend is not None:
@@ -60,7 +67,7 @@ def _require_raft_settings(config: ServerConfig) -> RaftSettings:
 
 @asynccontextmanager
 async def _open_raft_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
-    store = open_raft_store(_require_directory(config), _require_raft_settings(config))
+    store = open_raft_store(_require_source_directory(config), _require_raft_settings(config))
     try:
         if store.log.last_index > store.applied_index:
             await _apply_remaining_entries(store)

@@ -76,6 +76,10 @@ def test_data_passes_through_every_storage(tmp_path, postgres, mariadb):
                 each.wait(lambda each=each: each.health(each["n0"]) == 200, "it is active")
                 assert each.root(each["n0"], "GET", "secret/a").data == {"v": "kept"}
                 each.root(each["n0"], "POST", "secret/b", {"v": "new"})
+                each.wait(
+                    lambda each=each: len(each.root(each["n0"], "GET", "sys/ha-status").data["nodes"]) == 1,
+                    "the source's node is not listed",
+                )
         finally:
             for each in others:
                 each.close()
@@ -91,7 +95,8 @@ def test_data_passes_through_every_storage(tmp_path, postgres, mariadb):
         ('storage_source "mysql" {}', "storage_source: 'username' must be set"),
         ('storage_source "consul" {}', 'storage_source "consul" is not available'),
         ('storage_source "inmem" {}', 'storage_source "inmem" is not available'),
-        ('storage_source "file" { path = "PLACE/a" }\n storage_destination "file" { path = "PLACE/b" }', "the source is empty"),
+        ('storage_source "file" { path = "PLACE/a" }\n storage_destination "file" { path = "PLACE/b" }', "/a is not a directory"),
+        ('storage_source "file" { path = "PLACE" }\n storage_destination "file" { path = "PLACE/b" }', "the source is empty"),
     ],
 )  # fmt: skip
 def test_what_cannot_be_copied_is_named(tmp_path, text, reason):
