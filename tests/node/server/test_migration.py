@@ -107,14 +107,14 @@ def test_what_cannot_be_copied_is_named(tmp_path, text, reason):
 
 
 def test_a_database_without_data_is_no_source(tmp_path, database_server, capsys):
-    stanza = format_stanza(database_server.url, f"mistyped_{uuid4().hex}", tabel="vault")
+    stanza = format_stanza(database_server.url, f"mistyped_{uuid4().hex}", table_name="vault")
     file = tmp_path / "migrate.hcl"
     file.write_text(f'storage_source {stanza}\nstorage_destination "file" {{ path = "{tmp_path}/file" }}')
     for _ in range(2):  # the first attempt has created no tables
         with pytest.raises(MigrationFailed, match="no Strongroom tables"):
             migrate([str(file)], {})
     output = capsys.readouterr()
-    assert (output.out, output.err.count("unknown or unsupported field tabel")) == ("", 2)
+    assert (output.out, output.err.count("unknown or unsupported field table_name")) == ("", 2)
 
     async def start_uninitialized_node() -> None:
         dialect = build_dialect(read_storage_stanza([str(file)], {}, "storage_source")[1])
