@@ -98,10 +98,9 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
                 if not prometheus.has(target["expr"].replace("$__rate_interval", "1m"))
             }
 
-        # There are neither devices nor databases here. Who has just become active has still to look at the others.
-        nodes.eventually(
-            lambda: empty() <= {"Audit devices behind", "Systems outside that answer"}, "every panel has lines"
-        )
+        # This cluster has no audit device, no reachable database and no primary to follow.
+        unused = {"Audit device lag", "Reachable external systems", "Secondary site lag"}
+        nodes.eventually(lambda: empty() <= unused, "every panel has lines")
     finally:
         if prometheus is not None:
             stop(prometheus.process)
