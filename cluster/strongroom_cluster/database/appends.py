@@ -144,6 +144,9 @@ class AppendQueue:
         """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""
         try:
             is_restored = await self._lead.restore(at, state.id, state.parts)
+        except DatabaseRejected as error:
+            _fail_proposals([proposal], ProposalRejected(f"the database rejected the restore: {error}"))
+            return
         except ProposalTimedOut as error:
             _fail_proposals([proposal], error)
             return

@@ -75,14 +75,14 @@ class LeaderLease:
         return term
 
     async def restore(self, at: int, state: int, parts: int) -> bool:
-        """Commit a stored snapshot as entry `at`. Return False if it never will be. Raises ProposalTimedOut."""
+        """Commit a stored snapshot as entry `at`. Return False if another node leads.
+
+        Raises DatabaseRejected if the snapshot was not committed, or ProposalTimedOut if that is unknown.
+        """
         try:
             session = await self._open()
             term = self.term
             return await session.commit_snapshot(term, StoredSnapshot(state, at, term, parts))
-        except DatabaseRejected as error:
-            _log.warning("state not restored", reason=str(error))
-            return False
         except DatabaseUnreachable as error:
             self._lose_leadership("the outcome of the restore is unknown")
             raise ProposalTimedOut("the database did not confirm whether it stored the snapshot") from error

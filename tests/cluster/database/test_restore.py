@@ -5,6 +5,7 @@ import pytest
 from cluster.database.conftest import DatabaseHarness, until, write
 
 from strongroom_cluster.database import appends, compaction
+from strongroom_cluster.database.port import DatabaseRejected
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.snapshots.staging import BUILT, StageDraft
@@ -46,6 +47,20 @@ async def test_a_standby_restores_nothing(harness: DatabaseHarness):
     with pytest.raises(ProposalRejected):
         await standby.restoration.restore(draft)
     assert (await harness.sql("SELECT 1 FROM {states}")) == []
+
+
+async def test_a_restore_that_the_database_rejects_names_the_cause(harness: DatabaseHarness, monkeypatch):
+    await harness.start("a")
+    leader = await harness.leader()
+
+    async def reject(*_arguments):
+        raise DatabaseRejected("permission denied for table")
+
+    harness.wrap_operation(monkeypatch, "commit_snapshot", reject)
+    with pytest.raises(ProposalRejected, match="permission denied for table"):
+        await leader.restoration.restore(drafted(leader, [(b"restored", bytes(8) + b"\x01w")]))
+    await leader.log.propose(write("after", b"v"))
+    assert leader.backend.get(b"restored") is None
 
 
 async def test_a_state_that_is_about_to_be_restored_outlives_a_cleaning(harness: DatabaseHarness, monkeypatch):
