@@ -34,7 +34,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
         return replace(self, index=end.at, term=end.term) if write is None else build_position(self.site, end, write)
 
     def matches(self, entry: CommittedEntry) -> bool:
-        """Return whether a log's entry at `index` or `write_index` agrees with the log that the position is from."""
+        """Return whether a log's entry from `write_index` to `index` agrees with the position's own log."""
         if entry.at == self.index and entry.term != self.term:
             return False
         if entry.command is None or not self.write_index:

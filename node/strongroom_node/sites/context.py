@@ -13,6 +13,7 @@ import msgspec
 
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.history import ENTRY_OVERHEAD_BYTES
 from strongroom_cluster.shipping.envelope import LinkKeys
 from strongroom_cluster.shipping.timelines import Position, build_position
 from strongroom_node.sites.messages import SiteView
@@ -99,13 +100,25 @@ class SiteContext:
 
     async def has_position(self, position: Position) -> bool:
         """Return whether an applied index of this site's log still has the same history. Raises LogTruncated."""
-        if not position.matches(await self.history.read_entry(position.index)):
+        entry = await self.history.read_entry(position.index)
+        if not position.matches(entry):
             return False
-        if position.write_index not in {0, position.index} and position != self._verified_position:
-            with suppress(LogTruncated):
-                if not position.matches(await self.history.read_entry(position.write_index)):
+        if position.write_index and not entry.command and position != self._verified_position:
+            with suppress(LogTruncated):  # if the write was compacted, only the term can be compared
+                if not await self._matches_since_write(position):
                     return False
             self._verified_position = position
+        return True
+
+    async def _matches_since_write(self, position: Position) -> bool:
+        """Return whether the log has a position's last write, and no other up to its index. Raises LogTruncated."""
+        index = position.write_index - 1
+        while index < position.index:
+            # The limit admits no entry beyond the position, but all of the empty ones up to it.
+            entries = await self.history.read_after(index, (position.index - index) * ENTRY_OVERHEAD_BYTES)
+            if not entries or not all(map(position.matches, entries)):
+                return False
+            index = entries[-1].at
         return True
 
     def get_keyring(self) -> Keyring:

@@ -7,6 +7,7 @@ import shutil
 import pytest
 from support.raft_node import Body
 
+from strongroom_cluster.shipping.timelines import build_position
 from strongroom_node.sites import announcer, sender
 from strongroom_node.sites.link_client import LinkClient
 
@@ -125,6 +126,27 @@ async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data
     await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
     await pair.converge(east, west)
     assert (await west.read("sys/replication/dr/lost"))["snapshot"].endswith(".snap")
+
+
+@pytest.mark.parametrize("source", ["memory", "disk"])
+async def test_a_position_is_compared_with_every_entry_since_its_last_write(pair, source):
+    east = pair.east
+    await east.dr("primary/enable")
+    context = east.core.replication.context
+    history, start = context.history, east.store.applied_index
+    for name in ("a", "b"):
+        await east.ask("update", f"kv/data/{name}", data={"a": "b"})
+    if source == "disk":  # as on a node that has restarted after the last write
+        history.retain(0)
+        history.retain(1 << 20)
+    for _ in range(2):
+        await east.core.keeper.seal()
+        await east.unseal()
+    log = await history.read_after(start, 1 << 20)
+    *_, earlier, last = (entry for entry in log if entry.command)
+    for entry in log[log.index(last) :]:
+        for write, expected in ((last, True), (last._replace(command=b"other"), False), (earlier, False)):
+            assert await context.has_position(build_position(context.site_id, entry, write)) is expected
 
 
 async def test_key_holders_of_the_secondary_get_a_token_for_its_replication_paths_only(pair):
