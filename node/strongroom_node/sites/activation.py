@@ -26,7 +26,6 @@ from strongroom_node.sites.messages import (
 )
 from strongroom_node.sites.roles import require_phase, require_replication_format
 from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, SiteState
-from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("replication")
@@ -122,7 +121,7 @@ async def update_primary(
     link, view, keyring = await _activate_link(context, client, token, access)
     # A former node knows the old key terms, and could read the new link keys in a later copy of the storage.
     if context.store.read_latest().phase is Phase.STREAMING:
-        await context.barrier.keyring.adopt(Keyring.decode(keyring))
+        await context.adopt_keyring(keyring)
     state = context.store.read_latest()
     _require_secondary(state)
     if state.phase is Phase.DEMOTED:

@@ -60,6 +60,7 @@ class SiteContext:
         """When this node was unsealed, in Unix seconds."""
         self.load_keys = lru_cache(2 * LINKS_MAX)(LinkKeys)
         self._verified_position = Position()  # an idle secondary repeats its position, whose write may be on disk
+        self._reported_encryptions = (0, 0)  # a key term, and its count at the last pull
         self._cluster_reads = self.barrier.all_read
         self.barrier.all_read = self._all_sites_read
 
@@ -125,6 +126,18 @@ class SiteContext:
         """Return a keyring that decrypts every applied record."""
         self.barrier.keys.refresh()
         return self.barrier.keys.require_keyring()
+
+    async def adopt_keyring(self, encoded: bytes) -> bool:
+        """Store the primary's keyring. Return False if it lacks a key that is in use."""
+        is_adopted = await self.barrier.keyring.adopt(Keyring.decode(encoded))
+        self._reported_encryptions = (0, 0)  # the count now includes the primary's own uses
+        return is_adopted
+
+    def count_encryptions(self) -> int:
+        """Return the uses of the active key since the last call. They count against the limit of the shared key."""
+        status = self.barrier.keyring.status()
+        (term, reported), self._reported_encryptions = self._reported_encryptions, (status.term, status.encryptions)
+        return status.encryptions - reported if term == status.term else 0
 
     def _all_sites_read(self, number: int) -> bool:
         links = self.store.state.links

@@ -19,7 +19,6 @@ from strongroom_node.sites.link_client import REQUEST_TIMEOUT_SECONDS, LinkClien
 from strongroom_node.sites.loss_scan import build_loss_report
 from strongroom_node.sites.messages import Pull, Shipment, SiteView
 from strongroom_node.sites.state import Link, Phase, Progress
-from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("replication")
@@ -46,7 +45,6 @@ class LogReceiver:
         self.complete_time = 0.0
         """The primary's time at the last pull that reached the end of its log."""
         self._context, self._store, self._client = context, context.store, client
-        self._reported_encryptions = (0, 0)  # a key term, and its count at the last pull
         self._copies_in_a_row = 0
 
     async def run(self) -> None:
@@ -71,12 +69,11 @@ class LogReceiver:
     async def pull(self, link: Link, *, may_wait: bool, seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
         """Pull and apply one shipment. It is marked as complete only if it was applied. Raises LinkFailed."""
         context, progress, sent_at = self._context, self._store.read_latest_progress(), time.monotonic()
-        request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, self._count_encryptions())
+        request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, context.count_encryptions())
         shipment, view = await self._client.call(link, request, Shipment, seconds)
         await observe_peer(context, link, view)
         if shipment.keyring and self._is_current(link, progress):
-            is_adopted = await context.barrier.keyring.adopt(Keyring.decode(shipment.keyring))
-            self._reported_encryptions = (0, 0)
+            is_adopted = await context.adopt_keyring(shipment.keyring)
             shipment = shipment if is_adopted else Shipment("truncated", phase=shipment.phase)
         if not self._is_current(link, progress):
             return replace(shipment, is_complete=False)
@@ -139,9 +136,3 @@ class LogReceiver:
         else:
             _log.warning("full copy needed", reason="the primary's log does not continue this site's position")
             await self._store.write(replace(state, phase=Phase.COPYING))
-
-    def _count_encryptions(self) -> int:
-        """Return the uses of the active key since the last call. They count against the limit of the shared key."""
-        status = self._context.barrier.keyring.status()
-        (term, reported), self._reported_encryptions = self._reported_encryptions, (status.term, status.encryptions)
-        return status.encryptions - reported if term == status.term else 0

@@ -113,6 +113,17 @@ async def test_replacing_a_link_locks_out_its_old_keys_without_a_copy(pair):
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
 
 
+async def test_a_new_link_does_not_report_the_primarys_encryptions_back_to_it(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    barrier = east.store.barrier
+    barrier.keys.by_term[barrier.keyring.status().term].sealed += 1_000_000
+    await barrier.keyring.set_rotation(barrier.keyring.rotation)  # stores the count
+    await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
+    await pair.converge(east, west)
+    assert barrier.keyring.status().encryptions < 2_000_000
+
+
 async def test_the_runbook_for_a_compromised_node_locks_out_the_keys_of_either_site(pair):
     east, west = pair.east, pair.west
     assert await east.rekey() == []
