@@ -1,11 +1,12 @@
 """The MariaDB suite of the database engine, on MySQL 9."""
 
-# ruff: noqa: F403, F405 -- pytest collects the imported tests again, with this module's fixtures
+# ruff: noqa: F401, F403, F405 -- pytest collects the imported tests again, with this module's fixtures
 
 from collections.abc import Iterator
 
 import pymysql
 import pytest
+from node.engines.database.conftest import creation_waits
 from node.engines.database.test_mysql import *
 from support.mysql import MySQL, running_mysql
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from unittest.mock import patch
 
 import pytest
-from node.engines.database.conftest import node, rows
+from node.engines.database.conftest import creation_waits, node, rows
 from node.engines.database.test_credentials import *
 from node.engines.database.test_revocation import *
 from node.engines.database.test_root import *
