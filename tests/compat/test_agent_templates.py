@@ -8,7 +8,7 @@ from support.template_runs import BAO, assert_generated_match, assert_same_error
 pytestmark = pytest.mark.integration
 
 FAILING = [case for case in load_cases() if case.error]
-SAMPLE = {"consul-function", "invalid-strict-keys", "parse-int-of-secret"}
+SAMPLE = {"openbao-consul-function", "invalid-strict-keys", "parse-int-of-secret"}
 
 
 @pytest.fixture(scope="module")

@@ -8,6 +8,8 @@ from support.template_runs import assert_generated_match, assert_same_error, ass
 
 pytestmark = pytest.mark.interop
 
+CASES = [case for case in load_cases() if not case.name.startswith("openbao-")]  # the others follow OpenBao's agent
+
 
 @pytest.fixture(scope="module")
 def server():
@@ -22,8 +24,7 @@ def vault():
 
 
 def test_the_corpus_renders_the_same_files(server, vault):
-    cases = [case for case in load_cases() if not case.error and not case.name.startswith("openbao-")]
-    assert_same_files(BINARY, vault, server, cases)
+    assert_same_files(BINARY, vault, server, [case for case in CASES if not case.error])
 
 
 def test_generated_templates_render_the_same_files(server, vault):
@@ -31,6 +32,6 @@ def test_generated_templates_render_the_same_files(server, vault):
 
 
 @pytest.mark.reference
-@pytest.mark.parametrize("case", [case for case in load_cases() if case.error], ids=lambda case: case.name)
+@pytest.mark.parametrize("case", [case for case in CASES if case.error], ids=lambda case: case.name)
 def test_a_failing_template_has_the_same_error_and_exit_code(server, vault, case):
     assert_same_error(BINARY, vault, server, case)

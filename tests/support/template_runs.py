@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import stat
 import subprocess
 import sys
@@ -52,11 +53,14 @@ def run_agent(binary: Path, server: Server, cases: Sequence[Case]) -> Run:
         "template_config": {"exit_on_retry_failure": True},
         "template": [{"contents": case.text, "destination": f"out/{case.name}", **case.settings} for case in cases],
     }
-    with tempfile.TemporaryDirectory(prefix="strongroom-test-") as home:
+    with tempfile.TemporaryDirectory(prefix="strongroom-test-") as home, socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))  # Vault's agent must not query Consul or Nomad at their default addresses
+        unused = f"http://127.0.0.1:{reserved.getsockname()[1]}"
         directory = Path(home)
         for name, text in {**INPUT_FILES, "token": server.token, "agent.json": json.dumps(config)}.items():
             (directory / name).write_text(text)
         variables = {**ENVIRONMENT, "VAULT_ADDR": server.address, "CHECKPOINT_DISABLE": "1"}
+        variables |= {"CONSUL_HTTP_ADDR": unused, "NOMAD_ADDR": unused}
         process = subprocess.run(
             [binary, "agent", "-config=agent.json", "-log-format=json"],
             cwd=directory,
