@@ -12,6 +12,7 @@ from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.sites.state import SiteState
 
 PATIENCE_SECONDS = 60.0
 
@@ -37,6 +38,7 @@ class FakeCore:
     leader = Core.leader
     cluster = StandaloneBackend(None)
     active_since = 0.0
+    replication = SimpleNamespace(store=SimpleNamespace(state=SiteState()))
     auditing = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
 
     def __init__(self, answer=None):
