@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
 from typing import Any, Final
@@ -128,14 +127,13 @@ class AWS:
         parameters: Mapping[str, object],
         *,
         client: web.WebClient,
-        tls: ssl.SSLContext | None = None,
     ) -> dict[str, Any]:
         """Sign and send one call of a JSON 1.1 API, without retries. Raises AWSErrorResponse or AWSUnavailable."""
         url, body = endpoint_url(url), msgspec.json.encode(parameters)
         protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{service}.{action}"}
         headers = signed(self.keys, service, region, url, body, self._now(), protocol)
         try:
-            response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body, tls=tls)
+            response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
         except web.WebFailed as error:
             raise AWSUnavailable(f"AWS is unreachable: {error}") from error
         try:

@@ -5,10 +5,8 @@ secret from a later one with the same name. If that response is lost, the call i
 token and value, and returns the ARN again.
 """
 
-import asyncio
 import os
 import re
-import ssl
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -67,7 +65,6 @@ class SecretsManager:
         self._tags = [{"Key": key, "Value": value} for key, value in sorted(normalized.items())]
         self._tags_digest = compute_digest(repr(self._tags))
         self._web = web.WebClient()
-        self._tls: ssl.SSLContext | None = None
         self._session: tuple[float, AWSKeys] | None = None
 
     async def put(self, name: str, value: str, receipt: Receipt) -> None:
@@ -141,13 +138,9 @@ class SecretsManager:
             await receipt.save(tags=self._tags_digest)
 
     async def _call(self, action: str, **parameters: object) -> dict[str, Any]:
-        if self._tls is None:
-            self._tls = await asyncio.to_thread(web.create_tls_context, "")  # reads the system's CAs
         try:
             client = aws.AWS(await self._load_keys(), self._system.now)
-            return await client.call_json(
-                _SERVICE, self._endpoint, self.location, action, parameters, client=self._web, tls=self._tls
-            )
+            return await client.call_json(_SERVICE, self._endpoint, self.location, action, parameters, client=self._web)
         except aws.AWSUnavailable as error:
             message = f"AWS throttled {action}" if error.is_throttled else error.messages[0]
             raise SystemUnreachable(message) from error
