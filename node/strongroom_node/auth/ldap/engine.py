@@ -38,14 +38,9 @@ class PolicyMapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     groups: tuple[str, ...] = ()
 
 
-def build_mapping_key(name: str) -> str:
-    """Encode a name as one segment of a storage key. `unquote` reverses the encoding."""
-    return encode_key_segment(name)
-
-
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-USERS: Final = Records("user/", PolicyMapping, key=build_mapping_key, name_of=unquote)
-GROUPS: Final = Records("group/", PolicyMapping, key=build_mapping_key, name_of=unquote)
+USERS: Final = Records("user/", PolicyMapping, key=encode_key_segment, name_of=unquote)
+GROUPS: Final = Records("group/", PolicyMapping, key=encode_key_segment, name_of=unquote)
 _UNSET: Final = Config()
 
 
@@ -77,7 +72,7 @@ class LDAPEngine(Engine):
 
     def find_mappings(self, records: Records[PolicyMapping], name: str) -> dict[str, PolicyMapping]:
         """Return the mappings of a user or group by storage key. The name may be any that a directory allows."""
-        key = build_mapping_key(name)
+        key = encode_key_segment(name)
         keys = records.keys(self, self.view, key) if len(key) <= _KEY_CHARACTERS_MAX else []
         return {records.folder + each: found for each in keys if (found := records.get(self.view, each)) is not None}
 

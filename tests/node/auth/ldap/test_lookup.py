@@ -4,12 +4,13 @@ import msgspec
 import pytest
 from support.node import running_node
 
-from strongroom_node.auth.ldap.engine import Config, build_mapping_key
+from strongroom_node.auth.ldap.engine import Config
 from strongroom_node.auth.ldap.lookup import authenticate, extract_common_name, is_valid_username
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, Entry
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.settings import Settings
+from strongroom_node.sdk.names import encode_key_segment
 
 
 @pytest.mark.parametrize(
@@ -205,7 +206,7 @@ async def test_either_small_sigma_finds_the_record(node):
     for left in (["νικος.παππας"], []):
         await node.ask("delete", "auth/ldap/users/νικοσ.παππας")
         assert node.core.parts.router.find("auth/ldap/").engine.view.list_page("user/") == [
-            *map(build_mapping_key, left)
+            *map(encode_key_segment, left)
         ]
 
 
