@@ -290,7 +290,7 @@ bench-features: $(READY) ## Run the benchmarks of single features, or only some:
 .PHONY: bench-full
 bench-full: $(READY) ## Run every benchmark, with a million records of each kind (over an hour)
 	@$(call run_benchmarks,micro "compare --plan full" workers storm failover scale "compare --plan certificates" \
-	  authority databases agent templates client ui search $(FEATURE_BENCHMARKS))
+	  authority databases agent templates client ui search replication-cost $(FEATURE_BENCHMARKS))
 
 .PHONY: bench-check
 bench-check: $(READY) ## Fail if a request costs much more than in the committed result
