@@ -1,61 +1,166 @@
-"""Progress display for long operations. Nothing is written unless standard error is a terminal."""
+"""Progress of long operations on standard error: the step, phase, count, rate and remaining time.
 
+A terminal gets one line that is updated in place. A pipe or file gets a new line every ten seconds, so a command that
+finishes sooner writes nothing there.
+"""
+
+import contextlib
+import os
+import threading
 import time
 from collections.abc import Callable
-from typing import BinaryIO, Final, Self, TextIO
+from typing import BinaryIO, Final, NamedTuple, Self, TextIO
 
-INTERVAL_SECONDS: Final = 0.2
-_WIDTH: Final = 60
-_BAR_WIDTH: Final = 30
+REDRAW_INTERVAL_SECONDS: Final = 0.2
+LOG_INTERVAL_SECONDS: Final = 10.0
+ESTIMATE_AFTER_SECONDS: Final = 1.0
+"""A rate from a shorter period is mostly noise."""
+
+_BYTES: Final = "bytes"
+_BAR_WIDTH: Final = 12
+_COLUMNS_DEFAULT: Final = 80
+
+
+class _Sample(NamedTuple):
+    """The latest update. Without a `unit`, only the ratio of `done` and `total` is shown. A total of 0 is unknown."""
+
+    label: str
+    done: float
+    total: float
+    unit: str
+    start_time: float
+    start_done: float
+
+    @property
+    def fraction(self) -> float:
+        return min(self.done / self.total, 1)
 
 
 class ProgressLine:
-    """A progress line on standard error that is updated in place and cleared on completion."""
+    """The progress of one command, as a context manager.
+
+    A thread repeats the latest update, so the line stays alive while the command waits for a response. The rate and the
+    remaining time are measured from the first update of the current phase.
+    """
 
     def __init__(self, stderr: TextIO, clock: Callable[[], float] = time.monotonic) -> None:
         self._stderr = stderr
         self._clock = clock
-        self._is_shown = stderr.isatty()
-        self._told = float("-inf")
-
-    def show(self, doing: str, done: int, whole: int = 0) -> None:
-        """Show the number of bytes done, and the total `whole` if it is known."""
-        of = f" of {format_bytes(whole)}" if whole else ""
-        self._update_line(f"{doing}: {format_bytes(done)}{of}")
-
-    def show_count(self, phase: str, count: int, unit: str) -> None:
-        """Show the number of items so far, for work whose total is unknown."""
-        self._update_line(f"{phase}: {count:,} {unit}")
-
-    def show_bar(self, phase: str, fraction: float) -> None:
-        """Show a bar that is filled to a fraction between 0 and 1."""
-        fraction = min(fraction, 1.0)
-        self._update_line(f"[{'#' * int(fraction * _BAR_WIDTH):.<{_BAR_WIDTH}}] {fraction:4.0%} {phase}")
-
-    def _update_line(self, text: str) -> None:
-        now = self._clock()
-        if self._is_shown and now - self._told >= INTERVAL_SECONDS:
-            self._told = now
-            self._write(text)
+        self._is_terminal = stderr.isatty()
+        self._due_time = clock() + (0 if self._is_terminal else LOG_INTERVAL_SECONDS)
+        self._step = ""
+        self._sample: _Sample | None = None
+        self._drawn_columns = 0
+        self._lock = threading.Lock()
+        self._stopped = threading.Event()
+        self._ticker = threading.Thread(target=self._tick, name="progress", daemon=True)
 
     def __enter__(self) -> Self:
-        """Return the progress line."""
+        """Start repeating the latest update."""
+        self._ticker.start()
         return self
 
     def __exit__(self, *_error: object) -> None:
-        """Clear the progress line."""
+        """Stop, and clear the line."""
+        self._stopped.set()
+        self._ticker.join()
         self.clear()
 
+    def start_step(self, number: int, steps: int) -> None:
+        """Label the following updates as step `number` of `steps`."""
+        self._step = f"Step {number} of {steps}: "
+
+    def show_count(self, phase: str, count: int, unit: str, total: int = 0) -> None:
+        """Show the number of items so far. With their `total`, also show a bar and the remaining time."""
+        self._update(phase, count, total, unit)
+
+    def show_bytes(self, phase: str, count: int, total: int = 0) -> None:
+        """Show the number of bytes so far. With their `total`, also show a bar and the remaining time."""
+        self._update(phase, count, total, _BYTES)
+
+    def show_bar(self, phase: str, fraction: float) -> None:
+        """Show a fraction between 0 and 1 and the remaining time, for work that has no meaningful count."""
+        self._update(phase, fraction, 1, "")
+
+    def show_wait(self, phase: str) -> None:
+        """Show the elapsed time, for work whose progress is unknown."""
+        self._update(phase, 0, 0, "")
+
     def clear(self) -> None:
-        """Clear the progress line until the next update, for example before a prompt."""
-        if self._is_shown and self._told > float("-inf"):
-            self._write("")
-            self._stderr.write("\r")
-            self._stderr.flush()
+        """Show nothing until the next update, for example during a prompt."""
+        with self._lock:
+            self._sample = None
+            if self._drawn_columns:
+                self._write(f"\r{'':{self._drawn_columns}}\r")
+                self._drawn_columns = 0
+
+    def refresh(self) -> None:
+        """Write the latest update if the interval has passed."""
+        with self._lock:
+            now = self._clock()
+            if self._sample is None or now < self._due_time:
+                return
+            text = _format_sample(self._sample, now)
+            if self._is_terminal:
+                columns = self._measure_columns() - 1  # a line that wraps cannot be overwritten
+                if self._sample.total and len(text) + _BAR_WIDTH + 3 <= columns:
+                    text += f" [{'#' * int(self._sample.fraction * _BAR_WIDTH):.<{_BAR_WIDTH}}]"
+                self._write("\r" + text.ljust(self._drawn_columns)[:columns])
+                self._drawn_columns = min(len(text), columns)
+            else:
+                self._write(text + "\n")
+            self._due_time = now + (REDRAW_INTERVAL_SECONDS if self._is_terminal else LOG_INTERVAL_SECONDS)
+
+    def _update(self, phase: str, done: float, total: float, unit: str) -> None:
+        label, previous, now = self._step + phase, self._sample, self._clock()
+        if previous is not None and (previous.label, previous.unit) == (label, unit) and done >= previous.done:
+            self._sample = _Sample(label, done, total, unit, previous.start_time, previous.start_done)
+        else:
+            self._sample = _Sample(label, done, total, unit, now, done)
+            if self._is_terminal:
+                self._due_time = now
+        if now >= self._due_time:
+            self.refresh()
+
+    def _tick(self) -> None:
+        while not self._stopped.wait(REDRAW_INTERVAL_SECONDS):
+            self.refresh()
+
+    def _measure_columns(self) -> int:
+        with contextlib.suppress(OSError):
+            return os.get_terminal_size(self._stderr.fileno()).columns or _COLUMNS_DEFAULT
+        return _COLUMNS_DEFAULT
 
     def _write(self, text: str) -> None:
-        self._stderr.write("\r" + text.ljust(_WIDTH)[:_WIDTH])
-        self._stderr.flush()
+        with contextlib.suppress(OSError):  # a closed pipe or terminal must not abort the operation
+            self._stderr.write(text)
+            self._stderr.flush()
+
+
+def _format_sample(sample: _Sample, now: float) -> str:
+    """Format an update, such as `Copying: 25%, 50 of 200 secrets, 5.0/s, 30s left`."""
+    elapsed = now - sample.start_time
+    rate = (sample.done - sample.start_done) / elapsed if elapsed >= ESTIMATE_AFTER_SECONDS else 0
+    details = [f"{int(sample.fraction * 100)}%"] if sample.total else []
+    if sample.unit == _BYTES:
+        details.append(
+            format_bytes(int(sample.done)) + (f" of {format_bytes(int(sample.total))}" if sample.total else "")
+        )
+    elif sample.unit:
+        details.append(f"{sample.done:,}{f' of {sample.total:,}' if sample.total else ''} {sample.unit}")
+    if rate and sample.unit:
+        details.append(f"{format_bytes(int(rate)) if sample.unit == _BYTES else f'{rate:,.{int(rate < 10)}f}'}/s")
+    if rate and sample.done < sample.total:
+        details.append(f"{_format_seconds((sample.total - sample.done) / rate)} left")
+    elif elapsed >= ESTIMATE_AFTER_SECONDS:
+        details.append(f"{_format_seconds(elapsed)} elapsed")
+    return f"{sample.label}: {', '.join(details)}" if details else sample.label
+
+
+def _format_seconds(seconds: float) -> str:
+    minutes, seconds = divmod(max(round(seconds), 1), 60)
+    hours, minutes = divmod(minutes, 60)
+    return f"{hours}h{minutes:02}m" if hours else f"{minutes}m{seconds:02}s" if minutes else f"{seconds}s"
 
 
 class CountingReader:
@@ -72,6 +177,20 @@ class CountingReader:
         data = self._file.read(size)
         self._read(self._file.tell())
         return data
+
+
+def track_upload(file: BinaryIO, progress: ProgressLine, server_phase: str) -> CountingReader:
+    """Wrap a request's body to show two steps: sending it, and `server_phase` until the response arrives."""
+    size = os.fstat(file.fileno()).st_size
+
+    def show_sent(sent: int) -> None:
+        progress.start_step(1 if sent < size else 2, 2)
+        if sent < size:
+            progress.show_bytes("Sending", sent, size)
+        else:
+            progress.show_wait(server_phase)
+
+    return CountingReader(file, show_sent)
 
 
 def format_bytes(count: int) -> str:

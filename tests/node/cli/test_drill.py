@@ -1,6 +1,5 @@
 """`operator drill` against a fake server that can lose writes."""
 
-import io
 import json
 
 import pytest
@@ -12,7 +11,6 @@ from strongroom_node.cli.commands import drill
 from strongroom_node.cli.drill import load
 from strongroom_node.cli.drill.load import OperationStats, RequestSample, summarize_samples
 from strongroom_node.cli.drill.route import find_reachable_standbys, is_active_node
-from strongroom_node.cli.progress import ProgressLine
 
 MOUNT = "strongroom-drill/"
 STARTED = {
@@ -171,13 +169,3 @@ def test_a_tls_client_is_never_sent_to_a_plain_address(vault, monkeypatch):
 )
 def test_the_longest_gap_includes_an_outage_that_never_ends(samples, expected):
     assert summarize_samples(samples, 0, 10) == expected
-
-
-def test_the_progress_bar_is_shown_only_on_a_terminal():
-    pipe, terminal = io.StringIO(), io.StringIO()
-    terminal.isatty = lambda: True
-    for stream in (pipe, terminal):
-        with ProgressLine(stream) as progress:
-            progress.show_bar("Recovering", 0.5)
-    assert pipe.getvalue() == ""
-    assert f"[{'#' * 15}{'.' * 15}]  50% Recovering" in terminal.getvalue()

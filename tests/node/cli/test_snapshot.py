@@ -19,7 +19,7 @@ from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.membership import Members
 from strongroom_node.cli.archive import CorruptArchive, read_archive
-from strongroom_node.cli.progress import CountingReader, ProgressLine, format_bytes
+from strongroom_node.cli.progress import CountingReader, format_bytes
 from strongroom_storage.backends.inmem import InmemBackend
 
 SNAPSHOT = ("operator", "raft", "snapshot")
@@ -311,25 +311,6 @@ def test_bombs_and_strangers_are_refused() -> None:
 
 
 # Progress
-
-
-class Terminal(io.StringIO):
-    def isatty(self) -> bool:
-        return True
-
-
-def test_progress_is_for_terminals() -> None:
-    moments = iter([0.0, 0.1, 0.3, 0.31])
-    screen = Terminal()
-    with ProgressLine(screen, lambda: next(moments)) as progress:
-        for done in (10, 20, 30_000, 40_000):
-            progress.show("Sending", done, 50_000_000)
-    lines = [line.rstrip() for line in screen.getvalue().split("\r")]
-    assert lines == ["", "Sending: 10 B of 50.0 MB", "Sending: 30.0 kB of 50.0 MB", "", ""]
-    script = io.StringIO()
-    with ProgressLine(script) as progress:
-        progress.show("Sending", 10)
-    assert script.getvalue() == ""
 
 
 def test_a_counted_file_tells_where_it_is(tmp_path: Path) -> None:

@@ -92,7 +92,7 @@ async def test_the_targets_namespace_and_credentials_do_not_reach_the_source(str
 
 
 async def test_a_terminal_shows_a_progress_bar(strongroom):
-    assert "\r[" in (await strongroom(stderr=Terminal()))[1]
+    assert "\rPlanning secrets: 0%" in (await strongroom(stderr=Terminal()))[1]
 
 
 @pytest.mark.parametrize("redirecting", ["source", "target"])

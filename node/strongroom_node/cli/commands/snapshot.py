@@ -16,7 +16,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import CountingReader, ProgressLine, format_bytes
+from strongroom_node.cli.progress import ProgressLine, format_bytes, track_upload
 
 CHUNK_BYTES: Final = 256 * 1024
 TRANSFER_TIMEOUT_SECONDS: Final = 3600.0
@@ -48,7 +48,9 @@ def _save_snapshot(context: Context) -> int:
     partial = f"{path}.incomplete"
     try:
         with ProgressLine(context.streams.stderr) as progress:
+            progress.start_step(1, 2)
             _download_snapshot(context, partial, progress)
+            progress.start_step(2, 2)
             _verify_snapshot_file(partial, progress)
         os.replace(partial, path)  # noqa: PTH105
         _sync_directory(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
@@ -65,6 +67,7 @@ def _save_snapshot(context: Context) -> int:
 
 
 def _download_snapshot(context: Context, partial: str, progress: ProgressLine) -> None:
+    progress.show_wait("Waiting for the server")
     with context.create_client().open("GET", "sys/storage/raft/snapshot") as response:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(partial)  # noqa: PTH108
@@ -78,14 +81,15 @@ def _download_snapshot(context: Context, partial: str, progress: ProgressLine) -
 
 def _write_body_to_file(descriptor: int, response: HTTPResponse, progress: ProgressLine) -> None:
     size = 0
+    length = response.headers.get("Content-Length", "")
     with os.fdopen(descriptor, "wb") as file:
         for data in iter_chunks(lambda: response.read(CHUNK_BYTES)):
             file.write(data)
             size += len(data)
-            progress.show("Receiving", size)
+            progress.show_bytes("Receiving", size, int(length) if length.isdecimal() else 0)
         file.flush()
         os.fsync(file.fileno())
-    if response.headers.get("Content-Length", str(size)) != str(size):
+    if length and length != str(size):
         raise ResponseInvalid("incomplete snapshot, unable to read complete file")
 
 
@@ -94,7 +98,7 @@ def _verify_snapshot_file(path: str, progress: ProgressLine, counter: KeyCounter
     total_bytes = os.path.getsize(path)  # noqa: PTH202
     with open(path, "rb") as file:  # noqa: PTH123
         take_state = counter.count_chunk if counter else lambda _chunk: None
-        return read_archive(file, lambda done: progress.show("Checking", done, total_bytes), take_state)
+        return read_archive(file, lambda done: progress.show_bytes("Checking", done, total_bytes), take_state)
 
 
 def _sync_directory(directory: str) -> None:
@@ -110,13 +114,9 @@ def _restore_snapshot(context: Context) -> int:
     suffix = "snapshot-force" if context.flags.get_bool("force") else "snapshot"
     try:
         with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
-            total_bytes, meta = os.fstat(file.fileno()).st_size, read_meta(file)
+            meta = read_meta(file)
             file.seek(0)
-
-            def sent(done: int) -> None:
-                progress.show("Sending" if done < total_bytes else "Sent, the cluster is restoring", done, total_bytes)
-
-            upload: Any = CountingReader(file, sent)
+            upload: Any = track_upload(file, progress, "The cluster is restoring")
             client = context.create_client()
             client.open("PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS).close()
     except DryRun:

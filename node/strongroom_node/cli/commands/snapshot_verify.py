@@ -1,7 +1,6 @@
 """`operator raft snapshot verify`: on the server, or on this machine with a configured seal or key shares."""
 
 import json
-import os
 from collections.abc import Iterator
 from importlib import import_module
 from typing import Any, BinaryIO, Final
@@ -15,7 +14,7 @@ from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import CountingReader, ProgressLine
+from strongroom_node.cli.progress import ProgressLine, track_upload
 
 BAD: Final = 1
 NOT_VERIFIED: Final = 2
@@ -47,12 +46,7 @@ def _verify_snapshot(context: Context) -> int:
 
 
 def _verify_on_server(context: Context, file: BinaryIO, progress: ProgressLine) -> dict[str, Any]:
-    size = os.fstat(file.fileno()).st_size
-
-    def show_sent(sent: int) -> None:
-        progress.show_bar("Sending" if sent < size else "Sent, the server is verifying", sent / max(size, 1))
-
-    upload: Any = CountingReader(file, show_sent)
+    upload: Any = track_upload(file, progress, "The server is verifying")
     client = context.create_client()
     try:
         with client.open("PUT", _API_PATH, upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS) as response:
