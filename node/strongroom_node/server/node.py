@@ -57,6 +57,7 @@ from strongroom_node.telemetry.usage import UsageCollector, collect_cheap_readin
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.pool import WorkerPool
 from strongroom_node.workers.shared_memory import NodeSharedMemory
+from strongroom_storage import process_memory
 
 DRAIN_TIMEOUT_SECONDS: Final = 5.0
 """How long in-flight requests may take during a graceful shutdown."""
@@ -226,8 +227,8 @@ class ServerNode:
         if self.config.disable_mlock:
             return
         try:
-            hardening.lock_memory()
-        except hardening.MemoryLockFailed as error:
+            process_memory.lock_memory()
+        except process_memory.MemoryLockFailed as error:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
             return
         self.is_locked = True

@@ -19,12 +19,13 @@ from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process.notify import READY, STOPPING, notify, reloading
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.sdk.namespace import get_tenant_id
-from strongroom_node.server import banner, hardening, tuning
+from strongroom_node.server import banner, tuning
 from strongroom_node.server.development import DevCertificates, generate_certificates, generate_root_token, with_tls
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import ServerPlan, build_log_settings, load_server_plan
 from strongroom_node.server.registrations import create_publishers, create_state_reader
 from strongroom_node.telemetry.log import ServerLog
+from strongroom_storage import process_memory
 from strongroom_storage.errors import StorageError
 
 UMASK: Final = 0o077
@@ -47,7 +48,7 @@ def run(options: ServerOptions) -> int:
         plan = replace(plan, config=with_tls(plan.config, certificates))
         plan = replace(plan, config=replace(plan.config, api_addr=plan.config.api_addr.replace("http:", "https:", 1)))
     if not options.dev:
-        hardening.disable_core_dumps()
+        process_memory.disable_core_dumps()
     try:
         log = ServerLog(build_log_settings(plan.config), get_tenant_id=get_tenant_id)
     except OSError as error:

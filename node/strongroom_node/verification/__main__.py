@@ -20,14 +20,15 @@ from strongroom_node.ha.snapshots.verifier import KeyRequest, KeyResponse, Verif
 from strongroom_node.server import hardening
 from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
 from strongroom_node.verification.export import export_secrets
+from strongroom_storage import process_memory
 from strongroom_storage.errors import RootKeyInvalid
 
 _NICENESS: Final = 5  # the node's requests come first
 
 
 def _request_root_key(channel: BufferedRWPair, scratch: Path, stored: StoredRootKey) -> bytes:
-    with suppress(hardening.MemoryLockFailed):  # it succeeds wherever it does for the node
-        hardening.lock_memory()
+    with suppress(process_memory.MemoryLockFailed):  # it succeeds wherever it does for the node
+        process_memory.lock_memory()
         hardening.unlock_file_mappings(scratch)
     channel.write(encode_line(VerifierMessage(key_request=KeyRequest(stored.seal_type, stored.wrapped))))
     channel.flush()
@@ -45,7 +46,7 @@ def _request_root_key(channel: BufferedRWPair, scratch: Path, stored: StoredRoot
 
 def main(scratch: Path, spare_bytes: int) -> None:
     """Verify the archive on standard input or export from it, and send the verdict to the node."""
-    hardening.disable_core_dumps()
+    process_memory.disable_core_dumps()
     hardening.exit_with_parent()
     os.nice(_NICENESS)
     with socket.socket(fileno=os.dup(sys.stdout.fileno())) as node, node.makefile("rwb") as channel:

@@ -18,10 +18,10 @@ from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.ha.snapshots.verifier import translate_seal_errors
 from strongroom_node.seals.shamir import ShamirSeal
-from strongroom_node.server import hardening
 from strongroom_node.server.seals import create_seals
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
+from strongroom_storage import process_memory
 from strongroom_storage.seal.errors import SealConfigInvalid, ShareInvalid
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import KEY_BYTES, SHARE_BYTES_MAX, combine_shares, decode_share
@@ -43,7 +43,7 @@ def verify_file(
     boot: bool,
 ) -> dict[str, Any]:
     """Verify an open snapshot file, and return the verdict's fields. Raises ValueError for an invalid configuration."""
-    hardening.disable_core_dumps()
+    process_memory.disable_core_dumps()
     with redirect_stdout(sys.stderr):  # seals and engines log to standard output, which is reserved for the verdict
         seals = _create_configured_seals(config_paths, environ) if config_paths else None
         try:

@@ -23,13 +23,14 @@ def main(own: int, requests: int, board: int, version: str) -> None:
     from strongroom_node.server import hardening  # noqa: PLC0415
     from strongroom_node.workers.service import WorkerService  # noqa: PLC0415
     from strongroom_node.workers.shared_memory import NodeSharedMemory  # noqa: PLC0415
+    from strongroom_storage import process_memory  # noqa: PLC0415
 
     if version != PRODUCT_VERSION:
         # The package was upgraded while the node runs, so the shared memory layout may differ.
         sys.exit(
             f"this worker is of version {PRODUCT_VERSION}, its node is not: restart the node to have workers again"
         )
-    hardening.disable_core_dumps()
+    process_memory.disable_core_dumps()
     hardening.exit_with_parent()
 
     async def serve() -> None:

@@ -42,6 +42,7 @@ from strongroom_node.workers.messages import (
 from strongroom_node.workers.pipeline import WorkerMetrics, WorkerPipeline, WorkerResponder, build_pipeline
 from strongroom_node.workers.read_index import WorkerReadIndex
 from strongroom_node.workers.shared_memory import NodeSharedMemory
+from strongroom_storage import process_memory
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import RootKeyInvalid, StorageError
 
@@ -126,8 +127,8 @@ class WorkerService:
 
     def _lock_memory(self, store: Path) -> None:
         try:
-            hardening.lock_memory()
-        except hardening.MemoryLockFailed as error:
+            process_memory.lock_memory()
+        except process_memory.MemoryLockFailed as error:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
         else:
             self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, store))

@@ -6,34 +6,36 @@ import sys
 import pytest
 
 from strongroom_node.server import hardening
+from strongroom_storage import process_memory
 
 pytestmark = pytest.mark.integration
 
 
 def in_child(code):
     """The output of code that changes its own process for good."""
-    command = [sys.executable, "-c", f"from strongroom_node.server import hardening\n{code}"]
+    imports = "from strongroom_node.server import hardening\nfrom strongroom_storage import process_memory"
+    command = [sys.executable, "-c", f"{imports}\n{code}"]
     return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout.strip()
 
 
 def test_nobody_gets_a_dump():
     code = (
-        "import resource, ctypes\nhardening.disable_core_dumps()\n"
+        "import resource, ctypes\nprocess_memory.disable_core_dumps()\n"
         "print(ctypes.CDLL(None).prctl(3, 0, 0, 0, 0), resource.getrlimit(resource.RLIMIT_CORE))"
     )
     assert in_child(code) == "0 (0, 0)"
 
 
 def test_a_limit_is_told_before_anything_is_locked(monkeypatch):
-    monkeypatch.setattr(hardening, "_has_capability", lambda _number: False)
+    monkeypatch.setattr(process_memory, "_has_capability", lambda _number: False)
     monkeypatch.setattr(resource, "getrlimit", lambda _name: (65536, 65536))
-    with pytest.raises(hardening.MemoryLockFailed, match="CAP_IPC_LOCK"):
-        hardening.lock_memory()
+    with pytest.raises(process_memory.MemoryLockFailed, match="CAP_IPC_LOCK"):
+        process_memory.lock_memory()
 
 
 def test_locking_works_or_says_why():
     code = (
-        "try:\n    hardening.lock_memory()\nexcept hardening.MemoryLockFailed as error:\n    print('refused', error)\n"
+        "try:\n    process_memory.lock_memory()\nexcept process_memory.MemoryLockFailed as error:\n    print('refused', error)\n"
         "else:\n    print([l for l in open('/proc/self/status') if l.startswith('VmLck')][0].split()[1] != '0')"
     )
     said = in_child(code)

@@ -19,7 +19,7 @@ from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.seals.static import StaticSeal
-from strongroom_node.server import hardening
+from strongroom_storage import process_memory
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StoreFull
 from strongroom_storage.seal.errors import SealUnavailable
@@ -56,7 +56,7 @@ def shamir(tmp_path_factory):
 @pytest.fixture
 def verify(tmp_path, monkeypatch, capfd):
     """Run the command, and check that it leaks nothing, leaves no file and does not change the snapshot."""
-    monkeypatch.setattr(hardening, "disable_core_dumps", lambda: None)  # it would apply to the test process
+    monkeypatch.setattr(process_memory, "disable_core_dumps", lambda: None)  # it would apply to the test process
     monkeypatch.setattr(socket.socket, "connect", lambda *_: pytest.fail("verification opened a connection"))
     file, config, scratch = tmp_path / "backup.snap", tmp_path / "seal.hcl", tmp_path / "tmp"
     scratch.mkdir()

@@ -13,6 +13,7 @@ from strongroom_node.server import hardening
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.membership import require_own_data
 from strongroom_node.server.plan import get_storage_directory
+from strongroom_storage import process_memory
 from strongroom_storage.memory_file import check_memory_files
 
 FILES_MIN: Final = 4096
@@ -38,8 +39,8 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
         yield failure("machine", text, "Mount /proc, and allow memfd_create in the seccomp filter.")
     if not config.disable_mlock:
         try:
-            hardening.require_lockable_memory()
-        except hardening.MemoryLockFailed as error:
+            process_memory.require_lockable_memory()
+        except process_memory.MemoryLockFailed as error:
             text = f"memory cannot be locked, so keys may be written to swap: {error}"
             yield warning("machine", text, "LimitMEMLOCK=infinity in the unit, IPC_LOCK for a container, or no swap.")
     files = hardening.raise_file_limit() + hardening.FILES_RESERVED
