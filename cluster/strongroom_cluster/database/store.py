@@ -23,7 +23,7 @@ from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.store import StoreFiles
-from strongroom_cluster.tls.certificates import NodeCredentials
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError, StoreCorrupt

@@ -27,7 +27,8 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
-from strongroom_cluster.tls.certificates import TLS_SHUTDOWN_SECONDS, NodeCredentials
+from strongroom_cluster.tls.certificates import TLS_SHUTDOWN_SECONDS
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.tls.rejections import RejectionLog
 
 _log = structlog.get_logger("strongroom.forwarding")

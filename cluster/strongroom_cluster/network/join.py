@@ -28,7 +28,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.membership import MEMBERS_MAX, Members, decode_members, encode_members
 from strongroom_cluster.network.tcp_ports import parse_port
-from strongroom_cluster.tls.certificates import NodeCredentials
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage import codec
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.crypto.entropy import random_bytes

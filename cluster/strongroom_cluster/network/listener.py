@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
-from strongroom_cluster.tls.certificates import NodeCredentials, create_tls_context
+from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
 # Each handshake costs a signature, so more at once would let unauthenticated clients saturate the event loop. The

@@ -17,7 +17,7 @@ from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.network.listener import ClusterListener, LinkFactory
 from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
 from strongroom_cluster.raft.transport import MTLSTransport, TransportReceiver
-from strongroom_cluster.tls.certificates import NodeCredentials
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.tls.rejections import RejectionLog
 
 # How long requests in flight, in either direction, may take to finish when the connections are closed.

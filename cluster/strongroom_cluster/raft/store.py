@@ -54,7 +54,7 @@ from strongroom_cluster.recovery import StoreDirectory, StoreSource
 from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_cluster.snapshots.staging import FileStagedStates, finish_interrupted_restore
 from strongroom_cluster.store import StoreFiles
-from strongroom_cluster.tls.certificates import NodeCredentials
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes

@@ -23,14 +23,8 @@ from strongroom_cluster.raft.messages import (
 )
 from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.timeouts import RaftTimings
-from strongroom_cluster.tls.certificates import (
-    TLS_SHUTDOWN_SECONDS,
-    CertificateInvalid,
-    NodeCredentials,
-    create_tls_context,
-    identify_peer,
-    is_trusted,
-)
+from strongroom_cluster.tls.certificates import TLS_SHUTDOWN_SECONDS, CertificateInvalid, identify_peer, is_trusted
+from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
 # Negotiated through ALPN, so that several protocols and versions can share the cluster port.

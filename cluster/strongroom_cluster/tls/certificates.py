@@ -6,7 +6,7 @@ and never writes them to disk. Keys are ECDSA P-256, which every TLS 1.3 impleme
 
 import datetime as dt
 import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.memory_file import expose_as_file
 
 CA_VALIDITY_DAYS: Final = 3650
 NODE_VALIDITY_DAYS: Final = 30
@@ -39,15 +39,6 @@ class ClusterCA:
 
     certificate: bytes  # PEM
     key: SecretBytes = field(repr=False)  # PEM, PKCS #8
-
-
-@dataclass(frozen=True, slots=True)
-class NodeCredentials:
-    """A node's certificate and key, and the CAs that it trusts: one, or two during a rotation."""
-
-    certificate: bytes
-    key: SecretBytes = field(repr=False)
-    trusted: bytes = b""
 
 
 def generate_ca(now: float) -> ClusterCA:
@@ -115,36 +106,6 @@ def is_renewal_due(credentials: NodeCredentials, now: float) -> bool:
     certificate = x509.load_pem_x509_certificate(credentials.certificate)
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     return not begin <= _to_datetime(now) < begin + (end - begin) / 2
-
-
-def create_tls_context(
-    credentials: NodeCredentials, *, is_server: bool, protocols: Sequence[str] = ()
-) -> ssl.SSLContext:
-    """Create a mutual TLS 1.3 context that trusts only the cluster's CA.
-
-    `identify_peer` checks names instead of the TLS library, because a node ID need not be a hostname. `protocols` are
-    offered through ALPN (RFC 7301).
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_REQUIRED
-    context.verify_flags |= ssl.VERIFY_X509_STRICT
-    context.set_alpn_protocols(list(protocols))
-    if is_server:
-        context.num_tickets = 0  # connections last for days; a ticket would only outlive a certificate
-    context.load_verify_locations(cadata=credentials.trusted.decode("ascii"))
-    load_chain(context, credentials.certificate, credentials.key)
-    return context
-
-
-def load_chain(context: ssl.SSLContext, certificate: bytes, key: SecretBytes) -> None:
-    """Load a PEM certificate and its key without writing the key to disk.
-
-    Raises OSError if they are not a matching certificate and key.
-    """
-    with expose_as_file(certificate + b"\n" + key.reveal()) as path:
-        context.load_cert_chain(path)
 
 
 def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:

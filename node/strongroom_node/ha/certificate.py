@@ -2,7 +2,8 @@
 
 from collections.abc import Callable
 
-from strongroom_cluster.tls.certificates import NodeCredentials, is_renewal_due
+from strongroom_cluster.tls.certificates import is_renewal_due
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 
 

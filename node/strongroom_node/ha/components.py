@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from strongroom_cluster.port import ClusterLog, ClusterStore
-from strongroom_cluster.tls.certificates import NodeCredentials
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.traces import RequestTraces
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster_ca import ClusterCAStore

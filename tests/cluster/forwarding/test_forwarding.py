@@ -22,7 +22,8 @@ from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.network import listener
 from strongroom_cluster.network.listener import ClusterListener
-from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
+from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
 AUTHORITY = generate_ca(time.time())

@@ -23,7 +23,8 @@ from strongroom_cluster.network.join import (
     validate_address,
     validate_node_id,
 )
-from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
+from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_storage.crypto.secret import SecretBytes
 
 KEY = SecretBytes(bytes(range(32)))

@@ -16,6 +16,7 @@ from strongroom_cluster.membership import Members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.tls import certificates
+from strongroom_cluster.tls.credentials import NodeCredentials
 
 # All nodes share one thread here, and the machine with other tests: short timeouts would change leaders for no reason.
 TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_seconds_max=0.6, tick_seconds=0.01)
@@ -50,7 +51,7 @@ class Cluster:
         await store.enter(self.credentials(name))
         return store
 
-    def credentials(self, name: str) -> certificates.NodeCredentials:
+    def credentials(self, name: str) -> NodeCredentials:
         return certificates.issue_node_certificate(self.authority, name, time.time())
 
     async def kill(self, name: str) -> None:

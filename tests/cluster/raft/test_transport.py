@@ -22,7 +22,8 @@ from strongroom_cluster.raft import transport
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import GREETING, PROTOCOLS, MTLSTransport
 from strongroom_cluster.tls import certificates
-from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
+from strongroom_cluster.tls.credentials import create_tls_context
 
 AUTHORITY = generate_ca(time.time())
 

@@ -10,7 +10,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
-from strongroom_cluster.tls.certificates import create_tls_context
+from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_node.ha.cluster_ca import (
     ROTATION_INTERVAL_SECONDS,
     TRUST_DELAY_SECONDS,
