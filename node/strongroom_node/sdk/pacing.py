@@ -7,6 +7,7 @@ Storage may change between two slices, so a listed record can be gone. Never use
 """
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Iterable
 from typing import Any, Final, TypeVar
 
@@ -17,6 +18,9 @@ T = TypeVar("T")
 SLICE_RECORDS: Final = 100
 """Reading, decoding and describing a record takes 10 to 30 us, so a slice takes at most 3 ms."""
 
+SLICE_SECONDS: Final = 0.003
+"""A slice also ends after this time, because a caller's policies decide how long an ACL check takes."""
+
 KEY_COST: Final = 0.01
 """The cost of counting one key, relative to that of a record."""
 
@@ -25,17 +29,24 @@ PLAIN_RECORDS_MAX: Final = 1000
 
 
 class Pacer:
-    """Counts work, in records, and yields to the event loop after each slice."""
+    """Yields to the event loop after each slice of work, which ends by elapsed time or by its count of records."""
 
     def __init__(self) -> None:
         self._records = 0.0
+        self._deadline = time.perf_counter() + SLICE_SECONDS
+
+    @property
+    def is_due(self) -> bool:
+        """Return whether the slice has ended. Synchronous code uses this to return to a caller that can yield."""
+        return self._records >= SLICE_RECORDS or time.perf_counter() >= self._deadline
 
     async def add_work(self, records: float = 1.0) -> None:
-        """Count work that has been done, and let other tasks run if it completes a slice."""
+        """Count work that has been done, and let other tasks run if the slice has ended."""
         self._records += records
-        if self._records >= SLICE_RECORDS:
-            self._records = 0.0
+        if self.is_due:
             await asyncio.sleep(0)
+            self._records = 0.0
+            self._deadline = time.perf_counter() + SLICE_SECONDS
 
 
 async def pace(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:

@@ -1,12 +1,12 @@
 """`sys/capabilities*`: a token's capabilities on a path."""
 
-import asyncio
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.core.components import Components
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
+from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -16,10 +16,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 PATHS_MAX = 1000
-"""Maximum paths per request. A lookup takes microseconds, or half a millisecond with hundreds of wildcard rules."""
-
-PATHS_PER_SLICE = 32
-"""Paths looked up between yields to the event loop."""
+"""Maximum paths per request."""
 
 
 async def read_token_capabilities(engine: "SystemEngine", request: Request) -> Response:
@@ -62,15 +59,13 @@ def _parse_paths(request: Request) -> list[str]:
 async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
     descendants = engine.parts.descendants
     data: dict[str, Any] = {}
-    for number, path in enumerate(paths, 1):
+    async for path in pace(paths):
         namespace_id, relative = descendants.locate(path.removeprefix("/"))
         with descendants.keep_open(namespace_id) as parts:
             resolver = parts.acl_resolver
             identity = resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
             acl = await resolver.load_acl(entry, identity)
             data[path] = _look_up_capabilities(parts, acl, relative)
-        if number % PATHS_PER_SLICE == 0 or parts is not engine.parts:  # opening a namespace takes longer
-            await asyncio.sleep(0)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
     return Response(data=data, flat=True)
