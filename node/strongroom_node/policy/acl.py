@@ -167,10 +167,7 @@ class ACL:
         return self.is_root or self._shared.may_grant_below(prefix) or self._own.may_grant_below(prefix)
 
     def describe_resultant(self, namespace_path: str = "") -> dict[str, Any]:
-        """Return the data of sys/internal/ui/resultant-acl, with paths from the root namespace.
-
-        As in Vault, segment rules are omitted.
-        """
+        """Return the data of sys/internal/ui/resultant-acl, with paths from the root namespace."""
         if self.is_root:
             return {"root": True}
         (exact, globs), (own_exact, own_globs) = self._shared.describe(), self._own.describe()

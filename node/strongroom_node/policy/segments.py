@@ -1,10 +1,12 @@
-"""A trie of the rules with `+`, which matches exactly one path segment, even an empty one.
+"""An index of the rules with `+`, which matches exactly one path segment, even an empty one.
 
-A lookup walks the path once, regardless of the number of rules, and visits only the branches that match.
+A set of rules is an integer with one bit for each rule. A lookup intersects one set for each segment of the path, so
+its cost does not depend on how many rules match. A trie would visit every matching branch, of which there can be
+thousands.
 """
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from strongroom_node.policy.permission import Permission
 
@@ -19,98 +21,151 @@ Entry: TypeAlias = tuple[Priority, Permission]
 EXACT: Final[Priority] = (1 << 62, True, 0, 0, b"")
 """The priority of a rule without wildcards."""
 
+BLOCK_RULES: Final = 4096
+"""Rules that are indexed together. Each distinct segment stores a set, so one block would need quadratic memory."""
 
-class _Node:
-    """A trie node. `tails` holds the rules that end in `*` here, keyed by the segment prefix before the `*`."""
+_LEVEL_BYTES: Final = 300
+_SEGMENT_BYTES: Final = 200
+"""The measured memory of one `_Level`, and of one of its dictionary entries without its set."""
 
-    __slots__ = ("any", "grants", "here", "lengths", "next", "tails")
+
+class _Rule(NamedTuple):
+    entry: Entry
+    segments: list[str]
+    tail: str | None
+    """For a rule that ends in `*`: the start of the segment that follows `segments`."""
+
+
+class _Level:
+    """The sets of rules by what they require of the segment at one position."""
+
+    __slots__ = ("any", "ended", "literals", "named", "tail_lengths", "tails")
 
     def __init__(self) -> None:
-        self.next: dict[str, _Node] = {}
-        self.any: _Node | None = None
-        self.here: Entry | None = None
-        self.tails: dict[str, Entry] = {}
-        self.lengths: tuple[int, ...] = ()
-        self.grants = False
-        """Whether any rule at or below this node grants a capability."""
+        self.literals: dict[str, int] = {}
+        self.any = 0
+        self.tails: dict[str, int] = {}
+        self.tail_lengths: tuple[int, ...] = ()
+        self.ended = 0
+        """The rules that require the path to end before this position."""
+        self.named = 0
+        """The rules that distinguish between segments here."""
 
-    def match_tails(self, part: str) -> list[Entry]:
-        """Return the rules ending in `*` that match a path whose next segment is `part`."""
-        matches = (self.tails.get(part[:length]) for length in self.lengths if length <= len(part))
-        return [entry for entry in matches if entry is not None]
+    def match_tails(self, segment: str) -> int:
+        """Return the rules whose `*` matches a path from this segment on."""
+        rules = 0
+        for length in self.tail_lengths:
+            if length > len(segment):
+                break
+            rules |= self.tails.get(segment[:length], 0)
+        return rules
+
+    def estimate_bytes(self) -> int:
+        sets = (*self.literals.values(), *self.tails.values(), self.any, self.named)
+        return _LEVEL_BYTES + _SEGMENT_BYTES * (len(sets) - 2) + sum(map(int.bit_length, sets)) // 7
+
+
+class _Block:
+    """Up to `BLOCK_RULES` rules. A higher bit stands for a higher priority."""
+
+    __slots__ = ("_all", "_entries", "_granting", "levels")
+
+    def __init__(self, rules: list[_Rule]) -> None:
+        rules = sorted(rules, key=lambda rule: rule.entry[0])
+        self._entries = [rule.entry for rule in rules]
+        self._all = (1 << len(rules)) - 1
+        self._granting = 0
+        self.levels = [_Level() for _ in range(max(len(rule.segments) for rule in rules) + 1)]
+        for number, rule in enumerate(rules):
+            self._add_rule(rule, 1 << number)
+        for level in self.levels:
+            if level.tails:
+                level.tail_lengths = tuple(sorted({len(tail) for tail in level.tails}))
+
+    def _add_rule(self, rule: _Rule, bit: int) -> None:
+        if rule.entry[1].grants:
+            self._granting |= bit
+        for level, segment in zip(self.levels, rule.segments, strict=False):
+            if segment == "+":
+                level.any |= bit
+            else:
+                level.literals[segment] = level.literals.get(segment, 0) | bit
+                level.named |= bit
+        last = self.levels[len(rule.segments)]
+        if rule.tail is None:
+            last.ended |= bit
+        else:
+            last.tails[rule.tail] = last.tails.get(rule.tail, 0) | bit
+            last.named |= bit if rule.tail else 0
+
+    def _follow(self, segments: list[str]) -> tuple[int, int]:
+        """Return the rules that match all segments one by one, and those whose `*` has matched on the way."""
+        alive = self._all
+        matched = 0
+        for level, segment in zip(self.levels, segments, strict=False):  # no rule is alive after the last level
+            if level.tails:
+                matched |= alive & level.match_tails(segment)
+            alive &= level.any | level.literals.get(segment, 0)
+            if not alive:
+                break
+        return alive, matched
+
+    def match(self, segments: list[str]) -> Entry | None:
+        alive, matched = self._follow(segments)
+        if alive:
+            matched |= alive & self.levels[len(segments)].ended
+        return self._entries[matched.bit_length() - 1] if matched else None
+
+    def is_uniform(self, segments: list[str]) -> bool:
+        alive, _ = self._follow(segments)
+        return not alive or not alive & self.levels[len(segments)].named
+
+    def grants_below(self, segments: list[str]) -> bool:
+        alive, matched = self._follow(segments)
+        return bool((alive | matched) & self._granting)
 
 
 class SegmentRules:
     """All segment rules of a table, by their written pattern."""
 
-    __slots__ = ("_root",)
+    __slots__ = ("_blocks", "_first_segments", "size_bytes")
 
-    def __init__(self, rules: Mapping[str, Permission]) -> None:
-        self._root = _Node()
-        for pattern, permission in rules.items():
-            self._add_rule(pattern, permission)
-
-    def __bool__(self) -> bool:
-        """Return whether there are any rules."""
-        return bool(self._root.next) or self._root.any is not None
-
-    def _add_rule(self, pattern: str, permission: Permission) -> None:
-        is_prefix = pattern.endswith("*")
-        parts = (pattern[:-1] if is_prefix else pattern).split("/")
-        encoded = "/".join(parts).encode()
-        priority = encoded.find(b"+"), not is_prefix, -parts.count("+"), len(encoded), encoded
-        node, grants = self._root, bool(permission.grants)
-        for part in parts[:-1] if is_prefix else parts:
-            node.grants |= grants
-            if part == "+":
-                node.any = node.any or _Node()
-                node = node.any
-            else:
-                node = node.next.setdefault(part, _Node())
-        node.grants |= grants
-        if is_prefix:
-            node.tails[parts[-1]] = (priority, permission)
-            node.lengths = tuple(sorted({len(tail) for tail in node.tails}))
-        else:
-            node.here = (priority, permission)
+    def __init__(self, permissions: Mapping[str, Permission]) -> None:
+        # Rules of similar length share a block, so that a few long rules do not make every block deep.
+        rules = sorted(map(_split_rule, permissions, permissions.values()), key=lambda rule: len(rule.segments))
+        self._blocks = [_Block(rules[start : start + BLOCK_RULES]) for start in range(0, len(rules), BLOCK_RULES)]
+        first_segments = {rule.segments[0] for rule in rules}
+        self._first_segments = None if "+" in first_segments else first_segments
+        self.size_bytes = sum(level.estimate_bytes() for block in self._blocks for level in block.levels)
 
     def match(self, path: str) -> Entry | None:
         """Return the matching rule with the highest priority."""
-        root = self._root
-        if root.any is None and path.partition("/")[0] not in root.next:
+        if self._first_segments is not None and path.partition("/")[0] not in self._first_segments:
             return None
-        matches: list[Entry] = []
-        nodes = [root]
-        for part in path.split("/"):
-            matches += [entry for node in nodes if node.tails for entry in node.match_tails(part)]
-            nodes = _follow_segment(nodes, part)
-            if not nodes:
-                break
-        matches += [node.here for node in nodes if node.here is not None]
-        return max(matches, key=_get_priority, default=None)
+        segments = path.split("/")
+        best = None
+        for block in self._blocks:
+            entry = block.match(segments)
+            if entry is not None and (best is None or entry[0] > best[0]):
+                best = entry
+        return best
 
     def is_uniform(self, folder: str) -> bool:
         """Return whether every name directly in a folder matches the same rules."""
-        nodes = [self._root]
-        for part in folder.split("/")[:-1]:
-            nodes = _follow_segment(nodes, part)
-        return not any(node.next or any(node.tails) for node in nodes)
+        segments = folder.split("/")[:-1]
+        return all(block.is_uniform(segments) for block in self._blocks)
 
     def grants_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
-        nodes = [self._root]
-        for part in prefix.rstrip("/").split("/"):
-            if any(entry[1].grants for node in nodes if node.tails for entry in node.match_tails(part)):
-                return True
-            nodes = _follow_segment(nodes, part)
-        return any(node.grants for node in nodes)
+        segments = prefix.rstrip("/").split("/")
+        return any(block.grants_below(segments) for block in self._blocks)
 
 
-def _follow_segment(nodes: list[_Node], part: str) -> list[_Node]:
-    """Return the child nodes that match the next segment."""
-    named = [node.next[part] for node in nodes if part in node.next]
-    return named + [node.any for node in nodes if node.any is not None]
-
-
-def _get_priority(entry: Entry) -> Priority:
-    return entry[0]
+def _split_rule(pattern: str, permission: Permission) -> _Rule:
+    is_prefix = pattern.endswith("*")
+    text = pattern.removesuffix("*")
+    segments = text.split("/")
+    encoded = text.encode()
+    priority = encoded.find(b"+"), not is_prefix, -segments.count("+"), len(encoded), encoded
+    tail = segments.pop() if is_prefix else None
+    return _Rule((priority, permission), segments, tail)

@@ -54,8 +54,7 @@ class RuleTable:
         prefixes: dict[str, Permission] = {}
         segments: dict[str, Permission] = {}
         for path, permission in self._patterns.items():
-            # As in Vault, a segment that merely starts with `+` also makes this a segment rule, but matches literally.
-            if path == "+" or "/+" in path or path.startswith("+/"):
+            if _is_segment_pattern(path):
                 segments[path] = permission
             elif path.endswith("*"):
                 prefixes[path[:-1]] = permission
@@ -129,12 +128,21 @@ class RuleTable:
         return bool(folder and folder.grants) or self.grants_below(prefix)
 
     def describe(self) -> tuple[dict[str, Any], dict[str, Any]]:
-        """Format the exact and prefix rules for sys/internal/ui/resultant-acl."""
-        globs = zip(self._prefixes, self._entries, strict=True)
+        """Format the exact and the wildcard rules for sys/internal/ui/resultant-acl.
+
+        As in Vault, a prefix rule loses its `*`, and a segment rule keeps it.
+        """
+        globs = {path: entry[1] for path, entry in zip(self._prefixes, self._entries, strict=True)}
+        globs |= {path: permission for path, permission in self._patterns.items() if _is_segment_pattern(path)}
         return (
             {path: self.exact[path].describe() for path in self._exact_paths},
-            {path: permission.describe() for path, (_, permission) in globs},
+            {path: globs[path].describe() for path in sorted(globs)},
         )
+
+
+def _is_segment_pattern(path: str) -> bool:
+    """As in Vault, a segment that merely starts with `+` also makes this a segment rule, but matches literally."""
+    return path == "+" or "/+" in path or path.startswith("+/")
 
 
 def _build_prefix_entry(path: str, permission: Permission) -> Entry:

@@ -1,4 +1,5 @@
 import gc
+import itertools
 import sys
 
 import pytest
@@ -6,7 +7,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from support.acl_oracle import oracle_capabilities
 
-from strongroom_node.policy import capability
+from strongroom_node.policy import capability, segments
 from strongroom_node.policy.acl import PolicySet, compile_policies
 from strongroom_node.policy.builtin import BUILTIN_TEXTS
 from strongroom_node.policy.parse import parse_policy
@@ -248,11 +249,18 @@ def test_expired_rules_are_gone_and_the_next_end_is_told():
 
 
 def test_resultant_acl():
-    acl = acl_of(rule("mira/x", "read", "list") + rule("mira/g/*", "create") + rule("no", "deny") + rule("+/a", "read"))
+    """Vault 2.0.1 returns the same."""
+    plus = rule("+/a", "read") + rule("apps/+/shop/*", "list") + rule("a/+b", "deny")
+    acl = acl_of(rule("mira/x", "read", "list") + rule("mira/g/*", "create") + rule("no", "deny") + plus)
     assert acl.describe_resultant() == {
         "root": False,
         "exact_paths": {"mira/x": {"capabilities": ["list", "read"]}, "no": {"capabilities": ["deny"]}},
-        "glob_paths": {"mira/g/": {"capabilities": ["create"]}},
+        "glob_paths": {
+            "mira/g/": {"capabilities": ["create"]},
+            "+/a": {"capabilities": ["read"]},
+            "apps/+/shop/*": {"capabilities": ["list"]},
+            "a/+b": {"capabilities": ["deny"]},
+        },
     }
 
 
@@ -306,6 +314,29 @@ def test_a_request_costs_the_same_however_many_rules_there_are():
     few, many = (acl_of("".join(rule(f"+/team{n}/+/x", "read") for n in range(number))) for number in (3, 3000))
     for path in ("kv/team2/a/x", "kv/other/a/x", "kv/team2/a/b/c/d"):
         assert steps(lambda: many.check(Operation.READ, path)) == steps(lambda: few.check(Operation.READ, path))
+
+
+def test_check_costs_the_same_however_many_rules_match():
+    def count_steps(limit):
+        patterns = ["kv/" + "/".join(parts) + "/+" for parts in itertools.product("a+", repeat=9)][:limit]
+        acl = compile_policies([Policy("p", tuple(PathRule(pattern, capability.READ) for pattern in patterns))])
+        folder = "kv/" + "a/" * 9
+        assert acl.find_permission(Operation.READ, folder + "x").pattern == folder + "+"
+        return steps(lambda: (acl.capabilities(folder + "x"), acl.is_uniform(folder), acl.may_grant_below(folder)))
+
+    assert count_steps(512) == count_steps(2)
+
+
+@given(st.lists(st.tuples(PATTERN, NAMES), max_size=8), PATH)
+def test_result_does_not_depend_on_how_segment_rules_are_split_into_blocks(rules, path):
+    def decide():
+        acl = acl_of(*(rule(pattern, *names) for pattern, names in rules))
+        return acl.capabilities(path), acl.is_uniform(path + "/"), acl.has_mount_access(path + "/")
+
+    expected = decide()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(segments, "BLOCK_RULES", 2)
+        assert decide() == expected
 
 
 @pytest.mark.integration
