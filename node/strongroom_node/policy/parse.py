@@ -15,7 +15,12 @@ from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import format_multierror
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
-_IGNORED_KEYS: Final = ("mfa_methods", "control_group")
+_UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
+"""Restrictions that are not implemented. A rule with one becomes a deny rule.
+
+Vault applies them to all rules with the same pattern. If the rule were merely dropped, such a rule from another policy,
+or a broader pattern, would grant the access without the restriction.
+"""
 _COMMON_KEYS: Final = frozenset({"capabilities"})
 """The only key of most rules, which lets the parser skip parameters, TTLs and limits."""
 _PATH_KEYS: Final = frozenset(
@@ -31,7 +36,7 @@ _PATH_KEYS: Final = frozenset(
         "pagination_limit",
         "expiration",
         "subscribe_event_types",  # restricts event subscriptions, which are not supported
-        *_IGNORED_KEYS,
+        *_UNENFORCED_KEYS,
     }
 )
 
@@ -61,13 +66,13 @@ def parse_policy(name: str, text: str) -> Policy:
         tree = hcl.parse(text)
         _check_keys(tree, _TOP_KEYS)
         _parse_string(tree.find("name"), "name")
-        rules: list[PathRule] = []
-        warnings: list[str] = []
-        for path, body, line in _iter_path_blocks(tree):
-            names = {item.name for item in body.items}
-            rules.append(_parse_rule(path, body, names, line))
-            warnings += [f"path {_quote_string(path)}: {key} has no effect" for key in _IGNORED_KEYS if key in names]
-        return Policy(name, tuple(rules), text, tuple(warnings))
+        rules = tuple(_parse_rule(path, body, line) for path, body, line in _iter_path_blocks(tree))
+        warnings = tuple(
+            f"path {_quote_string(rule.path)}: {rule.unenforced} is not supported, so this rule denies all access"
+            for rule in rules
+            if rule.unenforced
+        )
+        return Policy(name, rules, text, warnings)
     except hcl.HCLError as error:
         raise PolicyInvalid(f"{error}{error.hint}") from None
     except _ParseError as error:
@@ -100,7 +105,8 @@ def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectVa
         yield block.labels[0] if block.labels else "path", block.body, block.position.line
 
 
-def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str], line: int) -> PathRule:
+def _parse_rule(written: str, body: hcl.ObjectValue, line: int) -> PathRule:
+    names = {item.name for item in body.items}
     try:
         check_template(written)
     except TemplateInvalid as error:
@@ -132,7 +138,17 @@ def _parse_rule(written: str, body: hcl.ObjectValue, names: set[str], line: int)
         raise _ParseError(f"path {_quote_string(written)}: {error}") from None
     if 0 < rule.max_wrapping_ttl < rule.min_wrapping_ttl:
         raise _ParseError("max_wrapping_ttl cannot be less than min_wrapping_ttl")
+    for key in _UNENFORCED_KEYS:
+        if not all(_is_empty(item.value) for item in body.named(key)):
+            return PathRule(path, capability.DENY, expires=rule.expires, line=line, unenforced=key)
     return rule
+
+
+def _is_empty(value: hcl.Value) -> bool:
+    """Return whether a value is `[]` or `null`, as generated policies write a restriction that is not set."""
+    if isinstance(value, hcl.Literal):
+        return value.kind is hcl.Kind.NULL
+    return isinstance(value, hcl.ListValue) and not value.items
 
 
 def _parse_capabilities(body: hcl.ObjectValue) -> int:

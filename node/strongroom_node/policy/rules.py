@@ -29,6 +29,8 @@ class PathRule:
     """Unix time at which the rule expires; 0 for never."""
     line: int = field(default=0, compare=False)
     """The line of the policy on which the block starts."""
+    unenforced: str = ""
+    """The key of an unsupported restriction, such as `control_group`, that has turned the block into a deny rule."""
 
     @property
     def is_templated(self) -> bool:
@@ -44,4 +46,4 @@ class Policy:
     rules: tuple[PathRule, ...]
     text: str = field(default="", repr=False)
     warnings: tuple[str, ...] = ()
-    """Warnings for the policy's author about keys that are accepted but have no effect."""
+    """Warnings for the policy's author about rules that do not mean what they do in Vault."""

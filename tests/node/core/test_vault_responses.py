@@ -68,4 +68,4 @@ async def test_absolute_exempt_paths_are_not_rate_limited_and_other_groupings_ar
 async def test_a_policy_key_without_effect_causes_a_warning(node):
     rule = 'path "secret/*" { capabilities = ["read"]\n mfa_methods = ["phone"] }'
     response = await node.ask("update", "sys/policies/acl/mfa", policy=rule)
-    assert response.warnings == ['path "secret/*": mfa_methods has no effect']
+    assert response.warnings == ['path "secret/*": mfa_methods is not supported, so this rule denies all access']

@@ -117,7 +117,7 @@ def test_json_rules_may_hold_nothing_but_objects():
 
 def test_what_has_no_effect_is_said():
     policy = parse_policy("p", 'path "x" { capabilities = ["read"] mfa_methods = ["a"] }')
-    assert policy.warnings == ('path "x": mfa_methods has no effect',)
+    assert policy.warnings == ('path "x": mfa_methods is not supported, so this rule denies all access',)
 
 
 def test_base64_texts_are_decoded_and_others_left():

@@ -1,0 +1,71 @@
+"""A rule with a restriction that is not implemented grants nothing, and no other rule grants in its place."""
+
+import json
+
+import pytest
+from support.node import running_node
+
+from strongroom_node.policy.acl import compile_policies
+from strongroom_node.policy.parse import parse_policy
+from strongroom_node.sdk.errors import PermissionDenied
+
+FACTOR = 'factor "ops" { identity { group_names = ["ops"]\n approvals = 2 } }'
+RESTRICTIONS = [f"control_group = {{ {FACTOR} }}", f"control_group {{ {FACTOR} }}", 'mfa_methods = ["phone"]']
+
+
+def build_rule(path, extra=""):
+    return f'path "{path}" {{ capabilities = ["read"]\n {extra} }}\n'
+
+
+def compile_texts(*texts, now=0.0):
+    return compile_policies([parse_policy(f"p{number}", text) for number, text in enumerate(texts)], now)
+
+
+@pytest.mark.parametrize("restriction", RESTRICTIONS)
+@pytest.mark.parametrize("other", ["unrelated", "kv/x", "kv/*", "+/x"])
+def test_restricted_path_is_denied_despite_an_equal_or_broader_rule(restriction, other):
+    texts = [build_rule("kv/x", restriction), build_rule(other)]
+    assert compile_texts(*texts).capabilities("kv/x") == ["deny"]
+    assert compile_texts(*reversed(texts)).capabilities("kv/x") == ["deny"]
+
+
+def test_more_specific_rule_still_grants():
+    acl = compile_texts(build_rule("kv/*", RESTRICTIONS[0]), build_rule("kv/x"))
+    assert (acl.capabilities("kv/x"), acl.capabilities("kv/y")) == (["read"], ["deny"])
+
+
+def test_restricted_rule_stops_denying_when_it_expires():
+    texts = [build_rule("kv/x", RESTRICTIONS[2] + '\n expiration = "100"'), build_rule("kv/*")]
+    assert [compile_texts(*texts, now=now).capabilities("kv/x") for now in (99, 100)] == [["deny"], ["read"]]
+
+
+@pytest.mark.parametrize(
+    ("restriction", "expected"),
+    [
+        ({"mfa_methods": []}, "read"),
+        ({"mfa_methods": None, "control_group": None}, "read"),
+        ({"mfa_methods": ["phone"]}, "deny"),
+        ({"control_group": {"factor": {"ops": {"identity": {"approvals": 1}}}}}, "deny"),
+        ({"control_group": [{"factor": [{"ops": [{"identity": [{"approvals": 1}]}]}]}]}, "deny"),
+    ],
+)
+def test_only_a_restriction_that_is_set_denies_in_json(restriction, expected):
+    policy = parse_policy("p", json.dumps({"path": {"kv/x": {"capabilities": ["read"], **restriction}}}))
+    assert compile_policies([policy]).capabilities("kv/x") == [expected]
+    assert bool(policy.warnings) == (expected == "deny")
+
+
+async def test_write_warns_and_explanation_names_the_restriction():
+    async with running_node() as node:
+        text = build_rule("secret/data/x", RESTRICTIONS[0]) + build_rule("secret/*")
+        written = await node.ask("update", "sys/policies/acl/gated", policy=text)
+        await node.ask("update", "secret/data/x", data={"k": "v"})
+        denial = await node.refusal("read", "secret/data/x", await node.token("gated"))
+        query = {"path": "secret/data/x", "operation": "read", "policies": ["gated"]}
+        explanation = (await node.ask("update", "sys/explain", "root", query)).data
+    assert written.warnings == ['path "secret/data/x": control_group is not supported, so this rule denies all access']
+    assert isinstance(denial, PermissionDenied)
+    assert explanation["summary"] == (
+        'Denied by policy "gated", line 1: control_group is not supported, so the rule denies all access.'
+    )
+    assert not explanation["suggested_rule"]
