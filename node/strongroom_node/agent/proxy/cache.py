@@ -27,6 +27,8 @@ class ResponseCache:
         for a random value or a signature therefore still get one each.
         """
         key = request.compute_key()
+        if self._leases is not None:
+            await self._leases.check_creator(key)
         if (finished := self._in_flight.get(key)) is not None:
             await finished.wait()
             return self._look_up(key, request) or await self._fetch(key, request, send)

@@ -91,6 +91,12 @@ class LeaseCache:
         if previous not in ("", token):
             self.evict(Eviction("token", previous))
 
+    async def check_creator(self, key: str) -> None:
+        """Look up the creator of a cached orphan. Nothing else would reveal that it has expired or was revoked."""
+        record = entry.record if (entry := self._entries.get(key)) else None
+        if record is not None and record.creator and not record.owner:
+            await self._watchers.check_token(record.creator, record.namespace)
+
     def look_up(self, key: str) -> Response | None:
         """Return the cached response for a request's key, or None."""
         if (entry := self._entries.get(key)) is None:
@@ -116,6 +122,8 @@ class LeaseCache:
         if record is not None and not any(
             record.matches(each) or each.value == record.owner != "" for each in evictions
         ):
+            if any(each.value == record.creator != "" for each in evictions):
+                record.withdraw()
             self._add(record)
         return response
 
@@ -126,10 +134,13 @@ class LeaseCache:
         records = [record for record in self.list_records() if record.matches(eviction)]
         if eviction.kind == "token" and eviction.value:
             for record in self.list_records():
+                if record.creator == eviction.value:
+                    record.withdraw()
                 if record.owner == eviction.value and record.token and eviction.keeps_children:
                     record.owner = ""
                 elif record.owner == eviction.value:
                     records.append(record)
+            self._entries = {entry.record.key: entry for entry in self._entries.values()}
         self._remove(records)
 
     def _add(self, record: LeaseRecord) -> None:

@@ -31,6 +31,12 @@ class LeaseRecord:
     cached_at: float
     renewed_at: float
     """Both times are Unix times."""
+    creator: str = ""
+    """The token that created this token. It may get the response again only while it is valid, even for an orphan."""
+
+    def withdraw(self) -> None:
+        """Take a key that no request has. The token is then still renewed for its holder, but no longer served."""
+        self.key, self.creator = f"withdrawn/{self.key}/{self.token}", ""
 
     def matches(self, eviction: Eviction) -> bool:
         """Return whether an eviction selects this record itself, rather than through its owner."""
@@ -87,6 +93,8 @@ def build_record(key: str, request: ProxyRequest, response: Response, unix_time:
     ):
         return None
     record.token, record.accessor, record.ttl_seconds = str(auth["client_token"]), str(auth.get("accessor") or ""), ttl
+    if "/auth/token/create" in request.path:
+        record.creator = request.token
     if auth.get("orphan") is True:
         record.owner = ""
     return record if ttl > 0 else None

@@ -56,7 +56,7 @@ async def list_hits(proxy):
         (("PUT", "team/auth/token/revoke", {"token": "child"}), {"parent", "lease"}),
         (("PUT", "auth/token/revoke-self", None, "child"), {"parent", "lease"}),
         (("PUT", "auth/token/revoke-accessor", {"accessor": "parent-a"}), set()),
-        (("PUT", "auth/token/revoke-orphan", {"token": "parent"}), {"child", "child's lease"}),
+        (("PUT", "auth/token/revoke-orphan", {"token": "parent"}), {"child's lease"}),
         (("PUT", "sys/leases/revoke", {"lease_id": "db/creds/a/child"}), {"parent", "lease", "child"}),
         (("PUT", "sys/revoke/db/creds/a/child"), {"parent", "lease", "child"}),
         (("PUT", "sys/leases/revoke-prefix/db/"), {"parent", "child"}),
@@ -184,3 +184,20 @@ async def test_revocations_at_the_server_evict_too(app, rabbit):
         app.write("auth/token/revoke", token=token)
         assert (await proxy.get("sys/mounts", token)).status == 403
         assert get_token(await proxy.log_in(app)) != token
+
+
+@pytest.mark.parametrize("revocation", ["token", "accessor", "at the server", "revoke-orphan"])
+async def test_orphan_is_not_served_to_its_revoked_creator(app, revocation):
+    creator = app.root.call("PUT", "auth/token/create", {"ttl": "1h"}).json()["auth"]
+    create = "PUT", "auth/token/create-orphan", {"policies": ["default"], "ttl": "1h"}, creator["client_token"]
+    async with running_proxy(app, CACHE) as proxy:
+        orphan = get_token(await proxy.call(*create))
+        assert get_token(await proxy.call(*create)) == orphan
+        if revocation == "at the server":
+            app.write("auth/token/revoke", token=creator["client_token"])
+        else:
+            path = {"token": "revoke", "accessor": "revoke-accessor"}.get(revocation, revocation)
+            body = {"token": creator["client_token"], "accessor": creator["accessor"]}
+            assert (await proxy.call("PUT", f"auth/token/{path}", body, app.root_token)).status < 300
+        assert (await proxy.call(*create)).status == 403
+        assert (await proxy.get("auth/token/lookup-self", orphan)).status == 200
