@@ -7,6 +7,7 @@ from typing import Any
 from strongroom_node.agent.config.blocks import decode_fields, find_block, list_blocks, read_type
 from strongroom_node.agent.config.methods import METHODS, explain_unsupported
 from strongroom_node.agent.config.schema import AutoAuthConfig, MethodConfig, SinkConfig, SinkFile
+from strongroom_node.agent.config.values import warn_about_file_mode
 from strongroom_node.config.decode import decode_block
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
@@ -81,6 +82,7 @@ def _decode_sink(block: Block, report: NoticeCollector, environ: Mapping[str, st
     file_fields: dict[str, Any] = {}
     for config in list_blocks(block.body, "config"):
         file_fields |= decode_fields(SinkFile, config.body, report)
+        warn_about_file_mode(config.body, "mode", report)
     sink = SinkConfig(**fields, file=SinkFile(**file_fields), place=report.locate(block.position))
     if sink.aad_env_var:
         sink = replace(sink, aad=environ.get(sink.aad_env_var, ""))

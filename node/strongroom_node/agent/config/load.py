@@ -1,6 +1,6 @@
 """Loading of an `AgentConfig`: decode each file, merge the files in order, apply the environment, then validate."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -62,6 +62,8 @@ class _Merger:
         self._fields: dict[str, Any] = {}
         self._places: dict[str, SourceLocation] = {}
         self._notices: list[ConfigNotice] = []
+        self._api_proxy_names: set[str] = set()
+        """The settings that the `api_proxy` block names, even with their default value."""
         self.errors: list[str] = []
         self._single: dict[str, _Decoder] = {
             "vault": connections.decode_vault,
@@ -99,6 +101,8 @@ class _Merger:
             report.warn(f"{name} replaces the whole block at {self._places[name]}", block.position)
         self._fields[name] = value
         self._places[name] = report.locate(block.position)
+        if name == "api_proxy":
+            self._api_proxy_names = {item.name.lower() for item in block.body.items}
 
     def _add_repeated(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
         field_name, labels, decode_block = _REPEATED[name]
@@ -140,6 +144,9 @@ class _Merger:
             for name in ("use_auto_auth_token", "enforce_consistency", "when_inconsistent")
             if getattr(config.cache, name) != getattr(defaults, name)
         }
+        if self._program == "proxy":
+            self._warn_about_cache_settings(moved)
+            moved = {name: value for name, value in moved.items() if name not in self._api_proxy_names}
         if not moved:
             return config
         api_proxy = config.api_proxy or defaults
@@ -148,3 +155,13 @@ class _Merger:
                 self.errors.append(f"{self._places['cache']}: {name} is set in both cache and api_proxy")
         self._places.setdefault("api_proxy", self._places["cache"])
         return replace(config, api_proxy=replace(api_proxy, **moved))
+
+    def _warn_about_cache_settings(self, names: Iterable[str]) -> None:
+        """Warn about the agent's older settings in a proxy, where Vault ignores them."""
+        for name in names:
+            text, hint = f"{name} applies although Vault Proxy ignores it in cache", "move it to api_proxy"
+            if name in self._api_proxy_names:
+                text, hint = f"{name} has no effect in cache", "api_proxy sets it"
+            elif name == "use_auto_auth_token":
+                hint = f"every client of a listener can use the proxy's token; remove it, or {hint}"
+            self._notices.append(ConfigNotice(text, self._places["cache"], hint))

@@ -43,6 +43,7 @@ _COMMAND_IGNORED: Final = ("enabled", "kill_signal", "kill_timeout", "reload_sig
 def decode_template(block: Block, report: NoticeCollector) -> TemplateConfig:
     """Decode a `template` block. Raises HCLError."""
     fields = decode_strictly(_TEMPLATE, block.body, report, ("exec", "wait"))
+    agent_values.warn_about_file_mode(block.body, "perms", report)
     command = CommandConfig(**{name: fields.pop(name) for name in ("command", "timeout") if name in fields})
     for exec_block in list_blocks(block.body, "exec"):
         command = _decode_command(exec_block, command, report)

@@ -1,12 +1,14 @@
 """Readers for the value types that only the agent's configuration has. See `strongroom_node.config.values`."""
 
+import re
 import signal
 from collections.abc import Iterable
 from typing import Final, Literal, TypeAlias
 
 from strongroom_node import hcl
 from strongroom_node.config import values
-from strongroom_node.hcl import HCLError, ListValue, Value
+from strongroom_node.config.report import ConfigNotice, NoticeCollector
+from strongroom_node.hcl import HCLError, ListValue, ObjectValue, Value
 
 TokenUse: TypeAlias = Literal["never", "if_missing", "force"]
 """When the proxy adds the auto-auth token to a request."""
@@ -18,22 +20,44 @@ _SUBSYSTEMS: Final = {
     "templating": "templating",
 }
 _PERMISSION_BITS: Final = 0o777
+_AMBIGUOUS_MODE: Final = re.compile("[1-7][0-7]{0,2}")
 
 
 def read_file_mode(name: str, value: Value) -> int:
     """Read a file mode: an octal string, or a number such as `0644` in HCL and `420` in JSON.
 
-    Vault reads `644` as decimal and creates a file with mode 0204. A decimal number above 511 is no permission, so
-    its digits are read as octal here.
+    Vault reads `644` as decimal and creates a file with mode 0204. Here the digits of a number are octal if it is
+    above 511, or if only that gives a usual mode, as for `400`.
     """
     if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER:
         number = values.read_integer(name, value)
+        if _AMBIGUOUS_MODE.fullmatch(value.text) and _is_usual_mode(int(value.text, 8)) and not _is_usual_mode(number):
+            return int(value.text, 8)
         if 0 <= number <= _PERMISSION_BITS:
             return number
     mode = values.read_file_mode(name, value)
     if mode > 0o7777:
         raise HCLError(value.position, f"{name} must be an octal file mode")
     return mode
+
+
+def warn_about_file_mode(body: ObjectValue, name: str, report: NoticeCollector) -> None:
+    """Warn if a mode was read as decimal although its author may have meant octal."""
+    for item in body.items:
+        value = item.value
+        if item.name.lower() != name or not isinstance(value, hcl.Literal) or not _AMBIGUOUS_MODE.fullmatch(value.text):
+            continue
+        mode, octal = read_file_mode(name, value), int(value.text, 8)
+        if mode != octal and (_is_usual_mode(octal) or not _is_usual_mode(mode)):
+            text = f"{name} = {value.text} is read as decimal, and gives the mode {mode:04o}"
+            hint = f'write "{mode:04o}" or "{octal:04o}"'
+            report.notices.append(ConfigNotice(text, report.locate(item.position), hint))
+
+
+def _is_usual_mode(mode: int) -> bool:
+    """Return whether the owner can read, each class has at most the rights of the previous, and writers can read."""
+    owner, group, other = classes = (mode >> 6, mode >> 3 & 7, mode & 7)
+    return 4 <= owner <= 7 and not (group & ~owner or other & ~group) and all(bits & 6 != 2 for bits in classes)
 
 
 def read_fraction(name: str, value: Value) -> float:

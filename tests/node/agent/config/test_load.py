@@ -136,3 +136,40 @@ def test_no_secret_is_in_the_repr(load):
     config = load(text + TEMPLATE.replace('"a"', '"MARKED"'), environ={"AAD": "MARKED"}).config
     assert config.auto_auth.sinks[0].aad == "MARKED"
     assert "MARKED" not in repr(config)
+
+
+@pytest.mark.parametrize(
+    ("written", "mode", "is_doubtful"),
+    [
+        *((written, int(written, 8), False) for written in ("400", "440", "444", "550", "644", "0400")),
+        *((str(mode), mode, False) for mode in (0o400, 0o440, 0o444, 0o500, 0o604, 0o640, 0o644, 0o660, 0o770)),
+        ("500", 0o764, True),
+        ("200", 0o310, True),
+        ("40", 0o050, True),
+    ],
+)
+def test_numeric_mode_is_the_usual_one_or_causes_a_warning(load, written, mode, is_doubtful):
+    template = f'template {{\n contents = "a"\n destination = "out"\n perms = {written}\n}}'
+    loaded = load(with_sink(f'config = {{\n path = "a"\n mode = {written}\n}}') + template)
+    assert (loaded.config.auto_auth.sinks[0].file.mode, loaded.config.templates[0].perms) == (mode, mode)
+    assert [f"gives the mode {mode:04o}" in str(notice) for notice in loaded.notices] == [True] * 2 * is_doubtful
+
+
+@pytest.mark.parametrize(
+    ("api_proxy", "token_use", "warning"),
+    [
+        ("", "if_missing", "every client of a listener can use the proxy's token"),
+        ("api_proxy {}", "if_missing", "Vault Proxy ignores it"),
+        ('api_proxy { use_auto_auth_token = "force" }', "force", "has no effect"),
+        ("api_proxy { use_auto_auth_token = false }", "never", "has no effect"),
+    ],
+)
+def test_proxy_warns_about_token_use_in_cache_and_prefers_api_proxy(load, api_proxy, token_use, warning):
+    loaded = load(f"{AUTH}{LISTENER}cache {{ use_auto_auth_token = true }}\n{api_proxy}", program="proxy")
+    assert (loaded.errors, loaded.config.api_proxy.use_auto_auth_token) == ((), token_use)
+    assert warning in str(*loaded.notices)
+
+
+def test_agent_rejects_token_use_in_both_cache_and_api_proxy(load):
+    blocks = "cache { use_auto_auth_token = true }\napi_proxy { use_auto_auth_token = true }"
+    assert "set in both cache and api_proxy" in str(*load(AUTH + LISTENER + blocks).errors)
