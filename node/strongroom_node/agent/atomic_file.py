@@ -172,13 +172,18 @@ def _get_backup_path(path: Path) -> Path:
     return path.parent / f"{path.name}.bak"
 
 
+def build_hidden_path(path: Path, suffix: str) -> Path:
+    """Return the path of a hidden file that belongs to `path`."""
+    return path.parent / f"{_build_temporary_prefix(path)}{suffix}"
+
+
 def _build_temporary_prefix(path: Path) -> str:
     """Start the name with a dot, so that a pattern such as `conf.d/*` does not match a partial file."""
     return f".{os.fsdecode(os.fsencode(path.name)[:_NAME_BYTES_MAX])}."
 
 
 def _choose_temporary_path(path: Path) -> Path:
-    return path.parent / f"{_build_temporary_prefix(path)}{secrets.token_hex(8)}.tmp"
+    return build_hidden_path(path, f"{secrets.token_hex(8)}.tmp")
 
 
 def _sync_directory(directory: Path) -> None:

@@ -86,6 +86,11 @@ class DependencyStore:
         if dependency in self._entries:
             self._entries[dependency].outdated.set()
 
+    def discard(self, dependency: Dependency) -> None:
+        """Withdraw a value that a template cannot use, and fetch it again."""
+        self.values.pop(dependency, None)
+        self.refresh(dependency)
+
     def is_failing(self, dependency: Dependency) -> bool:
         """Return whether the latest attempt to fetch a dependency failed."""
         return dependency in self._entries and self._entries[dependency].failures > 0
@@ -114,7 +119,9 @@ class DependencyStore:
                     entry.outdated.clear()
                     api_path = await self._fetcher.find_api_path(entry.dependency)
                     await self._watch(entry, api_path)
-                    fetched = await self._fetcher.fetch(entry.dependency, token, api_path)
+                    is_first = entry.fetched is None and not entry.failures
+                    fetched = await self._fetcher.restore(entry.dependency) if is_first else None
+                    fetched = fetched or await self._fetcher.fetch(entry.dependency, token, api_path)
                 except (ClientError, LocalError) as error:
                     is_forbidden = isinstance(error, RequestFailed) and error.status == 403
                     if not is_forbidden or await self._auth.renewer.check_token(token):
@@ -153,7 +160,8 @@ class DependencyStore:
     async def _wait_until_due(self, entry: _Entry, fetched: Fetched) -> None:
         if fetched.renew_at is not None:  # wall time, which may jump, so it is checked at intervals
             while (seconds := fetched.renew_at - self._clock.time()) > 0:
-                await self._clock.sleep(min(seconds, SLEEP_SECONDS_MAX))
+                if await wait_for_event(self._clock, entry.outdated, min(seconds, SLEEP_SECONDS_MAX)):
+                    break
             return
         while not await wait_for_event(self._clock, entry.outdated, fetched.refresh.delay):
             if fetched.refresh.kind != "poll" or entry.subscription is None or not entry.subscription.is_watched:

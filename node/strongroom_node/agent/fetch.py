@@ -1,10 +1,13 @@
 """Obtains the value of one dependency, from the server or from this host."""
 
 import asyncio
+import hashlib
+import json
 import math
-from dataclasses import dataclass, field
-from pathlib import Path
+from dataclasses import dataclass, field, replace
 from typing import Final
+
+import structlog
 
 from strongroom_client.errors import NotFound, ResponseInvalid
 from strongroom_client.response import Response, ResponseEnvelope, parse_envelope
@@ -16,7 +19,6 @@ from strongroom_node.agent.template import (
     DependencyValue,
     FileContents,
     LocalDependency,
-    PEMBundle,
     PKICertificate,
     PluginOutput,
     Secret,
@@ -32,6 +34,8 @@ FILE_POLL_SECONDS: Final = 2.0
 
 _NEVER: Final = Refresh("expire", math.inf)
 _NO_ENVELOPE: Final = parse_envelope({})
+
+_log: Final = structlog.get_logger("agent.secret")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +61,6 @@ class Fetcher:
     def __init__(self, runtime: Runtime, session: Session) -> None:
         self._runtime = runtime
         self._session = session
-        self._certificate_destinations: set[str] = set()
 
     async def find_api_path(self, dependency: Dependency) -> str:
         """Return the API path of a read or a listing, or "" for any other dependency."""
@@ -77,7 +80,7 @@ class Fetcher:
             case SecretList():
                 return await self._list(dependency, token, api_path)
             case PKICertificate():
-                return self._reuse_certificate(dependency) or await self._issue_certificate(dependency, token)
+                return await self._issue_certificate(dependency, token)
             case _:
                 return await self._load_local(dependency)
 
@@ -106,27 +109,36 @@ class Fetcher:
             keys = None
         return Fetched(sorted(map(str, keys)) if isinstance(keys, list) else [], self._plan_poll())
 
-    def _reuse_certificate(self, request: PKICertificate) -> Fetched | None:
-        """Return the certificate that an earlier run left in the destination, unless it is due for replacement."""
-        from strongroom_node.agent.template.certificates import parse_bundle  # noqa: PLC0415  -- loads cryptography
+    async def restore(self, dependency: Dependency) -> Fetched | None:
+        """Return the certificate that an earlier run obtained for the same request, unless it is due for renewal."""
+        if not isinstance(dependency, PKICertificate):
+            return None
+        from strongroom_node.agent.certificate_record import NotReusable, restore_certificate  # noqa: PLC0415
 
-        # Only the first request for a destination: a later one has other parameters, or is a renewal.
-        if not request.destination or request.destination in self._certificate_destinations:
-            return None
-        self._certificate_destinations.add(request.destination)
-        try:
-            bundle = parse_bundle(Path(request.destination).read_bytes())
-        except OSError:
-            return None
         clock = self._runtime.clock
-        renew_at = compute_certificate_renewal(bundle.not_before, bundle.not_after, clock.random())
-        return Fetched(bundle, _NEVER, renew_at=renew_at) if renew_at > clock.time() else None
+        try:
+            bundle = await asyncio.to_thread(restore_certificate, dependency.destinations, self._hash(dependency))
+        except NotReusable as error:
+            reason = str(error)
+        else:
+            renew_at = compute_certificate_renewal(bundle.not_before, bundle.not_after, clock.random())
+            if renew_at > clock.time():
+                return Fetched(bundle, _NEVER, renew_at=renew_at)
+            reason = "it is due for renewal"
+        if reason:
+            _log.info("issuing a new certificate", secret=str(dependency), reason=reason)
+        return None
+
+    def _hash(self, request: PKICertificate) -> str:
+        settings = self._session.settings
+        description = json.dumps([settings.address, settings.namespace, request.path, request.data])
+        return hashlib.sha256(description.encode()).hexdigest()
 
     async def _issue_certificate(self, request: PKICertificate, token: str) -> Fetched:
         from strongroom_node.agent.template.certificates import bundle_from_secret  # noqa: PLC0415
 
         response = await self._session.request("PUT", request.path, dict(request.data), token=token)
-        bundle: PEMBundle = bundle_from_secret(_parse_secret(response))
+        bundle = replace(bundle_from_secret(_parse_secret(response)), request_digest=self._hash(request))
         if not bundle.certificate and not bundle.ca:
             raise ResponseInvalid("the response contains no certificate in PEM format")
         clock = self._runtime.clock

@@ -1,5 +1,6 @@
 """Writes the files that one evaluation of a template produces: its destination, and those of `writeToFile`."""
 
+import os
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
@@ -12,7 +13,7 @@ from strongroom_node.agent.template import FileWrite, Result
 def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_repeat: bool) -> bool:
     """Write a complete result, and return whether any file changed. This blocks. Raises OSError.
 
-    The destination comes last. `pkiCert` reuses the certificate that it finds there, so its key must exist by then.
+    The destination comes last, so that a program that watches it finds the other files in place.
     `is_repeat` means that this result has been written before, and is written again only to restore modified files.
     """
     files = [
@@ -28,12 +29,24 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_
             create_directories=config.create_dest_dirs,
         )
         files.append((Path(config.destination), result.output, options))
+        if result.certificates:
+            _write_certificate_record(config, result, is_first=is_first)
     is_changed = False
     for path, contents, options in files:
         if is_first:
             remove_temporary_files(path)
         is_changed |= replace_file(path, contents, options)
     return is_changed
+
+
+def _write_certificate_record(config: TemplateConfig, result: Result, *, is_first: bool) -> None:
+    from strongroom_node.agent import certificate_record  # noqa: PLC0415  -- loads cryptography
+
+    path = certificate_record.build_record_path(config.destination)
+    if is_first:
+        remove_temporary_files(path)
+    options = FileOptions(mode=0o600, user=str(os.geteuid()), create_directories=config.create_dest_dirs)
+    replace_file(path, certificate_record.encode_record(config.destination, result), options)
 
 
 def merge_writes(writes: Iterable[FileWrite]) -> list[FileWrite]:
@@ -49,7 +62,7 @@ def merge_writes(writes: Iterable[FileWrite]) -> list[FileWrite]:
 
 
 def _would_erase(write: FileWrite) -> bool:
-    """Detect an empty write over a private key: `.Key` is empty when `pkiCert` reuses a destination without the key."""
+    """Detect an empty write over a private key: `.Key` is empty if `pkiCert` has a CSR signed."""
     if write.contents:
         return False
     try:

@@ -122,6 +122,9 @@ class Renderer:
             job.rounds = 0
             self._fail(job, locate_error(job.loaded.config, error))
             return
+        for request in result.lost_keys:
+            _log.info("issuing a new certificate", secret=str(request), reason="no file holds its private key")
+            self._store.discard(request)
         if result.missing:
             job.rounds += not job.used.issuperset(result.missing)
             if job.rounds > ROUNDS_MAX:
@@ -161,11 +164,23 @@ class Renderer:
         for job in changed:
             self._runtime.metrics.increment("template.rendered")
             _log.info("template rendered", template=job.name)
+            self._warn_about_output(job)
             if job.loaded.config.command is not None:
                 self._commands.submit(job.loaded.config.command, job.name)
         outputs = {job.name: job.delivered.output for job in self._jobs if job.delivered is not None}
         if jobs and self._on_variables is not None and len(outputs) == len(self._jobs):
             self._on_variables({name: os.fsdecode(output) for name, output in outputs.items()})
+
+    def _warn_about_output(self, job: _Job) -> None:
+        if job.delivered is None:
+            return
+        for request in job.delivered.lone_keys:
+            if not any(request in other.used for other in self._jobs if other is not job):
+                _log.warning(
+                    "the private key from pkiCert matches no certificate of another template; "
+                    "call pkiCert once, and write the second file with writeToFile",
+                    template=job.name,
+                )
 
     async def _write(self, job: _Job) -> bool:
         """Write a job's files, and return whether its output changed."""

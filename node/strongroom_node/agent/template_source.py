@@ -1,6 +1,6 @@
 """Reads and parses the templates of a configuration."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +18,8 @@ class LoadedTemplate:
     config: TemplateConfig
     source: bytes = field(repr=False)
     template: Template = field(compare=False)
+    partners: tuple[str, ...] = ()
+    """The destinations that share their certificates, including this one."""
 
 
 def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]]:
@@ -30,7 +32,24 @@ def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]
             errors.append(f"{block.place}: cannot read the template: {describe_error(error)}")
         except TemplateError as error:
             errors.append(locate_error(block, error))
-    return templates, errors
+    return _pair_certificates(templates), errors
+
+
+def _pair_certificates(templates: list[LoadedTemplate]) -> list[LoadedTemplate]:
+    """Give the templates that print only `.Key` and those that print only `.Cert` the same certificates.
+
+    A template that prints both keeps its own, so that two identities never share a private key.
+    """
+    fields = {each.config.destination: each.template.list_certificate_fields() for each in templates}
+    if {"Key"} not in fields.values() or {"Cert"} not in fields.values():
+        return templates
+    shared = tuple(sorted(destination for destination, names in fields.items() if destination and len(names) == 1))
+    return [
+        replace(each, template=each.template.share_certificates(shared), partners=shared)
+        if each.config.destination in shared
+        else each
+        for each in templates
+    ]
 
 
 def _load_template(config: TemplateConfig) -> LoadedTemplate:
@@ -41,7 +60,7 @@ def _load_template(config: TemplateConfig) -> LoadedTemplate:
         source = config.contents.encode(errors="replace")
     options = Options(
         name=config.source,
-        destination=config.destination,
+        certificate_destinations=(config.destination,) if config.destination else (),
         left_delimiter=config.left_delimiter,
         right_delimiter=config.right_delimiter,
         error_on_missing_key=config.error_on_missing_key,

@@ -1,7 +1,9 @@
-"""Finds the certificate, key and CAs for `pkiCert` in a destination file or a response."""
+"""Finds the certificate, key and CAs for `pkiCert` in a response, and its key in a file."""
 
 import base64
+import hashlib
 import re
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -21,7 +23,7 @@ def parse_bundle(contents: bytes) -> PEMBundle:
         try:
             der = base64.b64decode(block[2])
             if label.endswith("PRIVATE KEY"):
-                bundle = replace(bundle, private_key=_encode_pem(label, der))
+                bundle = replace(bundle, private_key=_encode_pem(label, der), key_digest=_hash_key(der))
             elif label == "CERTIFICATE":
                 bundle = _add_certificate(bundle, der)
         except (ValueError, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
@@ -35,6 +37,19 @@ def bundle_from_secret(secret: Secret) -> PEMBundle:
     chain = data.get("ca_chain")
     parts = [data.get("issuing_ca"), *(chain if isinstance(chain, list) else ()), *data.values()]
     return parse_bundle("\n".join(part for part in parts if isinstance(part, str)).encode())
+
+
+def find_private_key(contents: bytes, key_digest: str) -> str:
+    """Return the private key that has this digest, or "". Its PEM block may be indented, or inside a JSON string."""
+    for block in _PEM_BLOCK.finditer(contents.replace(rb"\n", b"\n")):
+        with suppress(ValueError):
+            if _hash_key(der := base64.b64decode(block[2])) == key_digest:
+                return _encode_pem(block[1].decode(), der)
+    return ""
+
+
+def _hash_key(der: bytes) -> str:
+    return hashlib.sha256(der).hexdigest()
 
 
 def _add_certificate(bundle: PEMBundle, der: bytes) -> PEMBundle:

@@ -47,15 +47,16 @@ class SecretList:
 
 @dataclass(frozen=True, slots=True)
 class PKICertificate:
-    """`pkiCert "path" "key=value"`: a `PEMBundle`, from the destination file or else from a PUT of `dict(data)`."""
+    """`pkiCert "path" "key=value"`: a `PEMBundle`, from an earlier run or else from a PUT of `dict(data)`."""
 
     path: str
     data: Pairs = field(repr=False)
-    destination: str
+    destinations: tuple[str, ...]
+    """The destinations of the templates that share the certificate; usually one."""
 
     def __str__(self) -> str:
         """Describe the certificate as Vault's agent does."""
-        return f"vault.pki({self.path}->{self.destination})"
+        return f"vault.pki({self.path}->{','.join(self.destinations)})"
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,14 +1,16 @@
 """Parses a template, and evaluates it against the cached values of its dependencies."""
 
 import fnmatch
+import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from strongroom_node.agent.template.dependencies import Dependency, FileWrite
+from strongroom_node.agent.template.dependencies import Dependency, FileWrite, PKICertificate
 from strongroom_node.agent.template.functions import FUNCTION_NAMES, PURE_FUNCTIONS
 from strongroom_node.agent.template.functions.external import ExternalFunctions
 from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
+from strongroom_node.agent.template.responses import PEMBundle
 from strongroom_node.gotemplate import (
     BUILTINS,
     Budget,
@@ -34,6 +36,11 @@ class Result:
     """Every dependency in order of first use, including the missing ones."""
     missing: tuple[Dependency, ...]
     writes: tuple[FileWrite, ...]
+    certificates: tuple[PEMBundle, ...] = ()
+    lost_keys: tuple[PKICertificate, ...] = ()
+    """The missing dependencies that have a value without the private key. They must be issued again."""
+    lone_keys: tuple[PKICertificate, ...] = ()
+    """The certificates of which the template reads the private key, but not the certificate itself."""
 
 
 class Template:
@@ -65,8 +72,26 @@ class Template:
                 error.used = external.used
                 raise
         if external.missing:
-            return Result(b"", external.used, external.missing, ())
-        return Result(to_bytes(output), external.used, (), tuple(external.writes))
+            return Result(b"", external.used, external.missing, (), lost_keys=external.lost_keys)
+        return Result(
+            to_bytes(output),
+            external.used,
+            (),
+            tuple(external.writes),
+            certificates=tuple(bundle for bundle, _ in external.certificates.values()),
+            lone_keys=tuple(
+                request for request, (_, names) in external.certificates.items() if names & {"Cert", "Key"} == {"Key"}
+            ),
+        )
+
+    def list_certificate_fields(self) -> set[str]:
+        """Return which of `.Cert` and `.Key` the text of a template that calls `pkiCert` names."""
+        source = self._tree.source
+        return set(re.findall(r"\.(Cert|Key)\b", source)) if "pkiCert" in source else set()
+
+    def share_certificates(self, destinations: tuple[str, ...]) -> "Template":
+        """Return a copy that gets the same certificates as the templates of these destinations."""
+        return Template(self._tree, replace(self.options, certificate_destinations=destinations))
 
 
 def match_functions(pattern: str) -> list[str]:

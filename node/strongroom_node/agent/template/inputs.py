@@ -13,7 +13,8 @@ class Options:
     """The settings of a `template` block. `name` identifies the template in errors; an empty delimiter is Go's."""
 
     name: str = ""
-    destination: str = ""
+    certificate_destinations: tuple[str, ...] = ()
+    """The destinations whose templates get the same certificate from the same `pkiCert` call."""
     left_delimiter: str = ""
     right_delimiter: str = ""
     error_on_missing_key: bool = False

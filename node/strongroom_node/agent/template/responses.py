@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -116,12 +116,37 @@ class PEMBundle:
     ca_chain: tuple[str, ...] = ()
     not_before: float = 0
     not_after: float = 0
+    key_digest: str = ""
+    """Identifies the private key, also in a reused bundle that lacks it. Empty if the response had no key."""
+    request_digest: str = ""
+    """Identifies the request that the certificate was issued for."""
 
-    def build_struct(self) -> Struct:
-        """Return the value of `pkiCert`."""
+    @property
+    def is_key_lost(self) -> bool:
+        """Whether the certificate was issued with a key that no file holds."""
+        return bool(self.key_digest) and not self.private_key
+
+    def build_struct(self, accessed: set[str]) -> Struct:
+        """Return the value of `pkiCert`, which adds the name of each field that is read to `accessed`."""
         chain = _build_strings(list(self.ca_chain))
         fields = {"Cert": self.certificate, "Key": self.private_key, "CA": self.ca, "CAChain": chain}
-        return _PEMStruct("dependency.PemEncoded", fields)
+        return _PEMStruct("dependency.PemEncoded", _TrackedFields(fields, accessed))
+
+
+class _TrackedFields(Mapping[str, Any]):
+    def __init__(self, fields: Mapping[str, Any], accessed: set[str]) -> None:
+        self._fields = fields
+        self._accessed = accessed
+
+    def __getitem__(self, name: str) -> Any:
+        self._accessed.add(name)
+        return self._fields[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._fields)
+
+    def __len__(self) -> int:
+        return len(self._fields)
 
 
 class _PEMStruct(Struct):

@@ -79,6 +79,8 @@ class ExternalFunctions:
         self._is_read_missing = False
         self._regexes: dict[str, Regex] = {}
         self.writes: list[FileWrite] = []
+        self.certificates: dict[PKICertificate, tuple[PEMBundle, set[str]]] = {}
+        """Each certificate so far, with the names of the fields that the template has read."""
 
     @property
     def used(self) -> tuple[Dependency, ...]:
@@ -87,8 +89,14 @@ class ExternalFunctions:
 
     @property
     def missing(self) -> tuple[Dependency, ...]:
-        """The dependencies so far that have no value."""
-        return tuple(dependency for dependency, value in self._used.items() if value is None)
+        """The dependencies so far that have no value, or an incomplete one."""
+        return (*(dependency for dependency, value in self._used.items() if value is None), *self.lost_keys)
+
+    @property
+    def lost_keys(self) -> tuple[PKICertificate, ...]:
+        """The reused certificates whose key the template has read, although no file held it."""
+        certificates = self.certificates.items()
+        return tuple(request for request, (bundle, names) in certificates if bundle.is_key_lost and "Key" in names)
 
     def bind(self) -> dict[str, Function]:
         """Return the functions of this evaluation by name."""
@@ -100,10 +108,14 @@ class ExternalFunctions:
                 raise FunctionError(f"the template has more than {DEPENDENCIES_MAX:,} dependencies")
             value = self._values.get(dependency)
             has_effect = isinstance(dependency, (SecretWrite, PKICertificate, PluginOutput))
-            if value is None and has_effect and self._is_read_missing:
+            if value is None and has_effect and (self._is_read_missing or self.lost_keys):
                 return None  # its arguments may stem from the missing value, so it waits for the next evaluation
             self._is_read_missing |= value is None and not has_effect
-            self._used[dependency] = value.build_struct() if isinstance(value, (Secret, PEMBundle)) else value
+            if isinstance(dependency, PKICertificate) and isinstance(value, PEMBundle):
+                _, accessed = self.certificates[dependency] = (value, set())
+                self._used[dependency] = value.build_struct(accessed)
+            else:
+                self._used[dependency] = value.build_struct() if isinstance(value, Secret) else value
         return self._used[dependency]
 
     def read_secret(self, *arguments: str) -> Any:
@@ -124,7 +136,7 @@ class ExternalFunctions:
             return None
         data = _parse_pairs(arguments[1:])
         path, _ = _split_query(_parse_path(arguments[0], "read"))
-        return self._recall(PKICertificate(path, data, self._options.destination))
+        return self._recall(PKICertificate(path, data, self._options.certificate_destinations))
 
     def read_file(self, path: str) -> str:
         """Return the contents of a local file."""

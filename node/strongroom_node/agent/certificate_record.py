@@ -1,0 +1,72 @@
+"""The record beside a destination that says which request each of its `pkiCert` certificates was issued for.
+
+A certificate does not show the role or the arguments of its request, and a file may hold several certificates or only
+parts of one. The record holds everything except the private keys, which stay only where the template puts them.
+"""
+
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from urllib.parse import quote, unquote
+
+import msgspec
+
+from strongroom_node.agent.atomic_file import build_hidden_path, read_regular_file
+from strongroom_node.agent.errors import describe_error
+from strongroom_node.agent.template import PEMBundle, Result
+from strongroom_node.agent.template.certificates import find_private_key
+
+
+class NotReusable(Exception):
+    """No certificate of an earlier run can be used. The message gives the reason, or is empty if there was no run."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Record:
+    certificates: tuple[PEMBundle, ...]
+    files: tuple[str, ...]
+    """The files that the template wrote, which may hold the private keys. Percent-encoded, as JSON needs UTF-8."""
+
+
+def build_record_path(destination: str) -> Path:
+    """Return the path of a destination's record."""
+    return build_hidden_path(Path(destination), "pkicert")
+
+
+def encode_record(destination: str, result: Result) -> bytes:
+    """Return the record of the certificates that an evaluation used."""
+    certificates = tuple(replace(bundle, private_key="") for bundle in result.certificates)
+    paths = dict.fromkeys((destination, *(write.path for write in result.writes)))
+    files = tuple(quote(os.fsencode(Path(path).absolute())) for path in paths)
+    return msgspec.json.encode(_Record(certificates, files))
+
+
+def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEMBundle:
+    """Return the latest certificate for a request, with its key if a file holds it. This blocks. Raises NotReusable."""
+    records = [_read_record(path) for path in destinations if os.path.lexists(path)]
+    bundles = [each for record in records for each in record.certificates if each.request_digest == request_digest]
+    if not bundles:
+        raise NotReusable("the path, the arguments or the server changed" if records else "")
+    bundle = max(bundles, key=lambda each: each.not_after)
+    for path in (unquote(path, errors="surrogateescape") for record in records for path in record.files):
+        with suppress(OSError):
+            if key := find_private_key(read_regular_file(Path(path))[0], bundle.key_digest):
+                return replace(bundle, private_key=key)
+    return bundle
+
+
+def _read_record(destination: str) -> _Record:
+    path = build_record_path(destination)
+    try:
+        contents, status = read_regular_file(path)
+        record = msgspec.json.decode(contents, type=_Record)
+    except OSError as error:
+        raise NotReusable(f"its request is not recorded: {describe_error(error)}") from None
+    except msgspec.DecodeError:
+        raise NotReusable(f"{path} is corrupt") from None
+    # A forged record could make the agent copy any private key that it can read, or install another CA.
+    if status.st_uid != os.geteuid():
+        raise NotReusable(f"{path} belongs to another user")
+    return record
