@@ -1,0 +1,80 @@
+"""The `aws`, `azure`, `gcp` and `transit` engines, and the `azure`, `gcp` and `okta` auth methods, without a cloud."""
+
+from support.differential.case import Case, Step, With
+from support.gcp import FakeGCP
+
+_ARN = "arn:aws:iam::123456789012"
+_POLICY = '{ "Version": "2012-10-17",\n "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}] }\n'
+_ASSUMED = {"credential_type": "assumed_role", "role_arns": f"{_ARN}:role/a"}
+_AZURE = {"tenant_id": "t", "client_id": "c", "client_secret": "s"}
+_IAM = FakeGCP().iam
+_KEY_FILE = _IAM.add_key(_IAM.add_account("vault")).file
+_METADATA = {
+    "iam_alias": "unique_id",
+    "gce_alias": "instance_id",
+    "iam_metadata": ["role", "project_id"],
+    "gce_metadata": ["zone", "role"],
+}
+_GCE_FIELDS = ("bound_instance_groups", "bound_labels", "bound_regions", "bound_zones")
+
+CASES = (
+    Case("auth/azure/config", {**_AZURE, "resource": "https://r.test/"}, {"environment": "azurechinacloud"}),
+    Case("auth/azure/role/$name", {"bound_subscription_ids": "s", "bound_group_ids": "g"}),
+    Case(
+        "auth/gcp/config", {"credentials": _KEY_FILE}, {**_METADATA, "custom_endpoint": {"iam": "https://127.0.0.1:1/"}}
+    ),
+    Case("auth/gcp/role/$name", {"type": "iam", "bound_service_accounts": "a@shop.test"}),
+    Case(
+        "auth/gcp/role/$name", {"type": "gce", "bound_zones": "z"}, {"bound_labels": ["b:2", "a:1"]}, only=_GCE_FIELDS
+    ),
+    Case("auth/okta/config", {"org_name": "shop"}, {"base_url": "Okta.Test"}),
+    Case("auth/okta/groups/$name", {"policies": "a"}),
+    Case("auth/okta/users/$name", {"policies": "a"}),
+    Case("aws/config/lease", {"lease": "1h", "lease_max": "2h"}, {"lease": "90m", "lease_max": "90m"}),
+    Case("aws/config/root", {"access_key": "AKIA", "secret_key": "s"}),
+    Case(
+        "aws/roles/$name",
+        {"credential_type": "iam_user", "policy_arns": f"{_ARN}:policy/a"},
+        {
+            "default_sts_ttl": With("90m", **_ASSUMED),
+            "external_id": With("Mixed-Case", **_ASSUMED),
+            "max_sts_ttl": With("90m", **_ASSUMED),
+            "mfa_serial_number": f"{_ARN}:mfa/A",
+            "permissions_boundary_arn": f"{_ARN}:policy/B",
+            "policy_arns": With([f"{_ARN}:policy/B", f" {_ARN}:policy/a", f"{_ARN}:policy/B"], policy_document=_POLICY),
+            "policy_document": _POLICY,
+            "role_arns": With([f"{_ARN}:role/B", f"{_ARN}:role/a"], **_ASSUMED),
+            "session_tags": With({"Key": " Value "}, **_ASSUMED),
+            "user_path": "/Team/",
+        },
+    ),
+    Case("azure/config", {**_AZURE, "subscription_id": "s"}, {"environment": "azurechinacloud"}),
+    Case("gcp/config", {"credentials": _KEY_FILE}),
+    Case("transit/cache-config", {"size": 10}, {"size": "20"}),
+    Case("transit/config/keys"),
+    Case(
+        "transit/keys/$name",
+        values={
+            "type": "ed25519",
+            "convergent_encryption": With("1", derived=True),
+            "key_size": With("40", type="hmac"),
+        },
+        volatile=("keys.1", "keys.1.public_key", "keys.1.hybrid_public_key"),
+    ),
+    Case(
+        "transit/keys/$name/config",
+        setup=(Step("transit/keys/$name"),),
+        read="transit/keys/$name",
+        volatile=("keys.1",),
+    ),
+)
+
+NOT_COMPARED = {
+    "/aws/creds/{}": "issues a credential",
+    "/aws/sts/{}": "issues a credential",
+    "/aws/static-roles/{}": "creates a key in AWS",
+    "/azure/roles/{}": "looks its grants up in Azure",
+    "/gcp/*/{}*": "calls GCP",
+}
+
+EXPECTED = {}
