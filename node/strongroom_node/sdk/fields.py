@@ -22,6 +22,15 @@ ITEMS_MAX: Final = 10_000
 BULK_LENGTH_MAX: Final = 256 << 20
 """Limit of a payload such as a plaintext, which the listener's `max_request_size` normally bounds first."""
 
+_EMPTY_BY_JSON_TYPE: Final = {
+    "string": str,
+    "integer": int,
+    "number": float,
+    "boolean": bool,
+    "array": list,
+    "object": dict,
+}
+
 
 class FieldInvalid(ValueError):
     """The value does not fit the field."""
@@ -33,6 +42,7 @@ class Field:
 
     `query` marks a query parameter; `secret` marks a field that OpenAPI and help show as a password. `max_length`
     limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
+    With `ignores_null`, JSON null counts as an omitted field; use it where Vault does not store the empty value.
 
     The others are hints for the web UI. `of` names the list whose entries are valid values: `keys` in the same mount,
     or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded text.
@@ -50,6 +60,7 @@ class Field:
     of: str = ""
     common: bool = False
     base64: bool = False
+    ignores_null: bool = False
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False
@@ -74,6 +85,15 @@ class Field:
         """Convert a value to the field's type, or raise FieldInvalid."""
         return value
 
+    def coerce_null(self) -> Any:
+        """Return the value that JSON null stands for, or None if null counts as an omitted field.
+
+        As in Vault, this is the empty value of the type and not the field's default. Go encodes a nil slice or map as
+        null, so its clients clear a field this way.
+        """
+        create_empty = _EMPTY_BY_JSON_TYPE.get(self.schema.get("type", ""))
+        return None if create_empty is None or self.ignores_null else self.coerce(create_empty())
+
     def meaning(self, value: Any) -> Any:
         """Return the value as the handler will interpret it, for policies to compare. Raises FieldInvalid."""
         return self.coerce(value)
@@ -95,9 +115,11 @@ class Text(Field):
     schema: ClassVar[dict[str, Any]] = {"type": "string"}
 
     def coerce(self, value: Any) -> Any:
-        """Convert like Vault's weak decoding: true becomes "1", and 5 becomes "5"."""
+        """Convert like Vault's weak decoding: true becomes "1", 5 becomes "5", and null in a list or map ""."""
         if isinstance(value, str):
             return value
+        if value is None:
+            return ""
         if isinstance(value, bool):
             return "1" if value else "0"
         if isinstance(value, (int, float)):
@@ -164,6 +186,10 @@ class UnixTime(Int):
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "integer", "format": "unix-time"}
+
+    def coerce_null(self) -> Any:
+        """Return None, because Vault leaves a time unchanged."""
+        return None
 
 
 class ByteSize(Int):
@@ -237,6 +263,10 @@ class Duration(Field):
         if seconds < 0 and not self.signed:
             raise FieldInvalid("cannot provide negative value")
         return seconds
+
+    def coerce_null(self) -> Any:
+        """Return None, because Vault leaves a duration unchanged."""
+        return None
 
 
 class SignedDuration(Duration):
@@ -402,16 +432,19 @@ def coerce_fields(
 ) -> dict[str, Any]:
     """Return the fields captured from the URL, plus the other declared fields in `data`, converted to their types.
 
-    JSON null counts as absent. Raises BadRequest naming the invalid field.
+    JSON null becomes the field's `coerce_null`. Raises BadRequest naming the invalid field.
     """
     found: dict[str, Any] = dict(captured or {})
     for name, value in data.items():
         kind = declared.get(name)
-        if kind is None or value is None or name in found:
+        if kind is None or name in found:
             continue
         try:
-            kind.check_size(value)
-            found[name] = kind.coerce(value)
+            if value is not None:
+                kind.check_size(value)
+                found[name] = kind.coerce(value)
+            elif (empty := kind.coerce_null()) is not None:
+                found[name] = empty
         except FieldInvalid as error:
             raise BadRequest(f'Field validation failed: error converting input for field "{name}": {error}') from error
     return found

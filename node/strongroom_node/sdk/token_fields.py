@@ -26,7 +26,7 @@ TOKEN_FIELDS: Final[dict[str, Field]] = {
     "token_policies": StringList("Names of the token's policies.", of="/sys/policies/acl"),
     "token_strictly_bind_ip": Bool("Bind the token to the address that logged in."),
     "token_ttl": Duration("Initial TTL of the token."),
-    "token_type": Text("service, batch or default."),
+    "token_type": Text("service, batch or default.", ignores_null=True),
 }
 
 REPLACED_FIELDS: Final[dict[str, Field]] = {

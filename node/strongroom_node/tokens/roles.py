@@ -75,7 +75,9 @@ FIELDS: Final[dict[str, Field]] = {
     "orphan": Bool("Whether tokens are orphans."),
     "renewable": Bool("Whether tokens may be renewed.", default=True),
     "path_suffix": Text("Added to the path of tokens, so that they can be revoked by prefix."),
-    "token_type": Text("service, batch, default-service or default-batch", default="default-service"),
+    "token_type": Text(
+        "service, batch, default-service or default-batch", default="default-service", ignores_null=True
+    ),
     "token_period": Duration("Renewal period. If set, tokens are periodic and can be renewed indefinitely."),
     "token_explicit_max_ttl": Duration("Maximum lifetime of tokens, counted from their creation."),
     "token_num_uses": Int("Maximum number of uses of a token; 0 means unlimited."),

@@ -40,7 +40,8 @@ def test_any_json_is_read_or_refused(name, value):
         (fields.StringList(), "a, b,,c", ["a", "b", "c"]),
         (fields.StringList(), ["a", 1], ["a", "1"]),
         (fields.KeyValue(), "a=1,b=2", {"a": "1", "b": "2"}),
-        (fields.KeyValue(), {"a": 1}, {"a": "1"}),
+        (fields.StringList(), ["a", None], ["a", ""]),
+        (fields.KeyValue(), {"a": 1, "b": None}, {"a": "1", "b": ""}),
         (fields.KeyValue(), "address=1 Main St, Springfield", {"address": "1 Main St, Springfield"}),
         (fields.KeyValue(), ["a=1, x", "b=2"], {"a": "1, x", "b": "2"}),
         (fields.KeyValue(), [{"a": 1}, {"b": 2}], {"a": "1", "b": "2"}),
@@ -75,8 +76,8 @@ def test_what_does_not_fit_is_refused_without_its_value(field, bad):
     assert '"f"' in str(refused.value)
 
 
-def test_null_counts_as_absent_and_unknown_fields_are_left_out():
-    assert fields.coerce_fields({"a": fields.Text()}, {"a": None, "b": 1}) == {}
+def test_unknown_fields_are_left_out():
+    assert fields.coerce_fields({"a": fields.Text()}, {"b": 1}) == {}
 
 
 @pytest.mark.parametrize("kind", [fields.Number(), fields.Duration(), fields.Int()])

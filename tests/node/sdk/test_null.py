@@ -1,0 +1,100 @@
+"""JSON null in a request means the empty value of the field's type, as in Vault."""
+
+import json
+from contextlib import suppress
+
+import pytest
+from support.catalog import list_paths, mount_everything
+from support.differential.areas.null import ACCEPTED, REJECTED, SAMPLES, TYPES_WITHOUT_SAMPLE
+from support.node import running_node
+
+from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.request import Operation
+
+ROLE = "auth/approle/role/web"
+USER = "auth/userpass/users/ann"
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        await mount_everything(running)
+        yield running
+
+
+async def write(node, path, body):
+    return await node.ask(
+        "update", path.replace("$name", "x"), "root", json.loads(json.dumps(body).replace("$name", "x"))
+    )
+
+
+async def test_every_declared_type_has_a_sample(node):
+    declared = {
+        type(field).__name__
+        for _, path in list_paths(node)
+        if path.update or path.patch
+        for name, field in path.fields.items()
+        if name not in path.captures
+    }
+    sampled = set()
+    for sample in SAMPLES:
+        url = sample.path.replace("$name", "x")
+        route = node.core.parts.router.find(url)
+        path, _ = route.table.match(url.removeprefix(route.mount.path), Operation.UPDATE)
+        sampled.add(type(path.fields[sample.field]).__name__)
+    assert declared - sampled == TYPES_WITHOUT_SAMPLE.keys(), "add a sample to support/differential/areas/null.py"
+
+
+async def observe_null(node, sample):
+    for step in sample.setup:
+        await write(node, step.path, step.body)
+    with suppress(*([RequestError] if sample.expected == REJECTED else [])):
+        await write(node, sample.path, {**(sample.base or {}), sample.field: sample.value})
+    try:
+        await write(node, sample.path, {**(sample.base or {}), sample.field: None})
+    except RequestError:
+        return REJECTED
+    if sample.expected == ACCEPTED:
+        return ACCEPTED
+    data = (await node.ask("read", sample.path.replace("$name", "x"))).data
+    return json.loads(json.dumps(data.get(sample.field, type(sample.expected)())))
+
+
+async def test_null_has_the_effect_that_it_has_in_vault(node):
+    observed = {(sample.path, sample.field): await observe_null(node, sample) for sample in SAMPLES}
+    assert observed == {(sample.path, sample.field): sample.expected for sample in SAMPLES}
+
+
+@pytest.mark.integration
+async def test_null_removes_policies_and_keeps_the_password(node):
+    await node.ask("update", USER, password="x", token_policies=["admin"])
+    await node.ask("update", USER, password=None, password_hash=None, token_policies=None)
+    login = await node.ask("update", "auth/userpass/login/ann", "", password="x")
+    assert list(login.auth.policies) == ["default"]
+    for password in (None, ""):
+        await node.refusal("update", "auth/userpass/login/ann", "", password=password)
+        assert isinstance(await node.refusal("update", f"{USER}/password", password=password), BadRequest)
+        assert isinstance(await node.refusal("update", f"{USER}2", password=password), BadRequest)
+
+
+async def test_null_cannot_remove_the_last_constraint_of_a_role(node):
+    assert "at least one constraint" in str(await node.refusal("update", ROLE, bind_secret_id=None))
+
+
+async def test_null_at_creation_is_the_empty_value_and_not_the_default(node):
+    await node.ask("update", "auth/token/roles/web", renewable=None)
+    assert (await node.ask("read", "auth/token/roles/web")).data["renewable"] is False
+
+
+@pytest.mark.parametrize("path", [ROLE, "auth/token/roles/web"])
+async def test_null_keeps_the_token_type(node, path):
+    await node.ask("update", path, token_type="batch", orphan=True, renewable=False)
+    await node.ask("update", path, token_type=None)
+    assert (await node.ask("read", path)).data["token_type"] == "batch"
+
+
+async def test_patch_with_null_clears_only_that_field(node):
+    await node.ask("update", "pki/roles/web", allowed_domains="a.test", ou="shop", ttl=60)
+    role = (await node.ask("patch", "pki/roles/web", allowed_domains=None, allow_localhost=None, ttl=None)).data
+    assert (list(role["allowed_domains"]), role["allow_localhost"]) == ([], False)
+    assert (list(role["ou"]), role["ttl"]) == (["shop"], 60)
