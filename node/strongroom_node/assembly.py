@@ -22,8 +22,9 @@ def create_core(
     old_seal: Seal | None = None,
     host: HostServices | None = None,
     make_side: Callable[[Core], ClusterBackend] = StandaloneBackend,
+    monotonic: Callable[[], float] = time.monotonic,
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
-    core = Core(store, seal, config, now, old_seal, host, make_side)
+    core = Core(store, seal, config, now, old_seal, host, make_side, monotonic)
     core.namespaces.register(partial(declare_system_type, core=core, shared=SharedSystemState()))
     return core

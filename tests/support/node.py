@@ -18,13 +18,24 @@ class Node:
 
     def __init__(self, folder=None, host=None, **config):
         self.time = START
+        self.stepped_seconds = 0.0
         store = open_store(folder, clock=self.now)
         self.core = create_core(
-            store, create_seal("shamir"), CoreConfig(dev_root_token="root", **config), self.now, host=host
+            store,
+            create_seal("shamir"),
+            CoreConfig(dev_root_token="root", **config),
+            self.now,
+            host=host,
+            monotonic=lambda: self.time - self.stepped_seconds,
         )
 
     def now(self):
         return self.time
+
+    def step_clock(self, seconds):
+        """Step the wall clock as NTP does, without any time passing."""
+        self.time += seconds
+        self.stepped_seconds += seconds
 
     async def ask(
         self, operation, path, token="root", body=(), /, *, wrap=0.0, address="127.0.0.1", headers=None, **data

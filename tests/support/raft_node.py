@@ -32,6 +32,7 @@ class RaftNode:
             CoreConfig(storage_type="raft", **config),
             now,
             make_side=partial(RaftBackend, store),
+            monotonic=now,
         )
         self.store = store
         self.token = self.share = ""

@@ -94,8 +94,8 @@ class TokenHarness:
         self.index = LeaseIndex(self.barrier)
         self.tokens = TokenStore(self.barrier, self.index, self.clock)
         self.leases = LeaseStore(self.barrier, self.index, self.tokens, self.clock, Engines(self), self.pause)
-        self.tasks = TaskStore(self.index)
-        runner = TaskRunner(self.tasks, self._run_task, self.clock)
+        self.tasks = TaskStore(self.index, self.clock)
+        runner = TaskRunner(self.tasks, self._run_task, self.clock, self.clock)
         self.worker = ExpirationWorker(self.leases, self.tokens, self.index, runner, self.clock)
 
     async def close(self):

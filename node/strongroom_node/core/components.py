@@ -116,7 +116,8 @@ def build_components(node: NodeServices, links: "NamespaceLinks") -> Components:
     router = Router(mounts, plugins.create_engine, node.path_tables, node.closing_engines)
     secrets = LeasedSecrets(mounts, router)
     leases = LeaseStore(scope, index, tokens, now, secrets)
-    expiration = ExpirationWorker(leases, tokens, index, TaskRunner(services.tasks, secrets.run_task, now), now)
+    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic)
+    expiration = ExpirationWorker(leases, tokens, index, task_runner, now)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
     plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))
@@ -162,7 +163,8 @@ def _build_engine_services(
     tokens: TokenStore,
 ) -> EngineServices:
     """Construct the services that a namespace's engines may use."""
-    tasks, sync_views = TaskStore(index), (scope.view(sync_store.PREFIX), node.barrier.view(sync_store.PREFIX))
+    tasks = TaskStore(index, node.now)
+    sync_views = (scope.view(sync_store.PREFIX), node.barrier.view(sync_store.PREFIX))
     return EngineServices(
         now=node.now,
         mounts=mounts,

@@ -59,8 +59,8 @@ class ExternalSystem:
         if not self._reach.is_unreachable:
             return
         now = self._now()
-        seconds = self._reach.probe_at - now
-        if seconds > 0:
+        if not self._reach.is_probe_due(now):
+            seconds = self._reach.probe_at - now
             self._count_rejection()
             raise SystemUnreachable(f"{self._shown} is unreachable ({self.error}), next retry in {seconds:.0f} s")
         self._reach.probe_at = now + PROBE_TIMEOUT_SECONDS

@@ -63,6 +63,7 @@ class Core:
         old_seal: Seal | None = None,
         host: HostServices | None = None,
         make_side: Callable[["Core"], ClusterBackend] = StandaloneBackend,
+        monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         """Construct all components without reading or starting anything.
 
@@ -82,7 +83,16 @@ class Core:
         )
         broker, site = self.auditing.broker, CoreSiteGate(store.barrier)
         services = NodeServices(
-            store.barrier, config, settings, broker, host.metrics, host.buckets, self.require_active, now, site
+            store.barrier,
+            config,
+            settings,
+            broker,
+            host.metrics,
+            host.buckets,
+            self.require_active,
+            now,
+            site,
+            monotonic,
         )
         self.namespaces = NamespaceTree(services)
         root = self.namespaces.root

@@ -40,6 +40,7 @@ class NodeServices:
         require_active: Callable[[], Awaitable[None]],
         now: Callable[[], float] = time.time,
         site: SiteGate | None = None,
+        monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         """Construct the services without reading or starting anything.
 
@@ -49,6 +50,7 @@ class NodeServices:
         self.barrier, self.config, self.settings = barrier, config, settings
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
         self.require_active, self.now = require_active, now
+        self.monotonic = monotonic
         self.site = site or SiteGate(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_work = ThreadPool("engine", ENGINE_THREADS)

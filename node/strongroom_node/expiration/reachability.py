@@ -23,6 +23,10 @@ class Reachability:
         """Return whether the system was unreachable at the last call."""
         return self.probe_seconds > 0
 
+    def is_probe_due(self, now: float) -> bool:
+        """Return whether the retry delay has passed. A probe beyond the longest delay means a clock step back."""
+        return not now < self.probe_at <= now + PROBE_BACKOFF.max_seconds
+
     def record_reachable(self) -> None:
         """Record that the system responded, even if with an error."""
         self.probe_seconds = 0.0

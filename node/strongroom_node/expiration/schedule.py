@@ -73,7 +73,7 @@ class SystemQueue(Reachability):
         """Return how many leases may be revoked in the system now."""
         if not self.is_unreachable:
             return BATCH_SIZE_MAX
-        return 1 if now >= self.probe_at else 0
+        return 1 if self.is_probe_due(now) else 0
 
     def take_batch(self, now: float) -> list[Lease]:
         """Dequeue the next batch: leases of one kind, with intents kept separate because only they must wait."""

@@ -1,19 +1,21 @@
 """Scheduled tasks of engines, such as password rotations. Like leases, they survive a failover.
 
 Below `lease/`: `task/<mount accessor>/<kind>/<name>` holds the task, and `when/<milliseconds, 16 hex digits>/<task
-key>` indexes it by time. Tasks do not use `due/`, because the first release would delete entries there that it does not
-recognize.
+key>` indexes it by time (see `clock_steps.py` for its value). Tasks do not use `due/`, because the first release would
+delete entries there that it does not recognize.
 """
 
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final
 
 import structlog
 from msgspec import msgpack
 from msgspec.structs import replace
 
+from strongroom_node.expiration.clock_steps import ClockStepDetector, encode_write_time, iter_entries_from_future
 from strongroom_node.expiration.index import LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGE_ERRORS, is_fatal_error
@@ -54,8 +56,9 @@ def build_task_key(accessor: str, kind: str, name: str) -> str:
 class TaskStore:
     """The task store. Writes join the caller's transaction, whatever its view."""
 
-    def __init__(self, index: LeaseIndex) -> None:
+    def __init__(self, index: LeaseIndex, now: Callable[[], float]) -> None:
         self._index = index
+        self._now = now
         self.view = index.view
 
     def get(self, key: str) -> Task | None:
@@ -72,7 +75,7 @@ class TaskStore:
             task_tx.delete("task/" + key)
             return
         task_tx.put("task/" + key, encode_task(task))
-        task_tx.put("when/" + build_due_key(task.at, key), b"")
+        task_tx.put("when/" + build_due_key(task.at, key), encode_write_time(self._now()))
         self._index.notify_due(task.at)
 
     def notify_if_scheduled(self, key: str) -> None:
@@ -82,33 +85,61 @@ class TaskStore:
 
 
 class TaskRunner:
-    """Runs due tasks through their engines. `now` returns Unix seconds."""
+    """Runs due tasks through their engines. `now` returns Unix seconds, and `monotonic` measures durations."""
 
-    def __init__(self, tasks: TaskStore, run: RunTask, now: Callable[[], float]) -> None:
+    def __init__(
+        self, tasks: TaskStore, run: RunTask, now: Callable[[], float], monotonic: Callable[[], float]
+    ) -> None:
         self.running = BackgroundTasks()
         self._tasks = tasks
         self._run = run
         self._now = now
         self._busy: Counter[str] = Counter()
-        self._begins_at = 0.0
+        self._monotonic = monotonic
+        self._clock_steps = ClockStepDetector(now, monotonic)
+        self._active_since = -math.inf
 
     def on_became_active(self, since: float | None = None) -> None:
-        """Start the takeover delay, because this node has become active at `since`, or now."""
-        self._begins_at = (self._now() if since is None else since) + TAKEOVER_DELAY_SECONDS
+        """Start the takeover delay, because this node has become active at the monotonic time `since`, or now."""
+        if since != self._active_since:
+            self._active_since = self._monotonic() if since is None else since
+            self._clock_steps.reset()
+
+    def _find_delay_end(self) -> float:
+        """Return when the takeover delay ends by the current wall clock, or 0 if it has ended."""
+        seconds = self._active_since + TAKEOVER_DELAY_SECONDS - self._monotonic()
+        return self._now() + seconds if seconds > 0 else 0.0
 
     def find_next_due(self, tx: Transaction) -> float:
         """Return when the first task may start, as the transaction sees it; infinity if there is none."""
         first = tx.at(self._tasks.view).walk("when", limit=1)
-        return max(self._begins_at, parse_due_key(first[0])[0]) if first else math.inf
+        return max(self._find_delay_end(), parse_due_key(first[0])[0]) if first else math.inf
 
     async def start_due_tasks(self) -> float | None:
         """Start the due tasks, and return the next due time, or None."""
-        if self._now() < self._begins_at:
-            return self._begins_at
+        if self._clock_steps.needs_correction():
+            await self._correct_due_times()
+            self._clock_steps.mark_corrected()
+        if delay_end := self._find_delay_end():
+            return delay_end
         with self._tasks.view.transaction() as tx:
             has_unapplied = bool(tx.unapplied("when"))
         next_at = await self._start_applied_tasks()
         return self._now() if has_unapplied else next_at  # nothing else announces the end of that commit
+
+    async def _correct_due_times(self) -> None:
+        """Move the tasks that a clock that was ahead has scheduled, so that each waits as long as was intended."""
+        view, count = self._tasks.view, 0
+        async for entry, seconds_ahead in iter_entries_from_future(view, "when/", self._now()):
+            key = parse_due_key(entry)[1]
+            with view.transaction() as tx, suppress(*DECODE_ERRORS):  # a corrupt record is reported when it is due
+                task = tx.get_checked("task/" + key, decode_task)
+                if task is not None and build_due_key(task.at, key) == entry and key not in self.running:
+                    self._tasks.put(tx, key, replace(task, at=task.at - seconds_ahead))
+                    count += 1
+            await tx.commit()
+        if count:
+            _log.warning("tasks rescheduled, a clock was ahead", number=count)
 
     async def _start_applied_tasks(self) -> float | None:
         after = ""

@@ -115,7 +115,7 @@ class ExpirationWorker:
         )
 
     def on_became_active(self, since: float | None = None) -> None:
-        """Start the takeover delay for tasks, because this node has become active at `since`, or now."""
+        """Start the takeover delay for tasks, because this node became active at the monotonic time `since`, or now."""
         self._tasks.on_became_active(since)
 
     async def stop(self) -> None:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.fsm import list_generation_classes
 from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
+from strongroom_node.expiration.clock_steps import encode_write_time, iter_entries_from_future
 from strongroom_node.expiration.index import build_due_key, parse_due_key
 from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, NamespaceStore, build_not_found_error
 from strongroom_node.namespaces.usage import NO_USAGE, Usage, find_exceeded_limit, summarize_write
@@ -153,7 +154,7 @@ class Ledger:
         if old != math.inf:
             tx.at(self._due).delete(build_due_key(old, name))
         if new != math.inf:
-            tx.at(self._due).put(build_due_key(new, name), b"")
+            tx.at(self._due).put(build_due_key(new, name), encode_write_time(self._now()))
             self.on_due(new)
 
     # --- scheduled work
@@ -173,6 +174,15 @@ class Ledger:
         updated = replace(entry, leases_due=at) if kind is WorkKind.LEASES else replace(entry, periodic_due=at)
         if updated != entry:
             self._put_entry(tx.at(self._entries), namespace_id, entry, updated)
+
+    async def correct_due_times(self) -> None:
+        """Make the work due now that a clock that was ahead has scheduled. Its visit computes the time again."""
+        async for key, _seconds_ahead in iter_entries_from_future(self._due, "", self._now()):
+            namespace_id, _, kind = parse_due_key(key)[1].partition("/")
+            with self._due.transaction() as tx:
+                if tx.get(key) is not None and self._store.get(namespace_id, tx) is not None:
+                    self.set_due(tx, namespace_id, WorkKind(kind), self._now())
+            await tx.commit()
 
     def delete_due(self, tx: Transaction, work: DueWork) -> None:
         """Delete an entry of the due index whose namespace does not exist."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
+from strongroom_node.expiration.clock_steps import ClockStepDetector
 from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_SECONDS
 from strongroom_node.namespaces.deletion import advance_deletion
@@ -46,12 +47,14 @@ class NamespaceScheduler:
         self._requested: set[str] = set()
         self._wake = asyncio.Event()
         self._sleeps_until = math.inf
-        self._active_since = 0.0
+        self._active_since = -math.inf
+        self._clock_steps = ClockStepDetector(self._now, tree.node.monotonic)
         self._ledger.on_due = self._on_due
 
     async def run(self) -> None:
         """Run until canceled. Nothing is lost then, because the work stays due."""
-        self._active_since = self._now()
+        self._active_since = self._tree.node.monotonic()
+        self._clock_steps.reset()
         try:
             while True:
                 self._wake.clear()
@@ -89,6 +92,9 @@ class NamespaceScheduler:
         """Start the visits that are due, one per slot of the pacer. Return when the next one is due."""
         if not self._store.is_in_use:
             return math.inf
+        if self._clock_steps.needs_correction():
+            await self._ledger.correct_due_times()
+            self._clock_steps.mark_corrected()
         for namespace_id in list(self._requested):
             if self._start_visit(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
                 self._requested.remove(namespace_id)

@@ -246,3 +246,15 @@ async def test_gcp_secrets_have_the_replication_policy(sync, node, store):
     await sync.associate("app")
     replica = {"location": "us-east1", "customerManagedEncryption": {"kmsKeyName": "projects/p/key"}}
     assert store.secrets["app"].replication == {"userManaged": {"replicas": [replica]}}
+
+
+@only("azure-kv")
+async def test_retry_is_not_postponed_when_the_clock_steps_back(synced, node, store):
+    node.step_clock(7200)
+    store.cloud.is_down = True
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["EXTERNAL_SERVICE_ERROR"]
+    node.step_clock(-7200)
+    store.cloud.is_down = False
+    await synced.settle()
+    assert (await synced.settle(60), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})

@@ -5,7 +5,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from strongroom_node.sync.store import SyncStore, compute_digest
+from strongroom_node.expiration.clock_steps import STEP_SECONDS_MIN
+from strongroom_node.sync.store import BATCH_SIZE, SyncStore, compute_digest
 from strongroom_node.system.sync.delivery import Delivery, DestinationSession
 
 if TYPE_CHECKING:
@@ -37,6 +38,8 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
             continue
         due = [secret_id for at, secret_id in store.list_queue(key, CONCURRENT_DELIVERIES_MAX) if at <= now() + 0.001]
         if not due:
+            if await _requeue_entries_from_future(store, key, now()):
+                continue
             break
         if store.get_config().disabled and not destination.is_abandoned:
             return now() + PAUSED_POLL_SECONDS
@@ -53,6 +56,20 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
         if destination is not None and destination.sweep_after is not None:
             return now()
         return next((at for at, _ in store.list_queue(key, 1, tx)), None)
+
+
+async def _requeue_entries_from_future(store: SyncStore, key: str, now: float) -> bool:
+    """Make the first entries due whose times come from a clock that was ahead. Return whether there were any."""
+    is_requeued = False
+    with store.view.transaction() as tx:
+        for _, secret_id in store.list_queue(key, BATCH_SIZE, tx):
+            association = store.get_association(key, secret_id, tx)
+            if association is not None and association.updated > now + STEP_SECONDS_MIN:
+                store.enqueue(tx, key, secret_id)
+                is_requeued = True
+    if is_requeued:
+        await tx.commit()
+    return is_requeued
 
 
 async def _finish_purge(engine: "SystemEngine", key: str) -> None:

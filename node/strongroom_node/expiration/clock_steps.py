@@ -1,0 +1,59 @@
+"""Find due times that were computed by a clock that was ahead: before NTP stepped it back, or on another node.
+
+An index entry of scheduled work holds the time at which it was written. If that time has not come yet, the clock was
+ahead. Earlier versions write empty entries, and ignore the value.
+"""
+
+import math
+from collections.abc import AsyncIterator, Callable
+from typing import Final
+
+from strongroom_node.expiration.index import PAGE_SIZE, build_due_key
+from strongroom_node.expiration.lease import DECODE_ERRORS
+from strongroom_node.sdk.pacing import pace
+from strongroom_storage.view import StorageView
+
+STEP_SECONDS_MIN: Final = 30.0
+"""A smaller difference between two clocks is not corrected, and delays scheduled work by that much."""
+
+
+def encode_write_time(now: float) -> bytes:
+    """Return the value of an index entry that is written now."""
+    return b"%d" % now
+
+
+async def iter_entries_from_future(view: StorageView, prefix: str, now: float) -> AsyncIterator[tuple[str, float]]:
+    """Yield the entries of a due index that a clock that was ahead has written, each with the seconds it was ahead."""
+    after = build_due_key(now, "").rstrip("/")
+    while entries := view.walk(prefix.rstrip("/"), after, PAGE_SIZE):
+        async for entry in pace(entries):
+            try:
+                seconds_ahead = int(view.get(prefix + entry) or 0) - now
+            except (ValueError, *DECODE_ERRORS):
+                continue  # a corrupt value must not stop the work, which the key alone schedules
+            if seconds_ahead > STEP_SECONDS_MIN:
+                yield entry, seconds_ahead
+        after = entries[-1]
+
+
+class ClockStepDetector:
+    """Notices when the wall clock `now` has stepped back, by comparing it with a monotonic clock."""
+
+    def __init__(self, now: Callable[[], float], monotonic: Callable[[], float]) -> None:
+        self._now = now
+        self._monotonic = monotonic
+        self._largest_offset = math.inf
+
+    def needs_correction(self) -> bool:
+        """Return whether the clock has stepped back since `mark_corrected`, or nothing was corrected yet."""
+        offset = self._now() - self._monotonic()
+        self._largest_offset = max(self._largest_offset, offset)
+        return offset < self._largest_offset - STEP_SECONDS_MIN
+
+    def mark_corrected(self) -> None:
+        """Record that the stored due times agree with the current clock."""
+        self._largest_offset = self._now() - self._monotonic()
+
+    def reset(self) -> None:
+        """Require a correction, because another node's clock may have written due times."""
+        self._largest_offset = math.inf
