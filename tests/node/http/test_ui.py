@@ -14,6 +14,8 @@ from strongroom_node.http.settings import CORSSettings
 
 FILES = sorted(path for path in ui.DIRECTORY.rglob("*") if path.is_file())
 MODULES = [f"/ui/{path.relative_to(ui.DIRECTORY)}" for path in FILES if path.suffix == ".js"]
+LOGIN_BYTES_MAX = 80_000
+PAGE_BYTES_MAX = 150_000
 MISSING = ["/ui/absent.js", "/ui/app.css", "/ui/../version.py", "/ui/%2e%2e/version.py", "/ui/vault/../../v1/sys/init"]
 
 
@@ -42,8 +44,33 @@ def test_no_file_parses_markup_runs_text_stores_data_or_names_another_host():
     assert not {path.name: match[0] for path in FILES if (match := forbidden.search(path.read_text()))}
 
 
-def test_the_ui_is_small():
-    assert sum(path.stat().st_size for path in FILES) < 250 * 1024
+def collect_imports(module, *, has_dynamic=False, loaded=frozenset()):
+    """Return the files that a browser fetches for a module, besides those that it has `loaded`."""
+    pattern = r'(?:from |import\()"(\.[^"]+)"' if has_dynamic else r'from "(\.[^"]+)"'
+    files, pending = set(), [module]
+    while pending:
+        if (path := pending.pop()) not in files | loaded:
+            files.add(path)
+            if path.name != "registry.js":  # its dynamic imports are the other pages
+                pending += [(path.parent / name).resolve() for name in re.findall(pattern, path.read_text())]
+    return files
+
+
+def measure_gzipped(files):
+    return sum(len(gzip.compress(path.read_bytes())) for path in files)
+
+
+def test_the_login_and_each_page_stay_within_their_download_budgets():
+    root = ui.DIRECTORY.resolve()
+    login = collect_imports(root / "app.js") | {root / "index.html", root / "app.css"}
+    assert measure_gzipped(login) <= LOGIN_BYTES_MAX
+    shell = collect_imports(root / "shell.js", has_dynamic=True, loaded=login)
+    counted = login | shell
+    for path in (root / "pages").rglob("*.js"):
+        page = collect_imports(path, has_dynamic=True, loaded=login)
+        assert measure_gzipped(shell | page) <= PAGE_BYTES_MAX, path
+        counted |= page
+    assert counted == {path.resolve() for path in FILES}
 
 
 @pytest.mark.parametrize(
