@@ -58,8 +58,13 @@ export function formatCurl(request, origin, namespace) {
 	return lines.join(" \\\n  ");
 }
 
+// A policy cannot escape a wildcard or a template. `is_literal_pattern` is the same test on the server.
+const NOT_LITERAL = /\*$|^\+(\/|$)|\/\+|\+\*|\{\{|\}\}|\$\{/;
+
+/** Return a rule for exactly this request, or null if a rule with its path would also match other paths. */
 export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo }) {
 	const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
+	if (NOT_LITERAL.test(target)) return null;
 	const names = [...capabilities, ...(sudo ? ["sudo"] : [])].map((name) => `"${name}"`);
 	return `path ${JSON.stringify(target)} {\n  capabilities = [${names.join(", ")}]\n}`;
 }

@@ -1,4 +1,4 @@
-import { formatCLI, formatCurl } from "/ui/copy_as.js";
+import { formatCLI, formatCurl, formatPolicy } from "/ui/copy_as.js";
 import { diffLines, diffObjects } from "/ui/diff.js";
 import { findNamedField, formatField, parseField } from "/ui/field_values.js";
 import { formatDuration } from "/ui/format.js";
@@ -63,4 +63,10 @@ export function commandsCarryTheNamespaceAndNoSecret(assertEqual) {
   const request = { method: "POST", path: "a", body: { b: "@file", c: "secret" }, secrets: ["c"] };
   assertEqual(formatCLI(request, "x/y"), `VAULT_NAMESPACE=x/y strongroom write a - <<'EOF'\n{\n  "b": "@file",\n  "c": "<c>"\n}\nEOF`);
   assertEqual([/X-Vault-Namespace: x\/y/, /secret/].map((pattern) => pattern.test(formatCurl(request, "", "x/y"))), [true, false]);
+}
+
+export function noRuleIsOfferedForAPathWithAWildcardOrATemplate(assertEqual) {
+  const hasRule = (path) => formatPolicy({ method: "GET", path }) !== null;
+  assertEqual(["a/*", "a/b*", "a/+/b", "a/+", "+/a", "a/{{identity.entity.id}}", "a/${b}"].filter(hasRule), []);
+  assertEqual(["a/b", "a/c++", "a/*/b", "a/{b}"].map(hasRule), [true, true, true, true]);
 }

@@ -5,7 +5,7 @@ import { formatRelative, formatTime } from "../format.js";
 import { isAvailable } from "../pages/registry.js";
 import { h } from "../render.js";
 import { currentNamespace, link, reload } from "../router.js";
-import { Button, Field, Icon, Options } from "./basics.js";
+import { Button, Field, Icon, Notice, Options } from "./basics.js";
 import { openDialog } from "./dialog.js";
 import { copyText } from "./status.js";
 
@@ -58,11 +58,13 @@ export const Time = (time) =>
 export const CodeBlock = (text, what) => h("div", { class: "code" },
 	h("pre", null, text), Button({ kind: "quiet", icon: "copy", label: `Copy ${what}`, onclick: () => copyText(text, what) }));
 
+const NoRule = () => Notice("warning", "No rule can match only this path, because a policy would read part of it as a wildcard or a template.");
+
 function openCopyAs(candidates) {
 	const requests = candidates.filter(Boolean);
 	const namespace = currentNamespace();
 	let index = 0;
-	const Block = (title, text) => h("div", { class: "field" }, h("h3", null, title), CodeBlock(text, title));
+	const Block = (title, text) => h("div", { class: "field" }, h("h3", null, title), text ? CodeBlock(text, title) : NoRule());
 	openDialog("Copy as", () => h("div", { class: "stack tight" },
 		requests.length > 1 && Field({ id: "copy-request", label: "Operation", tag: "select", value: String(index),
 			onchange: (event) => (index = Number(event.target.value)) },
