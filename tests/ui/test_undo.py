@@ -20,6 +20,7 @@ class Change:
     steps: list[str | tuple[str, str]]
     """Buttons to click, and fields to fill."""
     concurrent: dict = field(default_factory=dict)
+    ends_on_list: bool = False
 
 
 EDIT_SECRET = [("Value 1", "2"), "Review changes", "Save"]
@@ -32,7 +33,7 @@ CHANGES = {
         "kv-v2", "@/metadata/a", {"max_versions": 3}, "@/a?view=metadata", [("Custom metadata", "a=b"), "Save"]
     ),
     "unversioned secret": Change("kv-v1", "@/a", {"a": "1"}, "@/a?view=edit", EDIT_SECRET, {"a": "3"}),
-    "deleted unversioned secret": Change("kv-v1", "@/a", {"a": "1"}, "@/a", ["Delete", "Delete"]),
+    "deleted unversioned secret": Change("kv-v1", "@/a", {"a": "1"}, "@/a", ["Delete", "Delete"], ends_on_list=True),
     "policy": Change(
         "kv-v1",
         "sys/policies/acl/@",
@@ -42,7 +43,12 @@ CHANGES = {
         {"policy": "# theirs"},
     ),
     "deleted policy": Change(
-        "kv-v1", "sys/policies/acl/@", {"policy": OLD_POLICY}, "sys/policies/acl/@", ["Delete", "Delete"]
+        "kv-v1",
+        "sys/policies/acl/@",
+        {"policy": OLD_POLICY},
+        "sys/policies/acl/@",
+        ["Delete", "Delete"],
+        ends_on_list=True,
     ),
     "role": Change(
         "pki",
@@ -53,7 +59,7 @@ CHANGES = {
         {"ou": "Dev"},
     ),
     "new role": Change("pki", "@/roles/a", None, "@/roles/{name}", [("Name", "a"), "Create"]),
-    "deleted role": Change("pki", "@/roles/a", {"ou": "Ops"}, "@/roles/a", ["Delete", "Delete"]),
+    "deleted role": Change("pki", "@/roles/a", {"ou": "Ops"}, "@/roles/a", ["Delete", "Delete"], ends_on_list=True),
     "user": Change(
         "kv-v1",
         "auth/userpass/users/@",
@@ -98,7 +104,36 @@ def apply_change(tab, api, change):
 @pytest.mark.parametrize("name", limit_cases(CHANGES, 5))
 def test_one_keystroke_undoes_a_change(tab, api, name):
     _, read, before = apply_change(tab, api, CHANGES[name])
-    tab.page.keyboard.press("Control+z")
+    if CHANGES[name].ends_on_list:
+        tab.page.get_by_role("button", name="Undo").focus()
+    tab.page.keyboard.press("Enter" if CHANGES[name].ends_on_list else "Control+z")
+    tab.expect_status("Undone.")
+    assert read() == before
+
+
+def test_the_shortcut_writes_nothing_from_another_page_or_from_a_form(tab, api):
+    path, read, before = apply_change(tab, api, CHANGES["new version"])
+    mount, changed, status = path.partition("/")[0], read(), tab.page.get_by_role("status")
+    api.write(f"{mount}/data/b", data={"x": "1", "y": "2"})
+
+    def press_shortcut():
+        tab.page.keyboard.press("Control+z")
+        assert status.inner_text().startswith("Saved version 2")
+        assert status.locator("kbd").count() == 0
+
+    for route in (f"{mount}/b", f"{mount}/a?view=edit", f"{mount}/b?view=edit"):
+        tab.go(route)
+        press_shortcut()
+    tab.click("Remove row 1")
+    press_shortcut()
+    assert [tab.page.get_by_label(f"Key {number}").input_value() for number in (1, 2)] == ["x", "y"]
+    tab.go(f"{mount}/a?view=metadata")
+    tab.fill("Custom metadata", "unsaved=1")
+    tab.page.locator("h1").focus()
+    press_shortcut()  # the browser undoes the typing
+    press_shortcut()
+    assert read() == changed
+    status.get_by_role("button", name="Undo").click()
     tab.expect_status("Undone.")
     assert read() == before
 

@@ -7,7 +7,7 @@ import { closeDialog, confirmAction, DialogLayer, openDialog } from "./component
 import { Empty, Failure, Page, Placeholder, Time } from "./components/page.js";
 import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
-import { clearStatus, copyText, reportErrors, StatusRegion, undoLast } from "./components/status.js";
+import { clearStatus, copyText, isUndoKey, isUndoOnPage, reportErrors, StatusRegion, undoLast } from "./components/status.js";
 import { Properties } from "./components/table.js";
 import { formatSpan } from "./format.js";
 import { findPage, isAvailable, listPermitted, PAGES } from "./pages/registry.js";
@@ -57,8 +57,9 @@ export async function openShell(signal) {
 		h("header", { class: "topbar" }, TopBar(state)),
 		Sidebar({ path: currentRoute().path.replace(/^sys\/(?:mounts\/)?(.+\/)tune$/, "$1"), pageID: state.id,
 			onclick: () => (state.isMenuOpen = false) }),
-		h("main", { key: state.view, "aria-busy": state.isLoading, "data-page": state.id }, state.view()),
-		StatusRegion(), DialogLayer());
+		h("main", { key: state.view, "aria-busy": state.isLoading, "data-page": state.id,
+			oninput: () => state.page && (state.page.hasInput = true) }, state.view()),
+		StatusRegion({ hasShortcut: hasUndoShortcut(state) }), DialogLayer());
 }
 
 async function openSealed(signal) {
@@ -106,10 +107,10 @@ async function loadPage(state, signal) {
 	const namespace = currentNamespace();
 	if (state.namespace !== namespace) {
 		state.namespace = null;
+		clearStatus(); // an undo would now write to this namespace
 		refreshNamespaces().then(redraw, () => {});
 		await loadCatalog(PAGES.filter((page) => page.needs).map((page) => page.needs[0]));
 		state.namespace = namespace;
-		clearStatus();
 		loadWidgets(state);
 	} else if (!route.path || !findPage(route.path)) {
 		await refreshMounts();
@@ -132,6 +133,9 @@ async function loadWidgets(state) {
 	redraw();
 }
 
+// The shortcut writes to the server without a confirmation. On another page, or after typing, the user means something else.
+const hasUndoShortcut = (state) => Boolean(state.page) && !state.page.hasInput && isUndoOnPage();
+
 function handleShortcut(state, event) {
 	if (event.key === "Escape") {
 		state.isMenuOpen = false;
@@ -140,7 +144,7 @@ function handleShortcut(state, event) {
 	if (event.target.matches("input, textarea, select") || document.querySelector("dialog")) return;
 	const isCommand = event.ctrlKey || event.metaKey;
 	if (event.key === "/" && !isCommand) document.getElementById("search").select();
-	else if (event.key === "z" && isCommand) undoLast();
+	else if (isUndoKey(event) && hasUndoShortcut(state) && !event.target.closest("form")) undoLast();
 	else return;
 	event.preventDefault();
 }

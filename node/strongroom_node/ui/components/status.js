@@ -1,7 +1,7 @@
 // The one status region, which announces each change and offers to undo it.
 
 import { h, redraw } from "../render.js";
-import { reload } from "../router.js";
+import { currentRoute, reload } from "../router.js";
 import { Button, Icon } from "./basics.js";
 
 const MESSAGE_MS = 4000;
@@ -23,9 +23,18 @@ export function announce(text, tone = "ok", pending = null) {
 
 /**
  * Report a change and offer to undo it. `effect` says what undoing does. `undo` throws if the data has changed again;
- * after it succeeds, `then` runs.
+ * after it succeeds, `then` runs. `path`, and `view` if only one shows it, are the route of the changed item.
  */
-export const offerUndo = ({ text, effect, undo, then = reload }) => show({ text, tone: "ok", effect, undo, then });
+export const offerUndo = (offer) => show({ tone: "ok", then: reload, ...offer });
+
+/** Return whether the current page shows the item that undoing would change, and is not its editor. */
+export function isUndoOnPage() {
+	const offer = findOffer();
+	const { path, query } = currentRoute();
+	return path === offer?.path && (offer.view ? query.view === offer.view : query.view !== "edit");
+}
+
+export const isUndoKey = (event) => event.key === "z" && (event.ctrlKey || event.metaKey) && !event.shiftKey && !event.altKey;
 
 export const clearStatus = () => show(null);
 
@@ -68,11 +77,12 @@ export async function copyText(text, what) {
 	return isCopied;
 }
 
-export function StatusRegion() {
+/** Draw the current message. `hasShortcut` says whether the keyboard shortcut would undo the change now. */
+export function StatusRegion({ hasShortcut } = {}) {
 	return h("div", { class: "status", role: "status" }, current && h("div", { class: `toast ${current.tone}` },
 		Icon(current.tone),
 		h("div", null, current.text, current.effect && h("p", { class: "help" }, current.effect)),
-		current.undo && Button({ icon: "undo", onclick: undoLast, "aria-keyshortcuts": "Control+Z Meta+Z" },
-			"Undo", h("kbd", { "aria-hidden": true }, navigator.platform.startsWith("Mac") ? "⌘Z" : "Ctrl Z")),
+		current.undo && Button({ icon: "undo", onclick: undoLast, "aria-keyshortcuts": hasShortcut ? "Control+Z Meta+Z" : null },
+			"Undo", hasShortcut && h("kbd", { "aria-hidden": true }, navigator.platform.startsWith("Mac") ? "⌘Z" : "Ctrl Z")),
 		Button({ kind: "quiet", icon: "close", label: "Dismiss", onclick: () => show(current.pending) })));
 }

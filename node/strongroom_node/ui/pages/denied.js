@@ -70,7 +70,7 @@ async function preview(state) {
 	async function run() {
 		await requireUnchanged(readText, before, name);
 		await write(POLICIES + name, { policy: after });
-		await offerRevert({ name, text: `Saved policy ${name}.`, effect: "Undo restores the previous text.", read: readText,
+		await offerRevert({ name, path: POLICIES + name, text: `Saved policy ${name}.`, effect: "Undo restores the previous text.", read: readText,
 			revert: () => write(POLICIES + name, { policy: before }), then: () => state.signal.aborted || explain(state) });
 	}
 	if (await confirmAction({ title: `Preview of ${name}`, text, action: "Save policy", kind: "primary", run })) await explain(state);

@@ -51,7 +51,7 @@ export default async function openSettings(page) {
 		await send(buildRequest(changes));
 		const previous = fields.filter(({ name }) => name in changes)
 			.map((field) => [field.name, values[field.name] ?? parseField(field, formatField(field, undefined))]);
-		await offerRevert({ name: mount.path, text: `Saved the settings of ${mount.path}.`, effect: "Undo restores the previous settings.",
+		await offerRevert({ name: mount.path, path: page.path, text: `Saved the settings of ${mount.path}.`, effect: "Undo restores the previous settings.",
 			read: readValues, revert: () => send(buildRequest(Object.fromEntries(previous))) });
 		reload();
 	}

@@ -68,7 +68,7 @@ async function confirmDeletion(name, isReversible) {
 		const before = await readText(name);
 		await remove(BASE + name);
 		if (!isReversible) return announce(`Deleted policy ${name}.`);
-		await offerRevert({ name, text: `Deleted policy ${name}.`, effect: "Undo writes it again.", read: () => readText(name),
+		await offerRevert({ name, path: BASE + name, text: `Deleted policy ${name}.`, effect: "Undo writes it again.", read: () => readText(name),
 			revert: () => write(BASE + name, { policy: before }), then: () => navigate(BASE + name) });
 	}
 	const text = "Tokens with this policy immediately lose what it grants.";
@@ -81,7 +81,7 @@ async function savePolicy(name, before, text) {
 	const readCurrent = () => readText(name);
 	if (can(path, "read")) await requireUnchanged(readCurrent, before, name);
 	const { warnings } = await write(path, { policy: text });
-	const message = { name, text: [`Saved policy ${name}.`, ...(warnings ?? [])].join(" "), read: readCurrent };
+	const message = { name, path, text: [`Saved policy ${name}.`, ...(warnings ?? [])].join(" "), read: readCurrent };
 	if (before !== null) {
 		await offerRevert({ ...message, effect: "Undo restores the previous text.", revert: () => write(path, { policy: before }) });
 	} else if (can(path, "read", "delete")) {

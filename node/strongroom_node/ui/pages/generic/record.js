@@ -99,7 +99,7 @@ async function confirmDeletion({ endpoint, values, mount }, { path, name, data, 
 		const readValues = async () => pickWritable(await readRecord(endpoint, path), endpoint.fields);
 		const before = await readValues();
 		await remove(path);
-		await offerRevert({ name, text: `Deleted ${name}.`, effect: "Undo creates it again with the same settings.",
+		await offerRevert({ name, path, text: `Deleted ${name}.`, effect: "Undo creates it again with the same settings.",
 			read: readValues, revert: () => write(path, before), then: () => navigate(path) });
 	}
 	const text = isReversible ? "You can undo this afterwards." : `${path} will be deleted, with everything that depends on it.`;

@@ -6,6 +6,7 @@ import { confirmAction } from "../../components/dialog.js";
 import { SecretDiff } from "../../components/diff.js";
 import { Page, splitCrumbs, WhyDenied } from "../../components/page.js";
 import { isRevealed, RevealButton } from "../../components/secret_value.js";
+import { isUndoKey } from "../../components/status.js";
 import { parseObject } from "../../field_values.js";
 import { formatValue } from "../../format.js";
 import { h } from "../../render.js";
@@ -47,7 +48,7 @@ export async function openEditor(page, location) {
 	const isFolder = location.path.endsWith("/");
 	const base = isFolder ? { before: null, cas: 0 } : await loadBase(location, await loadPermissions(location));
 	const isNew = base.cas === 0;
-	const state = { ...base, name: location.name, rows: createRows(base.before?.data ?? {}), json: null, errors: {} };
+	const state = { ...base, name: location.name, rows: createRows(base.before?.data ?? {}), removed: [], json: null, errors: {} };
 	page.guard(() => state.isEdited);
 	const locateTarget = () => (isFolder ? locate(location.mount, location.mount.path + state.name.trim().replace(/^\//, "")) : location);
 	function requests() {
@@ -57,7 +58,8 @@ export async function openEditor(page, location) {
 	const title = isNew ? "Create secret" : `Edit ${location.name.split("/").at(-1)}`;
 	return () => Page({ title, crumbs: splitCrumbs(location.mount.path, location.path), requests },
 		state.before === undefined && !isNew && Notice("warning", "Your token may not read this secret. Saving replaces all of its keys."),
-		h("form", { class: "full", onsubmit: () => submit(state, locateTarget(), isNew), oninput: () => (state.isEdited = true) },
+		h("form", { class: "full", onsubmit: () => submit(state, locateTarget(), isNew), oninput: () => (state.isEdited = true),
+			onkeydown: (event) => restoreRow(state, event) },
 			isFolder && Field({ id: "path", label: "Path", class: "mono", required: true, value: state.name, oncreate: focus, error: state.errors.path,
 				help: `Below ${location.mount.path}. Slashes create folders.`, oninput: (event) => (state.name = event.target.value) }),
 			DataEditor(state),
@@ -112,7 +114,15 @@ function review(state, secret, may, data) {
 
 function toggleJSON(state) {
 	const data = tryReadData(state);
-	if (data) Object.assign(state, { rows: createRows(data), json: state.json === null ? JSON.stringify(data, null, 2) : null });
+	if (data) Object.assign(state, { rows: createRows(data), removed: [], json: state.json === null ? JSON.stringify(data, null, 2) : null });
+}
+
+// A text field has the browser's own undo.
+function restoreRow(state, event) {
+	if (!isUndoKey(event) || event.target.matches("input, textarea") || !state.removed.length) return;
+	event.preventDefault();
+	const { row, index } = state.removed.pop();
+	state.rows.splice(index, 0, Object.assign(row, { isAdded: false }));
 }
 
 function DataEditor(state) {
@@ -131,6 +141,7 @@ function DataEditor(state) {
 
 function Row(state, row, number) {
 	function removeRow() {
+		state.removed.push({ row, index: number - 1 });
 		Object.assign(state, { rows: state.rows.filter((each) => each !== row), isEdited: true });
 		document.getElementById("add-key").focus();
 	}

@@ -27,7 +27,8 @@ async function openSettings(page, { template, path, name, canUpdate }) {
 	async function submit(changes) {
 		await requireUnchanged(readValues, values, name);
 		await write(path, changes);
-		await offerRevert({ name, text: `Saved ${name}.`, effect: "Undo restores the previous settings.", read: readValues, revert: () => write(path, values) });
+		await offerRevert({ name, path: page.path, view: page.query.view, text: `Saved ${name}.`,
+			effect: "Undo restores the previous settings.", read: readValues, revert: () => write(path, values) });
 		reload();
 	}
 	const form = values && canUpdate && createForm({ fields, values, submit });

@@ -1,6 +1,6 @@
 // The requests of key/value mounts, version 1 and 2, and the changes that can be undone.
 
-import { loadCapabilities, read, remove, send, write } from "../../api.js";
+import { loadCapabilities, remove, send, write } from "../../api.js";
 import { announce, offerUndo } from "../../components/status.js";
 import { navigate } from "../../router.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
@@ -28,9 +28,8 @@ export async function loadPermissions({ api, isVersioned }) {
 
 /** Return `{data, metadata}` of a version, or null. `data` is null if the version is deleted or destroyed. */
 export async function readSecret(secret, version) {
-	if (secret.isVersioned) return read(secret.api.data, { version });
-	const data = await read(secret.api.data);
-	return data && { data };
+	const body = await send({ method: "GET", path: secret.api.data, query: secret.isVersioned && { version }, isExact: true });
+	return body && (secret.isVersioned ? body.data : { data: body.data });
 }
 
 /** Return `live`, `deleted` or `destroyed`. A deletion time in the future comes from `delete_version_after`. */
@@ -75,17 +74,17 @@ export async function saveSecret(secret, may, before, data, cas) {
 		const undo = () => send(buildWrite(secret, before.data, version)).catch((error) => {
 			throw isConflict(error) ? new Error(`${secret.name} was changed in the meantime.`) : error;
 		});
-		offerUndo({ text, effect: `Undo writes the data of version ${cas} as a new version.`, undo, then });
+		offerUndo({ path: secret.path, text, effect: `Undo writes the data of version ${cas} as a new version.`, undo, then });
 	} else if (may.read && (may.deleteVersion || may.delete)) {
 		const undo = () => requireVersion(secret, version).then(() => deleteVersion(secret, may, version));
-		offerUndo({ text, effect: `Undo deletes version ${version}.`, undo, then });
+		offerUndo({ path: secret.path, text, effect: `Undo deletes version ${version}.`, undo, then });
 	} else {
 		announce(text);
 	}
 }
 
 async function saveUnversioned(secret, may, before, data) {
-	const message = { name: secret.name, text: `Saved ${secret.name}.`, read: () => readSecret(secret) };
+	const message = { name: secret.name, path: secret.path, text: `Saved ${secret.name}.`, read: () => readSecret(secret) };
 	if (may.read) await requireUnchanged(message.read, before ?? null, secret.name);
 	await send(buildWrite(secret, data, before === null ? 0 : undefined));
 	if (before) {
@@ -110,7 +109,7 @@ export async function deleteSecret(secret, may, version) {
 	if (secret.isVersioned && may.read && !may.deleteVersion) await requireVersion(secret, version);
 	await deleteVersion(secret, may, version);
 	if (!canUndoDeletion(secret, may)) return announce(text);
-	await offerRevert({ name: secret.name, text, then: () => navigate(secret.path),
+	await offerRevert({ name: secret.name, path: secret.path, text, then: () => navigate(secret.path),
 		effect: version ? "Undo undeletes it." : "Undo writes it again.",
 		read: async () => (secret.isVersioned ? (await readSecret(secret))?.metadata.version ?? null : readSecret(secret)),
 		revert: () => (version ? write(secret.api.undelete, { versions: [version] }) : write(secret.path, before.data)) });
@@ -119,6 +118,6 @@ export async function deleteSecret(secret, may, version) {
 export async function undeleteVersion(secret, may, version) {
 	await write(secret.api.undelete, { versions: [version] });
 	const text = `Undeleted version ${version} of ${secret.name}.`;
-	if (may.deleteVersion) offerUndo({ text, effect: "Undo deletes it again.", undo: () => deleteVersion(secret, may, version) });
+	if (may.deleteVersion) offerUndo({ path: secret.path, text, effect: "Undo deletes it again.", undo: () => deleteVersion(secret, may, version) });
 	else announce(text);
 }
