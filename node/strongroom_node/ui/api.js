@@ -19,11 +19,15 @@ export class APIError extends Error {
 	}
 }
 
-/** Parse JSON without rounding integers beyond 2^53, so that editing a secret does not corrupt its other keys. */
-export function parseJSON(text) {
-	if (!JSON.rawJSON || !/\d{16}/.test(text)) return JSON.parse(text);
-	const isRounded = (value) => Number.isInteger(value) && !Number.isSafeInteger(value);
-	return JSON.parse(text, (_, value, { source }) => (isRounded(value) ? JSON.rawJSON(source) : value));
+/**
+ * Parse JSON, and keep the source text of integers beyond 2^53. With `isExact`, keep that of every number that would be
+ * written back differently, such as `1.10`: templates render a number's text. Such a number is a `JSON.rawJSON` object.
+ */
+export function parseJSON(text, isExact = false) {
+	if (!JSON.rawJSON || !(isExact || /\d{16}/.test(text))) return JSON.parse(text);
+	const isAltered = (value, source) =>
+		isExact ? typeof value === "number" && String(value) !== source : Number.isInteger(value) && !Number.isSafeInteger(value);
+	return JSON.parse(text, (_, value, { source }) => (isAltered(value, source) ? JSON.rawJSON(source) : value));
 }
 
 /** Return the URL of a request, from `/v1/` on. */
@@ -34,8 +38,8 @@ export function formatURL({ method, path, query }) {
 }
 
 /**
- * Send `{method, path, query, body, signal, namespace}` and return the response body: `{}` if it is empty, and null if a read or
- * list finds nothing. Throws APIError.
+ * Send `{method, path, query, body, signal, namespace, isExact}` and return the response body: `{}` if it is empty, and null
+ * if a read or list finds nothing. A response with a user's data needs `isExact` (see `parseJSON`). Throws APIError.
  */
 export async function send(request) {
 	const { method, path, body, signal } = request;
@@ -69,7 +73,7 @@ export async function send(request) {
 function decodeResponse(request, response, text, isRead) {
 	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
 	const isJSON = response.headers.get("Content-Type")?.includes("json");
-	const body = text && isJSON ? parseJSON(text) : text ? { data: { text } } : {};
+	const body = text && isJSON ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
 	if (status < 300) return body;
 	// The 404 for a deleted version of a secret still describes that version.
 	if (status === 404 && isRead && body.errors?.[0] !== "namespace not found") return Object.keys(body.data ?? {}).length ? body : null;

@@ -23,7 +23,7 @@ export function formatField(field, value) {
 
 function parseStrictly(text) {
 	try {
-		return parseJSON(text);
+		return parseJSON(text, true);
 	} catch {
 		throw new Error("This is not valid JSON."); // the parser's own message quotes the text, which may be a secret
 	}

@@ -15,7 +15,7 @@ const COPY_FROM_LENGTH = 20;
 const COLLAPSE_FROM = 4;
 
 const hasText = (value) => typeof value === "string" ? value !== "" && !TIMESTAMP.test(value)
-	: typeof value === "object" && Object.values(value ?? {}).some(hasText);
+	: (isObject(value) || Array.isArray(value)) && Object.values(value).some(hasText);
 const isPEM = (value) => typeof value === "string" && value.startsWith("-----BEGIN");
 
 function download(name, text) {

@@ -59,7 +59,7 @@ function createOperation({ endpoint, values, mount }, method, open, state) {
 		const confirmation = { title, text: `${endpoint.description} (${request.path})`, action: "Continue", name: request.path.split("/").at(-1), run() {} };
 		if (isIrreversible && !(await confirmAction(confirmation))) return;
 		state.response = null;
-		const response = await send(request);
+		const response = await send({ ...request, isExact: true }); // an unwrapped secret has any numbers
 		if (!response) throw new Error(`Nothing exists at ${request.path}.`);
 		maskAll();
 		Object.assign(state, { response, count: state.count + 1 });
