@@ -51,7 +51,7 @@ const Drill = ({ ready, reason, latest }) => Section({ title: "Failover drill" }
 		["Last drill", latest ? [Badge({ completed: "ok", aborted: "warning" }[latest.state] ?? "info", formatLabel(latest.state)),
 			` ${latest.kind} of ${latest.node}, `, Time(latest.start_time), latest.successor && `; ${latest.successor} took over`,
 			latest.abort_reason && `: ${latest.abort_reason}`] : "None"],
-		["Start a drill", CodeBlock("strongroom operator drill", "drill command")],
+		["Start a drill", CodeBlock("strongroom operator drill step-down", "drill command")],
 	]));
 
 export default async function openBackups(page) {
