@@ -109,6 +109,32 @@ def test_an_edit_preserves_other_values_and_shows_a_concurrent_change(tab, api):
     assert api.read(f"{mount}/data/app")["data"] == {**data, "a": "2"}
 
 
+def test_numbers_keep_their_text_through_an_edit_an_undo_and_a_comparison(tab, api):
+    mount = api.mount("kv-v2")
+    numbers = '"n":2.0,"nested":[1E3,-0.0],"rate":0.123456789012345678901,"v":1.10'
+
+    def send(method, **options):
+        url, headers = f"{api.address}/v1/{mount}/data/app", {"X-Vault-Token": api.token}
+        return tab.page.request.fetch(url, method=method, headers=headers, **options).text()
+
+    send("POST", data=f'{{"data":{{"a":"1",{numbers}}}}}'.encode())
+    tab.go(f"{mount}/app?view=edit")
+    tab.page.get_by_label("Value 1", exact=True).fill("2")
+    for name in ("Edit as JSON", "Review changes", "Save"):
+        tab.click(name)
+    tab.expect_title("app")
+    assert f'"a":"2",{numbers}' in send("GET")
+    tab.click("Reveal v")
+    assert tab.page.inner_text("main dd pre") == "1.10"
+    tab.page.get_by_role("button", name="Undo").click()
+    tab.expect_status("Undone.")
+    assert f'"a":"1",{numbers}' in send("GET")
+    tab.go(f"{mount}/app?view=edit")
+    tab.page.get_by_label("Value 5", exact=True).fill("1.1")
+    tab.click("Review changes")
+    expect(tab.page.get_by_role("dialog").locator(".diff")).to_have_text("vchanged")
+
+
 def test_a_revealed_value_is_masked_again(open_tab, api):
     tab = open_tab()
     tab.page.clock.install()
@@ -142,7 +168,30 @@ def test_a_readable_folder_is_reachable_without_listing_its_parents(tab, api):
     tab.switch_token(api.create_token('path "secret/metadata/team/staging/*" { capabilities = ["list"] }'))
     tab.go("secret/")
     tab.click("secret/team/staging/")
+    tab.expect_title("staging")
     expect(tab.page.locator("main tbody")).to_have_text("db")
+
+
+def test_secrets_that_a_segment_wildcard_grants_are_reachable_from_the_mount(tab, api):
+    mount = api.mount("kv-v2")
+    api.write_many([f"{mount}/data/{name}" for name in ("dev/shop/db", "prod/shop/db", "prod/hr/pay")], data={"a": "1"})
+    policy = f"""path "{mount}/data/+/shop/*" {{ capabilities = ["read"] }}
+        path "{mount}/metadata/+/shop/*" {{ capabilities = ["list"] }}"""
+    tab.switch_token(api.create_token(policy))
+    tab.go(f"{mount}/")
+    expect(tab.page.locator("main tbody a")).to_have_text([f"{mount}/dev/shop/db", f"{mount}/prod/shop/db"])
+    tab.click(f"{mount}/prod/shop/db")
+    tab.expect_text("1 key")
+
+
+def test_a_folder_in_a_namespace_links_to_the_paths_in_the_policies(tab, api):
+    name = unique("team")
+    api.write(f"sys/namespaces/{name}")
+    api.write(f"{name}/sys/mounts/apps", type="kv-v2")
+    api.write(f"{name}/sys/policies/acl/db", policy='path "apps/data/prod/db" { capabilities = ["read"] }')
+    tab.switch_token(api.write(f"{name}/auth/token/create", policies=["db"])["auth"]["client_token"])
+    tab.go(f"apps/?namespace={name}")
+    assert tab.page.locator("main tbody a").all_inner_texts() == ["apps/prod/db"]
 
 
 def test_a_long_folder_loads_in_pages_and_drops_no_keystroke(tab, api):

@@ -3,7 +3,7 @@
 import { list, read } from "../api.js";
 import { pluralize } from "../format.js";
 import { h, redraw } from "../render.js";
-import { link } from "../router.js";
+import { currentNamespace, link } from "../router.js";
 import { Button, Icon, Notice } from "./basics.js";
 import { Empty } from "./page.js";
 import { Table } from "./table.js";
@@ -64,18 +64,33 @@ function NameList(state, update, columns) {
 			Button({ busy: state.isLoading, onclick: () => update({ shown: state.shown + PAGE_NAMES }) }, "Show more")));
 }
 
-/** Return the paths below `prefix` that the token's policies name, as `{path, isPrefix}`. */
-export async function loadGrantedPaths(prefix) {
-	const acl = await read("sys/internal/ui/resultant-acl").catch(() => null); // the links are only a convenience
-	return ["exact_paths", "glob_paths"].flatMap((kind) => Object.entries(acl?.[kind] ?? {})
-		.filter(([path, rule]) => path.startsWith(prefix) && !rule.capabilities.includes("deny"))
-		.map(([path]) => ({ path, isPrefix: kind === "glob_paths" })));
+const hasWildcard = (path) => path.split("/").includes("+");
+
+// Return a rule's path with each `+` replaced by the segment that `folder` has there.
+function fillWildcards(path, folder) {
+	const known = folder.split("/").slice(0, -1);
+	return path.split("/").map((segment, index) => (segment === "+" ? known[index] ?? segment : segment)).join("/");
 }
 
-/** Draw links to paths that the token can use although it may not list their parents. */
+/** Return the paths below `folders` that the token's policies name, as `{path, isPrefix}`. A deeper `+` stays in the path. */
+export async function loadGrantedPaths(...folders) {
+	const acl = await read("sys/internal/ui/resultant-acl").catch(() => null); // the links are only a convenience
+	const base = currentNamespace() && `${currentNamespace()}/`; // the paths start at the root namespace
+	const rules = ["exact_paths", "glob_paths"].flatMap((kind) => Object.entries(acl?.[kind] ?? {})
+		.filter(([, rule]) => !rule.capabilities.includes("deny"))
+		// Only a rule with a `+` keeps its final `*`, and is a glob without one too.
+		.map(([path]) => hasWildcard(path) ? [path.replace(/\*$/, ""), path.endsWith("*")] : [path, kind === "glob_paths"]));
+	return folders.flatMap((folder) => rules.flatMap(([pattern, isPrefix]) => {
+		const path = fillWildcards(pattern, base + folder);
+		return path.startsWith(base + folder) ? { path: path.slice(base.length), isPrefix } : [];
+	}));
+}
+
+/** Draw the paths that the token can use although it may not list their parents. One with a `+` cannot be a link. */
 export const GrantedPaths = (paths) => paths.length > 0 && Table({
 	label: "Paths in your policies",
 	rows: [...new Set(paths)].sort(),
 	columns: [{ title: "Paths in your policies", cell: (path) =>
-		h("a", { class: "entry mono", href: link(path) }, Icon(path.endsWith("/") ? "folder" : "file"), path) }],
+		h(hasWildcard(path) ? "span" : "a", { class: "entry mono", href: !hasWildcard(path) && link(path) },
+			Icon(path.endsWith("/") ? "folder" : "file"), path) }],
 });

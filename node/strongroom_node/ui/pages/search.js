@@ -12,12 +12,18 @@ import { link } from "../router.js";
 const PATH = "sys/search";
 const TYPING_DELAY_MS = 200;
 
-const Results = (rows) => Table({ label: "Results", rows, key: (row) => row.path, columns: [
+export const SecretResults = (rows) => Table({ label: "Results", rows, key: (row) => row.path, columns: [
 	{ title: "Secret", cell: (row) => h("a", { class: "entry", href: link(row.path) },
 		Icon("file"), h("code", null, row.path), row.deleted && Badge("", "Deleted")) },
 	{ title: "Version", cell: (row) => row.version ?? "–" },
 	{ title: "Updated", cell: (row) => (row.updated_time ? Time(row.updated_time) : "–") },
 ] });
+
+/** Start a scan (see scan.js) for the secrets that match the fields of `sys/search`. */
+export const scanSecrets = (fields, signal) => startScan({ signal, async step(after) {
+	const { data } = await write(PATH, { ...fields, after }, signal);
+	return { items: data.results, next: data.next };
+} });
 
 export default async function openSearch(page) {
 	let typed = page.query.text ?? "";
@@ -29,10 +35,7 @@ export default async function openSearch(page) {
 		controller = new AbortController();
 		const [text, signal] = [typed.trim(), AbortSignal.any([page.signal, controller.signal])];
 		history.replaceState(null, "", link(PATH, { text }));
-		const scan = text && startScan({ signal, async step(after) {
-			const { data } = await write(PATH, { text, after }, signal);
-			return { items: data.results, next: data.next };
-		} });
+		const scan = text && scanSecrets({ text }, signal);
 		await scan.started; // until then, the previous results stay
 		if (!signal.aborted) shown = scan;
 		redraw();
@@ -43,13 +46,13 @@ export default async function openSearch(page) {
 		timer = setTimeout(search, TYPING_DELAY_MS);
 	}
 	const requests = () => [{ label: "Search", method: "POST", path: PATH, body: { text: typed }, cli: ["kv", "find", typed] }];
-	const Nothing = () => Empty({ icon: "search", title: "No matches", text: "Only secrets that your token may read or list are searched." });
+	const Nothing = () => Empty({ icon: "search", title: "No matches", text: "Only the folders that your token may list are searched." });
 	const describe = ({ items, next, isBusy }) =>
 		items.length ? `${next ? "At least " : ""}${pluralize(items.length, "secret")}` : isBusy && "Searching…";
 	await search();
 	return () => Page({ title: "Search", requests }, h("div", { class: "stack tight" },
 		h("form", { onsubmit: search }, Field({ id: "search-text", label: "Words in the path", value: typed, oninput, oncreate: focus })),
 		h("p", { class: "muted", "aria-live": "polite" }, shown && describe(shown)),
-		shown ? shown.view(Results, Nothing)
+		shown ? shown.view(SecretResults, Nothing)
 			: Empty({ icon: "search", title: "Find a secret by name", text: "The search covers all key/value mounts, and never reads values." })));
 }
