@@ -18,6 +18,7 @@ _REQUEST_STATUS: Final[dict[type[BaseException], int]] = {
     sdk.RequestTooLarge: 413,
     sdk.UnsupportedMediaType: 415,
     sdk.TooManyRequests: 429,
+    sdk.BadRequestAs500: 500,
     sdk.Internal: 500,
     sdk.NotInitialized: 501,
     sdk.UpstreamFailed: 502,
@@ -37,6 +38,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
 }
 
 _REJECTIONS: Final = (
+    sdk.BadRequestAs500,
     sdk.NamespaceLocked,
     sdk.NoActiveNode,
     sdk.NotInitialized,

@@ -33,6 +33,13 @@ class RootNamespaceOnly(BadRequest):
         super().__init__("operation only available in root namespace")
 
 
+class BadRequestAs500(BadRequest):
+    """The request is invalid, but Vault responds with 500 and a known client, such as Terraform, depends on that.
+
+    Only the status differs from `BadRequest`: nothing is logged, because any caller can cause this error.
+    """
+
+
 class CredentialsInvalid(BadRequest):
     """The name or the credential is wrong; the response must not reveal which. Counts toward user lockout."""
 
