@@ -56,7 +56,7 @@ def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
             block = ip_interface(f"{mapped}/{block.network.prefixlen - 96}")
         whole = block.network.prefixlen == block.max_prefixlen
         found.append(str(block.ip) if whole else f"{block.ip}/{block.network.prefixlen}")
-    return tuple(dict.fromkeys(found))
+    return tuple(found)
 
 
 def parse_blocks(texts: Sequence[str]) -> tuple[str, ...]:

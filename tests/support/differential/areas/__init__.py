@@ -15,7 +15,15 @@ NAMES = sorted(module.name for module in pkgutil.iter_modules(__path__))
 _CONFIGURATION = re.compile(r".*/config(/(?!rotate-root|reload).*)?")
 
 
+KEPT = "An update keeps the fields that it omits. Vault resets this one, so an unrelated change loses it."
+LENIENT = "Vault rejects this empty value. Our releases accept it, and it grants nothing."
+ENTERPRISE = "Only Vault Enterprise uses this field. We return a warning or an error, and do not store it."
+AS_WRITTEN = "A read returns what was written. Vault sorts, deduplicates or lower-cases it."
+
 EXPECTED_EVERYWHERE = {
+    "auth/*/role/*|auth/cert/*|auth/userpass/* policies untidy *policies": AS_WRITTEN,
+    "* alias_metadata omitted alias_metadata.*": KEPT,
+    "auth/* token_type null|create-null *": "Vault panics, or rejects the request. We leave the type unchanged.",
     "* token_bound_cidrs omitted token_bound_cidrs": "Vault corrupts a stored IPv6 block to `::/0` in some updates.",
 }
 """Like `EXPECTED`, for the fields that several areas share."""

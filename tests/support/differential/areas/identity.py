@@ -119,7 +119,6 @@ CASES = (
 )
 
 NOT_COMPARED = {
-    **{f"/identity/mfa/method/{kind}": "creates the method that the case with its ID updates" for kind in _METHODS},
     "/identity/oidc/provider/{}/*": "is the OIDC protocol",
 }
 

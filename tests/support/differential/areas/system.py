@@ -37,8 +37,8 @@ CASES = (
     Case("sys/quotas/config"),
     Case(
         "sys/quotas/rate-limit/$name",
-        {"rate": 5, "path": "$name"},
-        {"path": "$name/Keys/*", "group_by": "ip"},
+        {"rate": 100_000, "path": "$name"},
+        {"path": "$name/Keys/*", "group_by": "ip", "rate": "100000.5"},
         (Step("sys/mounts/$name", {"type": "totp"}),),
     ),
     Case("sys/rotate/config", values={"interval": "1500h", "max_operations": "2000000"}),
