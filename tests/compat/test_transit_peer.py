@@ -39,7 +39,7 @@ class Side:
         return self.client.read(f"{self.mount}/{path}")["data"]
 
     def restore(self, other: "Side", name: str) -> None:
-        self.post(f"restore/{name}", backup=other.get(f"backup/{name}")["backup"])
+        self.post(f"restore/{name}", backup=other.get(f"backup/{name}?for_openbao=true")["backup"])
 
 
 @pytest.fixture(scope="module")

@@ -1,5 +1,6 @@
 """Backup and restore of a key with all its versions, in Vault's format."""
 
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -24,6 +25,10 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _RESTORED: Final = "failed to restore the key: "
+_MISREAD_WARNINGS: Final = {
+    "hmac": "OpenBao would restore this backup as an xchacha20-poly1305 key; read it with for_openbao=true instead",
+    "xchacha20-poly1305": "Vault lacks xchacha20-poly1305, and would restore this backup as an hmac key",
+}
 
 
 async def backup(engine: TransitEngine, request: Request) -> Response | None:
@@ -43,8 +48,12 @@ async def backup(engine: TransitEngine, request: Request) -> Response | None:
         KEYS.put(tx, name, before, key)
         stored = [load_version_record(tx, key, number) for number in range(key.first_version, key.latest_version + 1)]
     await tx.commit()
-    text = await engine.system.run_blocking(gojson.encode_backup, name, key, stored)
-    return Response(data={"backup": encode_base64(text)})
+    for_openbao = request.get("for_openbao", False)
+    text = await engine.system.run_blocking(partial(gojson.encode_backup, for_openbao=for_openbao), name, key, stored)
+    response = Response(data={"backup": encode_base64(text)})
+    if not for_openbao and key.type in _MISREAD_WARNINGS:
+        response.warn(_MISREAD_WARNINGS[key.type])
+    return response
 
 
 async def restore(engine: TransitEngine, request: Request) -> Response | None:
@@ -89,7 +98,10 @@ _FIELDS: Final[dict[str, Field]] = {
 PATHS = (
     Path(
         "backup/{name}",
-        fields={"name": Text("Name of the key.", of="keys")},
+        fields={
+            "name": Text("Name of the key.", of="keys"),
+            "for_openbao": Bool("Identify an hmac key as OpenBao does, instead of as Vault does."),
+        },
         read=backup,
         where=Where.ACTIVE,
         answer=responses.BACKUP,

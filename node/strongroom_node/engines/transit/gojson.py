@@ -24,7 +24,7 @@ from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,
     HMAC_KEY_BYTES_MIN,
-    KEY_TYPES_BY_NUMBER,
+    KEY_TYPES,
     KeyFamily,
     KeyType,
 )
@@ -39,6 +39,24 @@ from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 _NANOSECONDS: Final = 1_000_000_000
 _KDFS: Final = (COUNTER, HKDF)
 """Indexed by the KDF's number in a backup."""
+
+_TYPE_NUMBERS: Final = {
+    "aes256-gcm96": 0,
+    "ecdsa-p256": 1,
+    "ed25519": 2,
+    "rsa-2048": 3,
+    "rsa-4096": 4,
+    "chacha20-poly1305": 5,
+    "ecdsa-p384": 6,
+    "ecdsa-p521": 7,
+    "aes128-gcm96": 8,
+    "rsa-3072": 9,
+    "hmac": 10,
+    "xchacha20-poly1305": 11,
+}
+"""OpenBao's numbers. Vault's are the same up to 9; its 10 is a managed key, and its 11 an HMAC key."""
+_TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in _TYPE_NUMBERS.items()}
+_VAULT_HMAC_NUMBER: Final = 11
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
 _NUMBERS: Final = ("ec_x", "ec_y", "ec_d", "rsa_key", "rsa_public_key")
@@ -62,8 +80,8 @@ _CONVERGENT: Final = 3
 # --- writing
 
 
-def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord]) -> bytes:
-    """Serialize a key and all its versions, oldest first, as a backup."""
+def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, for_openbao: bool = False) -> bytes:
+    """Serialize a key and all its versions, oldest first, as a backup for Vault or for OpenBao."""
     entries = [_encode_version(key, key.first_version + at, version) for at, version in enumerate(stored)]
     readable = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
     policy: dict[str, Any] = {
@@ -82,7 +100,7 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord]) -> by
         "min_available_version": key.available,
         "deletion_allowed": key.deletion_allowed,
         "convergent_version": -1 if key.convergent else 0,
-        "type": key.kind.number,
+        **_encode_type(key.kind, for_openbao=for_openbao),
         "backup_info": _encode_stamp(key.backed_up),
         "restore_info": _encode_stamp(key.restored),
         "allow_plaintext_backup": key.plaintext_backup,
@@ -96,6 +114,18 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord]) -> by
     # The archive is indexed by version number and starts at 0 until the first trim.
     archive = entries if key.available else [_NOTHING, *entries]
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
+
+
+def _encode_type(kind: KeyType, *, for_openbao: bool) -> dict[str, int]:
+    """Return the fields that identify a key type.
+
+    Earlier releases would restore Vault's number for HMAC as a cipher. They read only `type`, whereas Go matches names
+    in any case and keeps the last value, so `Type` reaches Vault alone.
+    """
+    fields = {"type": _TYPE_NUMBERS[kind.name]}
+    if kind.family is KeyFamily.HMAC and not for_openbao:
+        fields["Type"] = _VAULT_HMAC_NUMBER
+    return fields
 
 
 def _encode_stamp(stamp: BackupStamp | None) -> dict[str, Any] | None:
@@ -165,9 +195,7 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
 def _parse_key_and_versions(
     policy: dict[str, Any], archive: list[dict[str, Any]]
 ) -> tuple[str, TransitKey, list[VersionRecord]]:
-    kind = KEY_TYPES_BY_NUMBER.get(_require_int(policy["type"]))
-    if kind is None:
-        raise BadRequest("the backup has an unsupported key type")
+    kind = _read_type(policy)
     latest, available = _require_int(policy["latest_version"]), _require_int(policy.get("min_available_version", 0))
     first = available or 1
     if not 0 <= available <= latest <= NUMBER_MAX or not 0 < latest - first + 1 <= VERSIONS_MAX:
@@ -207,6 +235,18 @@ def _parse_key_and_versions(
         raise BadRequest("the backup's minimum decryption version is less than 1")
     name = policy.get("name")
     return name if isinstance(name, str) else "", record.apply_settings(key, minimums), stored
+
+
+def _read_type(policy: dict[str, Any]) -> KeyType:
+    """Return the key type. Only an HMAC key has a `key_size`, which resolves the numbers with two meanings."""
+    number = _require_int(policy["type"])
+    has_size = bool(policy.get("key_size"))
+    if number == _VAULT_HMAC_NUMBER and has_size:
+        return KEY_TYPES["hmac"]
+    kind = _TYPES_BY_NUMBER.get(number)
+    if kind is None or (kind.family is KeyFamily.HMAC and not has_size):
+        raise BadRequest("the backup has an unsupported key type")
+    return kind
 
 
 def _find_entry(policy: dict[str, Any], archive: list[dict[str, Any]], start: int, number: int) -> dict[str, Any]:

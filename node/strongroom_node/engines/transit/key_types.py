@@ -35,13 +35,12 @@ class KeyFamily(StrEnum):
 class KeyType:
     """A key type.
 
-    `number` identifies the type in backups, and `label` is the name shown for its versions. `key_bytes` and
-    `nonce_bytes` apply to ciphers. `bits` is the size of an RSA modulus, otherwise 0. `is_slow` marks elliptic curves
-    whose signatures are too slow for the event loop (330 us or more, compared with 30 us for P-256).
+    `label` is the name shown for its versions. `key_bytes` and `nonce_bytes` apply to ciphers. `bits` is the size of
+    an RSA modulus, otherwise 0. `is_slow` marks elliptic curves whose signatures are too slow for the event loop
+    (330 us or more, compared with 30 us for P-256).
     """
 
     name: str
-    number: int
     family: KeyFamily
     label: str = ""
     key_bytes: int = 0
@@ -63,12 +62,9 @@ class KeyType:
         return self.bits > 0
 
 
-def _define_aead_type(
-    name: str, number: int, key_bytes: int, nonce_bytes: int, cipher: Callable[[bytes], AEADCipher]
-) -> KeyType:
+def _define_aead_type(name: str, key_bytes: int, nonce_bytes: int, cipher: Callable[[bytes], AEADCipher]) -> KeyType:
     return KeyType(
         name,
-        number,
         KeyFamily.AEAD,
         key_bytes=key_bytes,
         nonce_bytes=nonce_bytes,
@@ -78,32 +74,31 @@ def _define_aead_type(
     )
 
 
-def _define_ecdsa_type(name: str, number: int, label: str, curve: ec.EllipticCurve) -> KeyType:
-    return KeyType(name, number, KeyFamily.ECDSA, label, curve=curve, is_slow=curve.key_size > 256, signs=True)
+def _define_ecdsa_type(name: str, label: str, curve: ec.EllipticCurve) -> KeyType:
+    return KeyType(name, KeyFamily.ECDSA, label, curve=curve, is_slow=curve.key_size > 256, signs=True)
 
 
-def _define_rsa_type(number: int, bits: int) -> KeyType:
-    return KeyType(f"rsa-{bits}", number, KeyFamily.RSA, f"rsa-{bits}", bits=bits, encrypts=True, signs=True)
+def _define_rsa_type(bits: int) -> KeyType:
+    return KeyType(f"rsa-{bits}", KeyFamily.RSA, f"rsa-{bits}", bits=bits, encrypts=True, signs=True)
 
 
 KEY_TYPES: Final[dict[str, KeyType]] = {
     kind.name: kind
     for kind in (
-        _define_aead_type("aes128-gcm96", 8, 16, 12, AESGCM),
-        _define_aead_type("aes256-gcm96", 0, 32, 12, AESGCM),
-        _define_aead_type("chacha20-poly1305", 5, 32, 12, ChaCha20Poly1305),
-        _define_aead_type("xchacha20-poly1305", 11, 32, 24, XChaCha20Poly1305),
-        KeyType("ed25519", 2, KeyFamily.ED25519, "ed25519", signs=True, derives=True),
-        _define_ecdsa_type("ecdsa-p256", 1, "P-256", ec.SECP256R1()),
-        _define_ecdsa_type("ecdsa-p384", 6, "P-384", ec.SECP384R1()),
-        _define_ecdsa_type("ecdsa-p521", 7, "P-521", ec.SECP521R1()),
-        _define_rsa_type(3, 2048),
-        _define_rsa_type(9, 3072),
-        _define_rsa_type(4, 4096),
-        KeyType("hmac", 10, KeyFamily.HMAC),
+        _define_aead_type("aes128-gcm96", 16, 12, AESGCM),
+        _define_aead_type("aes256-gcm96", 32, 12, AESGCM),
+        _define_aead_type("chacha20-poly1305", 32, 12, ChaCha20Poly1305),
+        _define_aead_type("xchacha20-poly1305", 32, 24, XChaCha20Poly1305),
+        KeyType("ed25519", KeyFamily.ED25519, "ed25519", signs=True, derives=True),
+        _define_ecdsa_type("ecdsa-p256", "P-256", ec.SECP256R1()),
+        _define_ecdsa_type("ecdsa-p384", "P-384", ec.SECP384R1()),
+        _define_ecdsa_type("ecdsa-p521", "P-521", ec.SECP521R1()),
+        _define_rsa_type(2048),
+        _define_rsa_type(3072),
+        _define_rsa_type(4096),
+        KeyType("hmac", KeyFamily.HMAC),
     )
 }
-KEY_TYPES_BY_NUMBER: Final[dict[int, KeyType]] = {kind.number: kind for kind in KEY_TYPES.values()}
 KEY_TYPE_DEFAULT: Final = "aes256-gcm96"
 
 HMAC_KEY_BYTES: Final = 32

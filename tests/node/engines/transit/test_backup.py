@@ -307,3 +307,34 @@ def test_whatever_stands_in_a_backup_it_is_read_or_refused(documents, data):
     assert all(one.type == key.type for one in stored)
     assert record.decode_key(record.encode(key)) == key
     assert [versions.decode(versions.encode(one)) for one in stored] == stored
+
+
+@pytest.mark.parametrize("number", [10, 11], ids=["openbao", "vault"])
+@pytest.mark.parametrize("size", [32, 48])
+async def test_hmac_key_is_restored_from_either_type_number(transit, number, size):
+    await transit.key(type="hmac", key_size=size, **OPEN)
+    document = document_of(await backup_of(transit))
+    del document["policy"]["Type"]
+    document["policy"]["type"] = number
+    await transit.request("update", "restore/copy", {"backup": text_of(document)})
+    assert (await transit.get("keys/copy"))["type"] == "hmac"
+    assert await transit.post("hmac/copy", input="aGk=") == await transit.post("hmac/k", input="aGk=")
+
+
+async def test_managed_key_of_vault_is_rejected(transit):
+    await transit.key(**OPEN)
+    document = document_of(await backup_of(transit))
+    document["policy"]["type"] = 10
+    assert "unsupported key type" in await transit.refusal("update", "restore/x", backup=text_of(document))
+
+
+@pytest.mark.parametrize(
+    ("fields", "numbers", "warning"),
+    [({}, [("type", 10), ("Type", 11)], "for_openbao=true"), ({"for_openbao": True}, [("type", 10)], "")],
+)
+async def test_hmac_backup_ends_with_the_type_number_of_its_reader(transit, fields, numbers, warning):
+    await transit.key(type="hmac", key_size=32, **OPEN)
+    response = await transit.request("read", "backup/k", fields)
+    policy = document_of(response.data["backup"])["policy"]
+    assert [(name, value) for name, value in policy.items() if name.lower() == "type"] == numbers
+    assert [warning in text for text in response.warnings or ()] == ([True] if warning else [])
