@@ -30,6 +30,13 @@ _PATH_CHARACTERS_MAX: Final = 1024
 _TAIL_BYTES: Final = 1 << 20
 """Size of the file tail that is searched for records written before a crash. It equals one delivery from the spool."""
 
+_HEAD_BYTES: Final = 1 << 20
+"""How much of an existing file is read to recognize its first record."""
+
+_SORTED_BEGINNINGS: Final = (b'{"auth":{', b'{"error":"', b'{"forwarded', b'{"request":{')
+_SORTED_ENDINGS: Final = (b',"type":"request"}', b',"type":"response"}')
+"""Vault sorts the keys of a record, so `time` is not the first and `type` is the last."""
+
 _BLOCK_BYTES: Final = 1 << 16
 _EXECUTABLE: Final = 0o111
 
@@ -156,8 +163,7 @@ class FileSink:
             raise SinkFailed(
                 "file_path must be a regular, non-executable file that this user owns, with no other hard links"
             )
-        beginning = self._prefix + b'{"time":"'
-        if stat_result.st_size and os.pread(file, len(beginning), 0) != beginning:
+        if stat_result.st_size and not _starts_with_record(os.pread(file, _HEAD_BYTES, 0), self._prefix):
             raise SinkFailed("file_path is a file that is no audit log")
 
     def _read_last_record_numbers(self, file: int) -> dict[str, int]:
@@ -227,6 +233,16 @@ class DiscardSink:
 
     def close(self) -> None:
         """Do nothing."""
+
+
+def _starts_with_record(head: bytes, prefix: bytes) -> bool:
+    """Return whether the start of a file is an audit record of Strongroom, OpenBao or Vault."""
+    if not head.startswith(prefix):
+        return False
+    line = head[len(prefix) :].partition(b"\n")[0]
+    is_cut_off = len(prefix) + len(line) == _HEAD_BYTES
+    is_sorted_record = line.startswith(_SORTED_BEGINNINGS) and (is_cut_off or line.endswith(_SORTED_ENDINGS))
+    return is_sorted_record or line.startswith(b'{"time":"')
 
 
 def _lock_file(file: int) -> None:

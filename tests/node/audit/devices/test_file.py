@@ -81,6 +81,32 @@ def test_nothing_but_audit_logs_is_written_to(folder):
     assert (folder / "program").stat().st_mode & 0o777 == 0o700
 
 
+@pytest.mark.parametrize("prefix", ["", "@cee: "])
+@pytest.mark.parametrize(
+    "record",
+    [
+        '{"request":{"operation":"update","path":"sys/audit/test"},"time":"now","type":"request"}',
+        '{"auth":{"token_type":"default"},"request":{},"response":{},"time":"now","type":"response"}',
+        '{"error":"permission denied","request":{},"time":"now","type":"request"}',
+        '{"auth":{},"request":{"data":"' + "x" * (1 << 20) + '"},"time":"now","type":"request"}',
+    ],
+    ids=["request", "auth", "error", "large"],
+)
+def test_log_of_vault_is_continued(folder, prefix, record):
+    (folder / "a").write_text(f"{prefix}{record}\n")
+    sink(folder, folder / "a", prefix=prefix).write(lines(1))
+    assert (folder / "a").read_text().splitlines() == [prefix + record, prefix + lines(1)[0].decode()]
+
+
+@pytest.mark.parametrize(
+    "content", ['{"auth":{"client_token":"a"}}', '{"error":"a"}\n', '{"auths":{},"type":"request"}\n', '{"a":1}\n']
+)
+def test_other_json_file_is_not_written(folder, content):
+    (folder / "a").write_text(content)
+    assert is_refused(folder, folder / "a")
+    assert (folder / "a").read_text() == content
+
+
 def test_what_is_there_already_is_not_written_again(folder):
     path = folder / "a"
     sink(folder, path).write(lines(1, 2, 3))
