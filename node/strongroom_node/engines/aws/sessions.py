@@ -89,7 +89,10 @@ def _build_mfa_parameters(request: Request, role: Role) -> dict[str, str]:
 
 
 async def _collect_policies(engine: AWSSecretsEngine, role: Role) -> dict[str, str]:
-    """Return the session policy parameters, from the policies of the role and of its IAM groups."""
+    """Return the session policy parameters, from the policies of the role and of its IAM groups.
+
+    Raises BadRequest if the groups yield no policy: without one, a session has all permissions of the assumed role.
+    """
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)
     for group in role.iam_groups:
@@ -98,6 +101,8 @@ async def _collect_policies(engine: AWSSecretsEngine, role: Role) -> dict[str, s
         for policy in await engine.list_iam("make", "ListGroupPolicies", GroupName=group):
             inline = await engine.call_iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
             documents.append(unquote(inline.findtext(".//{*}PolicyDocument", "")))
+    if role.iam_groups and not documents and not arns:
+        raise BadRequest("the role's iam_groups have no policies to restrict the session; attach a policy to a group")
     parameters = {f"PolicyArns.member.{number}.arn": arn for number, arn in enumerate(dict.fromkeys(arns), 1)}
     return parameters | ({"Policy": merge_policies(documents)} if documents else {})
 

@@ -16,7 +16,7 @@ from strongroom_node.sdk.aws import MISSING, AWSErrorResponse
 from strongroom_node.sdk.aws_rotation import KEYS_MAX
 from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
-from strongroom_node.sdk.fields import Duration, Int, Text
+from strongroom_node.sdk.fields import Duration, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import ROLES_MAX, Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
@@ -29,6 +29,8 @@ PERIOD_SECONDS_MIN: Final = 60.0
 
 FIRST_KEY_DELAY_SECONDS: Final = 30.0
 """Delay after which the task creates the first key if the request did not."""
+
+_NO_OTHER_ACCOUNT: Final = "a static role cannot be in another account; mount the engine again for that account."
 
 
 class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -211,6 +213,10 @@ PATHS = (
             "keys": Int(
                 "Maximum number of keys: 2, or 1 to delete the old key before creating the new one.", default=KEYS_MAX
             ),
+            # Ignoring these would rotate the keys of a user with the same name in the mount's own account.
+            "assume_role_arn": Unsupported(_NO_OTHER_ACCOUNT, default=""),
+            "assume_role_session_name": Unsupported(_NO_OTHER_ACCOUNT, default=""),
+            "external_id": Unsupported(_NO_OTHER_ACCOUNT, default=""),
         },
         write=_write,
         delete=_delete_role_and_keys,

@@ -149,3 +149,13 @@ async def test_an_incomplete_role_is_stored_but_issues_nothing(node, aws):
     assert not aws.calls
     await role(node, "assumed_role", role_arns=ARN.format("a"))
     assert "iam_tags has no effect" in (await node.ask("read", "aws/creds/r")).warnings[0]
+
+
+async def test_assumed_role_is_rejected_while_its_groups_have_no_policies(node, aws, moto):
+    moto.call("iam", "CreateGroup", GroupName="emptied")
+    await role(node, "assumed_role", role_arns=ARN.format("a"), iam_groups="emptied")
+    assert "iam_groups have no policies" in (await node.refusal("read", "aws/creds/r")).messages[0]
+    assert "AssumeRole" not in aws.actions
+    await role(node, "assumed_role", policy_document=POLICY)
+    await node.ask("read", "aws/creds/r")
+    assert aws.calls[-1]["Policy"] == POLICY

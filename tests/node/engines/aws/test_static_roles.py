@@ -157,3 +157,9 @@ def test_there_is_room_for_a_new_key_and_the_current_one_goes_last(times, most, 
     left = [key for _, key in sorted(keys) if key not in deleted]
     assert len(left) == min(len(keys), most - 1)
     assert not left or current in left
+
+
+async def test_static_role_in_another_account_is_rejected(node, moto):
+    with pytest.raises(BadRequest, match="assume_role_arn"):
+        await write(node, assume_role_arn="arn:aws:iam::210987654321:role/rotation")
+    assert not keys_of(moto, "app")
