@@ -6,14 +6,15 @@ from strongroom_node.cli.version import format_version_line
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 
 
-def test_the_server_and_the_cli_report_vault_1_21_community():
+def test_the_server_and_the_cli_report_vault_1_21():
     version, _, build = PRODUCT_VERSION.partition("+")
     assert version == "1.21.0"
-    assert "ent" not in build
+    assert "ent" in build  # what the Terraform provider looks for
+    assert "+ent" not in PRODUCT_VERSION  # what programs that then call sys/license look for
     assert format_version_line().startswith(f"Vault v{version} ")
 
 
 def test_the_server_and_the_cli_name_the_installed_build():
     installed = metadata.version("strongroom")
-    assert f"1.21.0+strongroom.{installed.replace('+', '.')}" == PRODUCT_VERSION
+    assert f"1.21.0+strongroom.{installed.replace('+', '.')}.ent" == PRODUCT_VERSION
     assert format_version_line().endswith(f"(strongroom {installed})")
