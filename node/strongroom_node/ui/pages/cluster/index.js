@@ -27,7 +27,7 @@ function Nodes({ nodes, isStale }) {
 		{ title: isStale ? "Last role" : "Role", cell: (node) => node.role },
 		{ title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
 		{ title: "Free disk", cell: formatDisk },
-		{ title: "Version", cell: (node) => node.version?.replace(/.*strongroom\./, "") },
+		{ title: "Version", cell: (node) => node.version?.replace(/^.*strongroom\.|\.ent$/g, "") },
 		{ title: "Address", cell: Address },
 	] });
 }
