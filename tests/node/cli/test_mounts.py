@@ -72,7 +72,6 @@ def test_mount_commands(
     tune_flags = ["-max-lease-ttl=2h", "-default-lease-ttl=-1", "-audit-non-hmac-request-keys=k", "-description="]
     assert strongroom(group, "tune", *tune_flags, "x").out == f"Success! Tuned the {tuned} at: x/\n"
     assert vault.asked[1].json == {
-        "options": None,
         "default_lease_ttl": "system",
         "description": "",
         "max_lease_ttl": "2h0m0s",

@@ -95,10 +95,8 @@ def build_enable_config(context: Context) -> Body:
 def build_tune_body(context: Context) -> Body:
     """Build the body of a tune request from the flags that were set. An empty TTL leaves the TTL unchanged."""
     flags = context.flags
-    body: Body = {
-        "options": build_mount_options(context),
-        "default_lease_ttl": _format_ttl_flag(context, "default-lease-ttl"),
-    }
+    body: Body = {"options": options} if (options := build_mount_options(context)) else {}
+    body["default_lease_ttl"] = _format_ttl_flag(context, "default-lease-ttl")
     if flags.is_provided("description"):
         body["description"] = flags.get_string("description")
     body |= {"max_lease_ttl": _format_ttl_flag(context, "max-lease-ttl"), "force_no_cache": False}
