@@ -116,7 +116,7 @@ class ImportState:
             self._check_header(msgspec.json.decode(first, type=dict[str, Any]))
             for line in lines:
                 self._apply(*_decode_line(line))
-        except (msgspec.DecodeError, UnicodeError):
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
             raise ImportFailed(f"{self._path} is corrupt or not a state file; choose another with -state") from None
         return length
 

@@ -49,7 +49,10 @@ def test_the_file_of_another_import_is_rejected(tmp_path, change, message):
         open_state(tmp_path / "state", **change)
 
 
-@pytest.mark.parametrize("content", [b"notes", b"notes\n", b"{}\n", b"\xff\n", b"[1]\n"])
+@pytest.mark.parametrize(
+    "content",
+    [b"notes", b"notes\n", b"{}\n", b"\xff\n", b"[1]\n", pytest.param(b'{"a":' + b"[" * 100_000 + b"\n", id="nested")],
+)
 def test_another_kind_of_file_is_left_unchanged(tmp_path, content):
     (tmp_path / "state").write_bytes(content)
     with pytest.raises(ImportFailed, match="not a state file"):
