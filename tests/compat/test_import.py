@@ -120,3 +120,14 @@ class TestOpenBao(ImportSuite):
         report = Importer(source, target, tmp_path).run("-yes", code=1)
         assert list_paths(report, "problems").keys() == {"secret/data/config", "secret/data/data/config"}
         assert {"secret/guarded", "auth/jwt/cel/role/ci"} <= list_paths(report, "omitted").keys()
+
+    def test_a_policy_with_a_control_group_is_listed_and_not_imported(self, source, target, tmp_path):
+        factor = (
+            'factor "ops" { controlled_capabilities = ["read"]\n identity { group_names = ["ops"]\n approvals = 2 } }'
+        )
+        source.post(
+            "sys/policies/acl/guarded", policy=f'path "a" {{ capabilities = ["read"]\n control_group {{ {factor} }} }}'
+        )
+        report = Importer(source, target, tmp_path).run("-yes")
+        assert "control_group" in list_paths(report, "omitted")["sys/policies/acl/guarded"]
+        assert "guarded" not in target.get("sys/policies/acl", list="true")["keys"]

@@ -3,6 +3,7 @@
 import asyncio
 import io
 import json
+import re
 import ssl
 import time
 
@@ -16,7 +17,12 @@ from strongroom_node.cli.streams import Streams
 
 SOURCE_TOKEN, TARGET_TOKEN, MARKED = "source-token-1", "target-token-2", "marked-s3cret-value"
 MOUNTS = {"kv/": {"type": "kv", "accessor": "kv_1"}}
-SUPPORT = {"auth_types": [], "secret_types": ["kv"], "default_policy": "", "fingerprint_key": "00"}
+SUPPORT = {"auth_types": ["approle"], "secret_types": ["kv", "ssh"], "default_policy": "", "fingerprint_key": "00"}
+RESTRICTED_POLICIES = (
+    'path "a" {\n capabilities = ["read"]\n control_group = { ttl = "1h" }\n}',
+    'path "b" {}\npath "a" {\n capabilities = ["read"]\n control_group { factor "ops" {} }\n}',
+    '{"path": {"a": {"capabilities": ["read"], "mfa_\\u006dethods": ["totp"]}}}',
+)
 
 
 class Terminal(io.StringIO):
@@ -75,10 +81,11 @@ def strongroom(source, target, tmp_path):
     return run_import
 
 
-async def test_a_plan_writes_nothing_and_exits_with_2(strongroom, target):
+async def test_a_plan_writes_nothing_and_exits_with_2(strongroom, target, tmp_path):
     code, text = await strongroom()
     assert (code, {request.method for request in target.requests}) == (2, {"GET"})
-    assert "  create    kv/a\n" in text
+    assert "  create    kv/a\n" in (tmp_path / "import.report").read_text()
+    assert " 1  to create in kv/  [kv/a]\n" in text
     assert "To import, add -yes" in text
     assert "\r" not in text
 
@@ -92,7 +99,81 @@ async def test_the_targets_namespace_and_credentials_do_not_reach_the_source(str
 
 
 async def test_a_terminal_shows_a_progress_bar(strongroom):
-    assert "\rPlanning secrets: 0%" in (await strongroom(stderr=Terminal()))[1]
+    _, text = await strongroom("-yes", stderr=Terminal())
+    assert "\rStep 1 of 2: Copying secrets: 0%, 0 of 1 items [" in text
+    assert "\rStep 2 of 2: Comparing secrets: 0%, 0 of 1 items [" in text
+
+
+def script_policy(server, *texts):
+    server.script("sys/policies/acl", data({"keys": ["p"]}))
+    server.script("sys/policies/acl/p", *(data({"policy": text}) if text else fail(404) for text in texts))
+
+
+@pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
+async def test_a_policy_that_needs_an_approval_or_a_second_factor_is_not_imported(strongroom, source, target, policy):
+    script_policy(source, policy)
+    code, text = await strongroom("-yes")
+    assert (code, {request.method for request in target.sent_to("sys/policies/acl/p")}) == (0, {"GET"})
+    assert re.search(r"Cannot be imported:\n +1  (control_group|mfa_methods) is not .*\[sys/policies/acl/p\]", text)
+
+
+async def test_an_earlier_copy_of_a_policy_that_now_needs_an_approval_is_a_problem(strongroom, source, target):
+    plain = '# no control_group\npath "control_group" { mfa_methods = [] }'
+    script_policy(source, plain)
+    script_policy(target, None, plain)
+    assert (await strongroom("-yes"))[0] == 0
+    script_policy(source, RESTRICTED_POLICIES[0])
+    code, text = await strongroom("-yes")
+    assert (code, "failed: the target keeps an earlier copy" in text) == (1, True)
+    script_policy(target, "# the operator's replacement")
+    assert (await strongroom("-yes"))[0] == 0
+
+
+async def test_a_restricted_policy_that_the_target_already_has_is_listed(strongroom, source, target):
+    for server in (source, target):
+        script_policy(server, RESTRICTED_POLICIES[0])
+    assert "grants nothing on the target" in (await strongroom("-yes"))[1]
+
+
+async def test_the_targets_warnings_are_shown(strongroom, target, tmp_path):
+    target.script("kv/a", fail(404), respond(200, {"warnings": ["x has no effect"]}), data({MARKED: MARKED}))
+    code, text = await strongroom("-yes")
+    assert (code, "Warnings from the target:\n        1  x has no effect  [kv/a]\n" in text) == (0, True)
+    assert "kv/a  x has no effect" in (tmp_path / "import.report").read_text()
+
+
+async def test_the_summary_has_a_line_for_each_reason_and_starts_with_restrictions_and_keys(strongroom, source):
+    roles = [f"r{number:02}" for number in range(25)]
+    source.script("sys/auth", data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
+    source.script("sys/mounts", data(MOUNTS | {"ssh/": {"type": "ssh", "accessor": "ssh_1"}}))
+    source.script("auth/approle/role", data({"keys": roles}))
+    for role in roles:
+        source.script(f"auth/approle/role/{role}", data({"bind_secret_id": True}))
+    pending, _, omitted = (await strongroom())[1].partition("Cannot be imported:\n")
+    examples = "[auth/approle/role/r00, auth/approle/role/r01, auth/approle/role/r02, ...]"
+    assert f" 25  to create in auth/approle/  {examples}\n" in pending
+    assert [line.split(":")[0].strip() for line in omitted.splitlines()[:3]] == [
+        "1  audit devices",
+        "1  the CA's private key",
+        "25  secret IDs",
+    ]
+
+
+@pytest.mark.parametrize("stored", [None, {"token_policies": ["admin"], "token_ttl": 60, "token_bound_cidrs": None}])
+async def test_a_null_from_the_source_is_never_sent(strongroom, source, target, stored):
+    fields = {"token_policies": "stringlist", "token_ttl": "duration", "token_bound_cidrs": "stringlist"}
+    for server in (source, target):
+        server.script("sys/auth", data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
+    source.script("auth/approle/role", data({"keys": ["a"]}))
+    target.script("sys/import/fields/auth/approle/role/a", data({"fields": fields}))
+    if stored:
+        for server in (source, target):
+            server.script("auth/approle/role/a", data(stored))
+        await strongroom("-yes")
+    source.script("auth/approle/role/a", data(dict.fromkeys(fields)))
+    await strongroom("-yes")
+    writes = [request for request in target.sent_to("auth/approle/role/a") if request.method == "POST"]
+    assert json.loads(writes[0].body) == ({"token_policies": [], "token_ttl": 0} if stored else {})
 
 
 @pytest.mark.parametrize("redirecting", ["source", "target"])

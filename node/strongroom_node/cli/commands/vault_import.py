@@ -19,7 +19,7 @@ from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.http_flags import build_client_settings
 from strongroom_node.cli.importer.job import ImportJob
-from strongroom_node.cli.importer.report import format_report
+from strongroom_node.cli.importer.report import format_report, format_summary
 from strongroom_node.cli.importer.rounds import Mode
 from strongroom_node.cli.importer.servers import ImportFailed, ReadOnlyServer, TargetServer
 from strongroom_node.cli.output import format_json, print_value
@@ -28,8 +28,6 @@ from strongroom_node.cli.streams import read_file
 
 FAILED: Final = 1
 PENDING: Final = 2
-SECTION_LINES_MAX: Final = 20
-"""Items per section on standard output. The report file has all."""
 
 _SOURCE: Final = "Source Options"
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
@@ -68,7 +66,7 @@ def _run_import(context: Context) -> int:
     except (ImportFailed, ClientError, OSError) as error:
         raise CommandFailed(f"Error importing: {error}", FAILED) from error
     if context.format == "table":
-        context.streams.print_line(f"{format_report(report, SECTION_LINES_MAX)}\n\n{_summarize(context, report)}")
+        context.streams.print_line(f"{format_summary(report)}\n\n{_format_verdict(context, report)}")
     else:
         print_value(context, report)
     return FAILED if report["problems"] else PENDING if report["pending"] else OK
@@ -129,18 +127,20 @@ async def _import(context: Context) -> Body:
         stack.push_async_callback(source.close)
         target = TargetServer("target", settings, context.resolve_token())
         stack.push_async_callback(target.close)
-        job = await ImportJob.connect(source, target, context.flags.get_string("state"))
         progress = stack.enter_context(ProgressLine(context.streams.stderr))
-        job.show_progress = progress.show_bar
+        progress.show_wait("Connecting")
+        job = await ImportJob.connect(source, target, context.flags.get_string("state"))
         if not context.flags.get_bool("yes"):
             job.state.load()
-            return await job.report(Mode.PLAN)
+            return await job.report(Mode.PLAN, progress)
         job.state.open_for_writing()
         stack.callback(job.state.close)
         if context.flags.get_bool("follow"):
             await _follow(context, job, source, progress)
-        await job.copy()
-        return await job.report(Mode.COMPARE)
+        progress.start_step(1, 2)
+        await job.copy(progress)
+        progress.start_step(2, 2)
+        return await job.report(Mode.COMPARE, progress)
 
 
 async def _follow(context: Context, job: ImportJob, source: ReadOnlyServer, progress: ProgressLine) -> None:
@@ -162,10 +162,10 @@ async def _follow(context: Context, job: ImportJob, source: ReadOnlyServer, prog
 
     for number in _STOP_SIGNALS:
         loop.add_signal_handler(number, request_stop)
-    await job.follow(stop, context.flags.get_int("interval") / SECOND, log=log, refresh=refresh_token)
+    await job.follow(stop, context.flags.get_int("interval") / SECOND, progress, log=log, refresh=refresh_token)
 
 
-def _summarize(context: Context, report: Body) -> str:
+def _format_verdict(context: Context, report: Body) -> str:
     if not context.flags.get_bool("yes"):
         verdict = "Nothing was changed." + (" To import, add -yes." if report["pending"] else "")
     elif report["problems"]:

@@ -51,7 +51,7 @@ AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "okta": (_config("config", "api_token", is_manual=True), SettingSpec("groups/"), SettingSpec("users/", "users")),
     "radius": (_config("config", "secret", is_manual=True), SettingSpec("users/", "users")),
     "token": (SettingSpec("roles/", absent_means=(("token_num_uses", 0), ("token_bound_cidrs", ()))),),
-    "userpass": (SettingSpec("users/", "users", "password"),),
+    "userpass": (SettingSpec("users/", "users", "the user's password"),),
 }
 
 ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {

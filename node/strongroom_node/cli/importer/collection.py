@@ -40,10 +40,13 @@ def drop_empty(document: Body) -> Body:
 class Collection:
     """The items in one folder of the API. By default an item is read from a path and written back to it.
 
-    `kind` names the items in reports. `key` identifies the collection in the state file.
+    `kind` names the items in reports, and `location` their mount or folder. `key` identifies the collection in the
+    state file.
     """
 
     can_delete = True
+    grants_access = False
+    """Whether an outdated copy on the target may allow more than the source does."""
     lists_absent_items = False
     """Whether it is normal that `read` returns None for a name from `list_names`."""
 
@@ -51,6 +54,7 @@ class Collection:
         self.migration = migration
         self.kind = kind
         self.folder = folder
+        self.location = folder or kind
         self.key = key or folder
         self.is_target_missing = False
         """Whether the mount does not exist on the target yet, as in a plan."""

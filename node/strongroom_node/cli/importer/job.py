@@ -9,10 +9,11 @@ from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Migration
 from strongroom_node.cli.importer.decision import CHANGES, PROBLEMS, Status
 from strongroom_node.cli.importer.report import build_report
-from strongroom_node.cli.importer.rounds import Mode, Outcome, Round, ShowProgress
+from strongroom_node.cli.importer.rounds import Mode, Outcome, Round
 from strongroom_node.cli.importer.servers import ImportFailed, ItemFailed, ReadOnlyServer, TargetServer
 from strongroom_node.cli.importer.state import ImportState
 from strongroom_node.cli.importer.survey import run_round
+from strongroom_node.cli.progress import ProgressLine
 
 
 async def _check_namespace(source: ReadOnlyServer) -> None:
@@ -33,7 +34,6 @@ class ImportJob:
         self, source: ReadOnlyServer, target: TargetServer, cluster_ids: list[str], support: Body, state: ImportState
     ) -> None:
         self.state = state
-        self.show_progress: ShowProgress = lambda _phase, _fraction: None
         self._source, self._target = source, target
         self._cluster_ids = cluster_ids
         self._support = support
@@ -59,31 +59,37 @@ class ImportJob:
             source, target, cluster_ids, support, ImportState(state_path, f"{cluster_ids[0]}/{source.namespace}", key)
         )
 
-    async def report(self, mode: Mode) -> Body:
+    async def report(self, mode: Mode, progress: ProgressLine) -> Body:
         """Compare both servers without writing. An item that is pending because its write failed keeps that error."""
-        migration, current = await self._run(mode)
+        migration, current = await self._run(mode, progress)
         outcomes = {
             path: self._failures.get(path, outcome) if outcome.status in CHANGES else outcome
             for path, outcome in current.outcomes.items()
         }
-        return build_report(current.totals, outcomes, migration.omissions, self._changes)
+        return build_report(current.totals, outcomes, migration.omissions, self._target.warnings, self._changes)
 
-    async def copy(self) -> tuple[int, int]:
+    async def copy(self, progress: ProgressLine) -> tuple[int, int]:
         """Run one round of copying, and return the numbers of changes and of problems."""
-        outcomes = (await self._run(Mode.COPY))[1].outcomes
+        outcomes = (await self._run(Mode.COPY, progress))[1].outcomes
         changes = [(outcome.kind, outcome.status) for outcome in outcomes.values() if outcome.status in CHANGES]
         self._changes.update(changes)
         self._failures = {path: outcome for path, outcome in outcomes.items() if outcome.status is Status.FAILED}
         return len(changes), sum(outcome.status in PROBLEMS for outcome in outcomes.values())
 
     async def follow(
-        self, stop: asyncio.Event, interval_seconds: float, *, log: Callable[[str], None], refresh: Callable[[], None]
+        self,
+        stop: asyncio.Event,
+        interval_seconds: float,
+        progress: ProgressLine,
+        *,
+        log: Callable[[str], None],
+        refresh: Callable[[], None],
     ) -> None:
         """Copy in rounds until `stop` is set. `refresh` runs before each round; a round that fails is logged."""
         while not stop.is_set():
             try:
                 refresh()
-                changes, problems = await self.copy()
+                changes, problems = await self.copy(progress)
                 log(f"{changes:,} changes copied, {problems:,} problems")
             except ImportFailed as error:
                 log(f"round failed and will be repeated: {error}")
@@ -91,12 +97,13 @@ class ImportJob:
                 await asyncio.wait_for(stop.wait(), interval_seconds)
         refresh()
 
-    async def _run(self, mode: Mode) -> tuple[Migration, Round]:
+    async def _run(self, mode: Mode, progress: ProgressLine) -> tuple[Migration, Round]:
+        progress.show_wait("Reading the mounts")
         # A cutover moves a DNS name or a load balancer, after which a token would go to the wrong cluster.
         for server, cluster_id in zip((self._source, self._target), self._cluster_ids, strict=True):
             if await server.identify() != cluster_id:
                 raise ImportFailed(f"{server.address} now leads to another cluster than the {server.role}")
         migration = Migration(self._source, self._target, self._support, self._copied_digests)
-        current = Round(self.state, mode, self.show_progress)
+        current = Round(self.state, mode, progress)
         await run_round(migration, current)
         return migration, current

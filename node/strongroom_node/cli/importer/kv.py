@@ -115,7 +115,7 @@ class VersionedSecrets(UnversionedSecrets):
 
     def __init__(self, migration: Migration, kind: str, mount: str, key: str) -> None:
         super().__init__(migration, kind, mount + "metadata/", key)
-        self._mount = mount
+        self._mount = self.location = mount
 
     def locate(self, name: str) -> str:
         """Return the path as `kv get` takes it, unless that is also the path of the configuration or another secret."""

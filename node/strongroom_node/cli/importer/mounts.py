@@ -57,6 +57,7 @@ class Mounts(Collection):
 
     def __init__(self, migration: Migration, source_table: dict[str, Body], target_table: dict[str, Body]) -> None:
         super().__init__(migration, "mounts", "", "mounts")
+        self.location = "the mount table"
         self._source_table = source_table
         self.target_table = target_table
 

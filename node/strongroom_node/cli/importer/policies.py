@@ -4,11 +4,24 @@ import re
 from typing import Final
 
 from strongroom_client.response import Body
+from strongroom_node import hcl
 from strongroom_node.cli.importer.collection import Collection, NotImportable, RecordIntent
 from strongroom_node.cli.importer.servers import ReadOnlyServer
 
 _IMMUTABLE: Final = frozenset({"root", "response-wrapping", "control-group"})
 _TEMPLATE_ACCESSOR: Final = re.compile(r"(?<=identity\.entity\.aliases\.)[\w-]+")
+_UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
+
+
+def _describe_unenforced(text: str) -> str:
+    """Return why a policy cannot be imported if a rule has a restriction that the target does not enforce, or ""."""
+    try:
+        items = [item for block in hcl.blocks(hcl.parse(text), "path") for item in block.body.items]
+    except hcl.HCLError:
+        return ""  # the target rejects the policy, and says why
+    names = {item.name for item in items if not isinstance(item.value, hcl.ListValue) or item.value.items}
+    keys = " and ".join(key for key in _UNENFORCED_KEYS if key in names)
+    return keys and f"{keys} is not supported: write a replacement; until then, the policy's deny rules are missing too"
 
 
 class PasswordPolicies(Collection):
@@ -25,16 +38,24 @@ class PasswordPolicies(Collection):
 class ACLPolicies(PasswordPolicies):
     """ACL policies. An auth method that the target already had has another accessor there, also in templates."""
 
+    grants_access = True
+
     async def list_names(self) -> list[str]:
         """Return the names of the policies that can be written."""
         return [name for name in await super().list_names() if name not in _IMMUTABLE]
 
-    async def project(self, _name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the accessors in the source's templates."""
         accessors = self.migration.accessors
-        return {
-            "policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])
-        }, target
+        wanted = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
+        if wanted == target and _describe_unenforced(source["policy"]):
+            self.omit(name, "a rule with control_group or mfa_methods grants nothing on the target: replace it")
+        return wanted, target
+
+    def check_importable(self, _name: str, source: Body, _target: Body | None) -> None:
+        """Reject a policy that needs an approval or a second factor."""
+        if reason := _describe_unenforced(source["policy"]):
+            raise NotImportable(reason)
 
     def is_default(self, name: str, target: Body) -> bool:
         """Return whether this is the default policy as the target created it."""

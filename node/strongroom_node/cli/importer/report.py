@@ -1,18 +1,31 @@
 """The report of an import. It has paths, counts and reasons, and never a value."""
 
+import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.decision import CHANGES, PROBLEMS, Status
 from strongroom_node.cli.importer.rounds import Outcome
 
+SUMMARY_LINES_MAX: Final = 20
+SUMMARY_PATHS_MAX: Final = 3
+
+_URGENT_REASONS: Final = (
+    re.compile(r"control_group|mfa_methods|MFA|Sentinel|CEL|CRL|denied|expires|quota|audit devices|does not have"),
+    re.compile(r"\bkey\b"),
+    re.compile(r"not return"),
+)
+"""The omissions that come first: restrictions, without which the target allows more; then keys; then other secrets."""
+
+_VERSION_NUMBERS: Final = re.compile(r" \([\d, ]+\)")
 _COLUMNS: Final = ("total", "created", "updated", "deleted", "equal", "pending", "kept", "problems", "omitted")
 _SECTIONS: Final = {
     "pending": "Pending changes",
     "problems": "Problems (nothing was overwritten)",
     "kept": "Kept as they are on the target",
+    "warnings": "Warnings from the target",
     "omitted": "Cannot be imported",
 }
 
@@ -25,6 +38,7 @@ def build_report(
     totals: Counter[str],
     outcomes: dict[str, Outcome],
     omissions: Iterable[tuple[str, str]],
+    warnings: Iterable[tuple[str, str]],
     changes: Counter[tuple[str, Status]],
 ) -> Body:
     """Build the report of a plan or a final comparison. `changes` counts the writes of the rounds before it."""
@@ -36,10 +50,12 @@ def build_report(
         report["counts"][kind] = dict.fromkeys(_COLUMNS, 0) | {"total": totals[kind], "equal": totals[kind], **made}
     for path, outcome in sorted(outcomes.items()):
         section, counts = _classify(outcome.status), report["counts"][outcome.kind]
-        report[section].append({"path": path, "status": outcome.status.value, "reason": outcome.reason})
+        entry = {"path": path, "status": outcome.status.value, "reason": outcome.reason}
+        report[section].append(entry | {"location": outcome.location} if section == "pending" else entry)
         counts[section] += 1
         counts["equal"] -= outcome.is_listed
     report["omitted"] += [{"path": path, "status": "omitted", "reason": reason} for path, reason in sorted(omissions)]
+    report["warnings"] = [{"path": path, "status": "warning", "reason": text} for path, text in sorted(warnings)]
     return report
 
 
@@ -48,18 +64,58 @@ def _escape(text: str) -> str:
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 
-def format_report(report: Body, lines_max: int | None = None) -> str:
-    """Format the counts as a table, followed by at most `lines_max` items of each section."""
+def _format_counts(report: Body) -> list[str]:
     columns = [name for name in _COLUMNS if name == "total" or any(row[name] for row in report["counts"].values())]
     lines = [f"{'':18}" + "".join(f"{name:>10}" for name in columns)]
     lines += [f"{kind:18}" + "".join(f"{row[name]:>10,}" for name in columns) for kind, row in report["counts"].items()]
+    return lines
+
+
+def _format_sections(report: Body, format_entries: Callable[[str, list[Body]], list[str]]) -> str:
+    lines = _format_counts(report)
     for section, title in _SECTIONS.items():
-        if not (entries := report[section]):
-            continue
-        lines += ["", f"{title}:"]
-        for entry in entries[:lines_max]:
-            status = f"{entry['status']:10}" if section in {"pending", "problems"} else ""
-            lines.append(_escape(f"  {status}{entry['path']}  {entry['reason']}".rstrip()))
-        if lines_max is not None and len(entries) > lines_max:
-            lines.append(f"  and {len(entries) - lines_max:,} more")
+        if report[section]:
+            lines += ["", f"{title}:", *map(_escape, format_entries(section, report[section]))]
     return "\n".join(lines)
+
+
+def format_report(report: Body) -> str:
+    """Format the counts as a table, followed by a line for each item."""
+    return _format_sections(report, _list_entries)
+
+
+def format_summary(report: Body) -> str:
+    """Format the counts as a table, followed by a line for each reason, or for each mount with pending changes."""
+    return _format_sections(report, _summarize_entries)
+
+
+def _list_entries(section: str, entries: list[Body]) -> list[str]:
+    line = "  {status:10}{path}  {reason}" if section in {"pending", "problems"} else "  {path}  {reason}"
+    return [line.format_map(entry).rstrip() for entry in entries]
+
+
+def _summarize_entries(section: str, entries: list[Body]) -> list[str]:
+    groups: dict[str, list[str]] = {}
+    for entry in entries:
+        groups.setdefault(_describe_group(section, entry), []).append(entry["path"])
+    # What cannot be imported is never cut off: it has few distinct reasons, and the exit code does not reflect it.
+    shown = sorted(groups, key=_rank_omission) if section == "omitted" else list(groups)[:SUMMARY_LINES_MAX]
+    lines = []
+    for text in shown:
+        paths = groups[text]
+        examples = ", ".join(paths[:SUMMARY_PATHS_MAX]) + (", ..." if len(paths) > SUMMARY_PATHS_MAX else "")
+        lines.append(f"{len(paths):9,}  {text}  [{examples}]")
+    if rest := len(entries) - sum(len(groups[text]) for text in shown):
+        lines.append(f"{rest:9,}  more, in the full report")
+    return lines
+
+
+def _describe_group(section: str, entry: Body) -> str:
+    if section == "pending":
+        return f"to {entry['status']} in {entry['location']}"
+    reason = _VERSION_NUMBERS.sub("", entry["reason"])
+    return f"{entry['status']}: {reason}" if section == "problems" else reason
+
+
+def _rank_omission(reason: str) -> int:
+    return next((rank for rank, pattern in enumerate(_URGENT_REASONS) if pattern.search(reason)), len(_URGENT_REASONS))

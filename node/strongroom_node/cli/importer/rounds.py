@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from enum import Enum
 from typing import NamedTuple
@@ -12,8 +12,7 @@ from strongroom_node.cli.importer.collection import Collection, NotImportable
 from strongroom_node.cli.importer.decision import CHANGES, UNCLAIMED, Baseline, Observation, Status, decide
 from strongroom_node.cli.importer.servers import CONCURRENCY, ItemFailed
 from strongroom_node.cli.importer.state import ImportState, encode_canonical
-
-ShowProgress = Callable[[str, float], None]
+from strongroom_node.cli.progress import ProgressLine
 
 
 class Mode(Enum):
@@ -32,6 +31,7 @@ class Outcome(NamedTuple):
     reason: str = ""
     is_listed: bool = False
     """Whether the source lists the item, so that it counts towards the total."""
+    location: str = ""
 
 
 class _Reading(NamedTuple):
@@ -55,15 +55,38 @@ def _check_name(name: str) -> None:
         raise ItemFailed("the source does not list this folder; check the policy of its token")
 
 
+def _check_importable(collection: Collection, name: str, reading: _Reading, *, is_outdated: bool) -> None:
+    """Raise if an item must not be written. `is_outdated` means that the target has the import's earlier copy."""
+    try:
+        if reading.source is not None:
+            collection.check_importable(name, reading.source, reading.target)
+    except NotImportable as error:
+        if is_outdated and collection.grants_access:
+            raise ItemFailed(f"the target keeps an earlier copy, which may allow more; {error}") from error
+        raise
+
+
+def _describe_status(status: Status, reading: _Reading, *, is_recorded: bool) -> str:
+    """Say why an item that differs is not written."""
+    if status is Status.KEPT and reading.actual is None:
+        return reading.describe_difference()
+    causes = {
+        Status.KEPT: "changed on the target",
+        Status.DIFFERENT: "the target did not store it unchanged",
+        Status.CONFLICT: "changed on both sides" if is_recorded else "already exists on the target",
+    }
+    return f"{causes[status]}: {reading.describe_difference()}"
+
+
 class Round:
     """A pass over all collections. `outcomes` has the items that were not equal, by path; `totals` counts all."""
 
-    def __init__(self, state: ImportState, mode: Mode, show_progress: ShowProgress) -> None:
+    def __init__(self, state: ImportState, mode: Mode, progress: ProgressLine) -> None:
         self.state = state
         self.mode = mode
         self.outcomes: dict[str, Outcome] = {}
         self.totals: Counter[str] = Counter()
-        self._show_progress = show_progress
+        self._progress = progress
         self._removed: list[tuple[Collection, list[str]]] = []
         self._unlisted: set[str] = set()
         self._unreturned: dict[Collection, set[str]] = {}
@@ -73,7 +96,7 @@ class Round:
         """Visit the collections in order, and the items of each concurrently. Raises ImportFailed."""
         listings = []
         for collection in collections:
-            self._show_progress(f"Listing {collection.kind}", 0.0)
+            self._progress.show_wait(f"Listing {collection.kind}")
             try:
                 listings.append((collection, await collection.list_names()))
             except ItemFailed as error:
@@ -106,7 +129,7 @@ class Round:
 
         async def work() -> None:
             for number, name in remaining:
-                self._show_progress(f"{self.mode.value} {collection.kind}", number / total)
+                self._progress.show_count(f"{self.mode.value} {collection.kind}", number, "items", total)
                 await self._visit_item(collection, name)
 
         try:
@@ -132,7 +155,8 @@ class Round:
         if status is Status.EQUAL:
             self.outcomes.pop(path, None)
         else:
-            self.outcomes[path] = Outcome(collection.kind, status, reason, path not in self._unlisted)
+            is_listed = path not in self._unlisted
+            self.outcomes[path] = Outcome(collection.kind, status, reason, is_listed, collection.location)
 
     async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
         source = await collection.read(collection.migration.source, name)
@@ -149,17 +173,11 @@ class Round:
         if status is Status.EQUAL:
             self._settle(collection, name, current)
             return await self._compare_values(collection, name, reading.source)
-        if reading.source is not None:
-            collection.check_importable(name, reading.source, reading.target)
+        _check_importable(collection, name, reading, is_outdated=recorded is not None and status is Status.UPDATE)
         if status is Status.DELETE and not collection.can_delete:
             return Status.KEPT, "deleted on the source; the import never deletes these"
         if status not in CHANGES:
-            causes = {
-                Status.KEPT: "changed on the target",
-                Status.DIFFERENT: "the target did not store it unchanged",
-                Status.CONFLICT: "changed on both sides" if recorded else "already exists on the target",
-            }
-            return status, f"{causes[status]}: {reading.describe_difference()}"
+            return status, _describe_status(status, reading, is_recorded=recorded is not None)
         if self.mode is Mode.COPY:
             await self._copy(collection, name, reading, baseline._replace(target=current.target))
         return status, ""

@@ -117,7 +117,12 @@ class ReadOnlyServer:
 
 
 class TargetServer(ReadOnlyServer):
-    """The server that receives the data."""
+    """The server that receives the data. `warnings` has the path and the text of each warning about a write."""
+
+    def __init__(self, role: str, settings: Settings, token: str) -> None:
+        """Create the connection pool. Raises ClientError for invalid settings."""
+        super().__init__(role, settings, token)
+        self.warnings: set[tuple[str, str]] = set()
 
     async def write(self, path: str, body: Any) -> None:
         """Write to a path. Raises ItemFailed or ImportFailed."""
@@ -129,6 +134,7 @@ class TargetServer(ReadOnlyServer):
 
     async def _send(self, method: str, path: str, body: Any) -> None:
         try:
-            await self._session.request(method, path, body, token=self.token)
+            response = (await self._session.request(method, path, body, token=self.token)).json()
         except ClientError as error:
             raise self._translate(error) from error
+        self.warnings.update((path, str(warning)) for warning in response.get("warnings") or ())

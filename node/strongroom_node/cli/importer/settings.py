@@ -54,7 +54,7 @@ def normalize_value(value: Any, field_type: str) -> Any:
 def encode_value(value: Any, field_type: str, stored: Any) -> Any:
     """Convert a value from a response to the form that a request needs. `stored` is the target's current value."""
     if value is None:
-        value = type(stored)()  # null would leave the field unchanged
+        value = type(stored)()  # null is not an empty value for every type of field
     return write_json(value) if field_type == "text" and isinstance(value, dict) else value
 
 
@@ -66,7 +66,7 @@ class Settings(Collection):
 
     def __init__(self, migration: Migration, mount: str, spec: SettingSpec, key: str, *, is_mount_new: bool) -> None:
         super().__init__(migration, spec.kind, mount + spec.path, key)
-        self._mount = mount
+        self._mount = self.location = mount
         self._spec = spec
         self._is_mount_new = is_mount_new
         self._is_single = not spec.path.endswith("/")
