@@ -36,8 +36,15 @@ def build_record_path(destination: str) -> Path:
 
 
 def encode_record(destination: str, result: Result) -> bytes:
-    """Return the record of the certificates that an evaluation used."""
-    certificates = tuple(replace(bundle, private_key="") for bundle in result.certificates)
+    """Return the record of the certificates that an evaluation used, or nothing if none could be reused."""
+    outputs = (result.output, *(write.contents for write in result.writes))
+    certificates = tuple(
+        replace(bundle, private_key="")
+        for bundle in result.certificates
+        if not bundle.private_key or any(find_private_key(output, bundle.key_digest) for output in outputs)
+    )
+    if not certificates:
+        return b""
     paths = dict.fromkeys((destination, *(write.path for write in result.writes)))
     files = tuple(quote(os.fsencode(Path(path).absolute())) for path in paths)
     return msgspec.json.encode(_Record(certificates, files))
@@ -48,7 +55,9 @@ def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEM
     records = [_read_record(path) for path in destinations if os.path.lexists(path)]
     bundles = [each for record in records for each in record.certificates if each.request_digest == request_digest]
     if not bundles:
-        raise NotReusable("the path, the arguments or the server changed" if records else "")
+        raise NotReusable(
+            "the path, the arguments or the server changed, or the key is not stored as PEM" if records else ""
+        )
     bundle = max(bundles, key=lambda each: each.not_after)
     for path in (unquote(path, errors="surrogateescape") for record in records for path in record.files):
         with suppress(OSError):

@@ -54,3 +54,17 @@ def build_settings(config: AgentConfig, options: AgentOptions) -> Settings:
     """Return the settings for connections to the server. Raises SettingsInvalid."""
     environ = _build_environment(config, options.environ)
     return options.parse_settings({name: value for name, value in environ.items() if name not in _IGNORED_VARIABLES})
+
+
+def build_connection_variables(settings: Settings) -> dict[str, str]:
+    """Return the variables with which a template's command reaches the agent's server."""
+    values = {
+        "ADDR": settings.address,
+        "CACERT": settings.ca_cert,
+        "CAPATH": settings.ca_path,
+        "CLIENT_CERT": settings.client_cert,
+        "CLIENT_KEY": settings.client_key,
+        "TLS_SERVER_NAME": settings.tls_server_name,
+        "SKIP_VERIFY": "true" if settings.skip_verify else "",
+    }
+    return {f"VAULT_{name}": value for name, value in values.items() if value}

@@ -46,7 +46,10 @@ def _write_certificate_record(config: TemplateConfig, result: Result, *, is_firs
     if is_first:
         remove_temporary_files(path)
     options = FileOptions(mode=0o600, user=str(os.geteuid()), create_directories=config.create_dest_dirs)
-    replace_file(path, certificate_record.encode_record(config.destination, result), options)
+    if record := certificate_record.encode_record(config.destination, result):
+        replace_file(path, record, options)
+    else:
+        path.unlink(missing_ok=True)
 
 
 def merge_writes(writes: Iterable[FileWrite]) -> list[FileWrite]:

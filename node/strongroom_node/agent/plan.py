@@ -1,5 +1,6 @@
 """Everything that the agent reads and checks before it starts. `-check` stops after this step."""
 
+import codecs
 from dataclasses import dataclass
 from urllib.parse import SplitResult
 
@@ -44,14 +45,24 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         errors.append(f'unknown log level "{config.log_level}"; use trace, debug, info, warn or error')
     if (config.log_format.lower() or "standard") not in FORMATS:
         errors.append(f'unknown log format "{config.log_format}"; use standard or json')
-    if config.exit_after_auth and (config.exec is not None or config.auto_auth is None):
+    # A file with an error contributes no blocks, so their absence means nothing.
+    if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded.errors)):
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
         notices.append("telemetry: metrics are not pushed; read them from a listener instead")
     if settings.skip_verify:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
     notices += _find_unmatched_denials(config)
+    notices += [
+        f"{each.config.source} is UTF-16, so it is copied without being rendered; save it as UTF-8"
+        for each in templates
+        if _is_utf16(each.source)
+    ]
     return AgentPlan(config, tuple(templates), settings, _build_log_settings(config), tuple(notices), tuple(errors))
+
+
+def _is_utf16(source: bytes) -> bool:
+    return source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"{\0{" in source
 
 
 def _find_unmatched_denials(config: AgentConfig) -> list[str]:

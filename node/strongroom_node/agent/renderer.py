@@ -164,17 +164,16 @@ class Renderer:
         for job in changed:
             self._runtime.metrics.increment("template.rendered")
             _log.info("template rendered", template=job.name)
-            self._warn_about_output(job)
             if job.loaded.config.command is not None:
                 self._commands.submit(job.loaded.config.command, job.name)
         outputs = {job.name: job.delivered.output for job in self._jobs if job.delivered is not None}
         if jobs and self._on_variables is not None and len(outputs) == len(self._jobs):
             self._on_variables({name: os.fsdecode(output) for name, output in outputs.items()})
 
-    def _warn_about_output(self, job: _Job) -> None:
-        if job.delivered is None:
-            return
-        for request in job.delivered.lone_keys:
+    def _warn_about_output(self, job: _Job, result: Result) -> None:
+        for reason in result.missing_values:
+            _log.warning("the output contains <no value>", template=job.name, reason=reason)
+        for request in result.lone_keys:
             if not any(request in other.used for other in self._jobs if other is not job):
                 _log.warning(
                     "the private key from pkiCert matches no certificate of another template; "
@@ -203,6 +202,8 @@ class Renderer:
             return False
         if job.error:
             _log.info("template recovered", template=job.name)
+        if previous is None or previous.output != result.output:
+            self._warn_about_output(job, result)
         job.delivered, job.error, job.write_failures = result, "", 0
         job.write_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
         return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))

@@ -17,7 +17,7 @@ from strongroom_node.agent.dependencies import DependencyStore
 from strongroom_node.agent.errors import AgentFailed
 from strongroom_node.agent.login_methods import build_login_settings
 from strongroom_node.agent.metrics import AgentMetrics
-from strongroom_node.agent.options import AgentOptions
+from strongroom_node.agent.options import AgentOptions, build_connection_variables
 from strongroom_node.agent.plan import AgentPlan, load_plan
 from strongroom_node.agent.reload import merge_reloaded
 from strongroom_node.agent.renderer import Renderer
@@ -76,14 +76,15 @@ class Agent:
         self._milestones += [self.auth.has_logged_in, *(sink.written for sink in sinks)]
 
     def _add_templates(self, plan: AgentPlan, auth: AutoAuth) -> None:
-        config, environ = plan.config, self._options.environ
+        config = plan.config
+        environ = {**self._options.environ, **build_connection_variables(plan.settings)}
         session = self._open_session(plan.settings, "templating", config.template_config.max_connections_per_host)
         session.tokens = auth.renewer
         cache = None if self._proxy is None else self._proxy.persistent_cache
         store = DependencyStore(self.runtime, session, auth, None if cache is None else cache.create_fetcher(session))
         commands = CommandRunner(self.runtime, environ)
         if config.exec is not None:
-            self.supervisor = Supervisor(self.runtime, config.exec, environ)
+            self.supervisor = Supervisor(self.runtime, config.exec, self._options.environ)
             self._parts.append(self._exit_with_child)
         on_variables = None if self.supervisor is None else self.supervisor.update
         self._renderer = Renderer(self.runtime, store, commands, environ, on_variables)

@@ -9,6 +9,7 @@ from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.template import Options, Template, TemplateError, parse_template
 
 SOURCE_BYTES_MAX: Final = 1 << 20
+_DASH_HINT: Final = '\nFor a key with a dash, use index, as in: index .Data.data "api-key"'
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +32,7 @@ def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]
         except OSError as error:
             errors.append(f"{block.place}: cannot read the template: {describe_error(error)}")
         except TemplateError as error:
-            errors.append(locate_error(block, error))
+            errors.append(locate_error(block, error) + _DASH_HINT * error.message.startswith("bad character U+002D"))
     return _pair_certificates(templates), errors
 
 

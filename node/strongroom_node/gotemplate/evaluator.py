@@ -49,6 +49,13 @@ class MissingKey(Enum):
     ERROR = auto()
 
 
+class MissingValue(NamedTuple):
+    """The cause of a `<no value>` in the output: a key that a map lacks, or "" for any other nil."""
+
+    key: str = ""
+    mapping: Mapping[str, Any] | None = None
+
+
 class _Interface(NamedTuple):
     """An element of a collection of `interface {}`. Go names that type in errors, and a nil one has no fields."""
 
@@ -63,6 +70,7 @@ class _Call(NamedTuple):
 
 
 _NO_ARGUMENTS: Final = _Call()
+_NO_MISS: Final = MissingValue()
 
 
 def _unwrap(value: Any) -> Any:
@@ -86,6 +94,9 @@ class Evaluator:
         self._output = bytearray()
         self._scopes: list[dict[str, Any]] = []
         self._depth = 0
+        self._latest_miss = _NO_MISS
+        self.missing_values: dict[int, MissingValue] = {}
+        """The actions that printed `<no value>`, by their offset in the source."""
         # Where an error is reported. A failure leaves these as they are, so nothing restores them in `finally`.
         self._template_name = ""
         self._node: Node = Text(0, "")
@@ -153,9 +164,12 @@ class Evaluator:
         return ""
 
     def _run_action(self, action: Action, dot: Any) -> None:
+        self._latest_miss = _NO_MISS
         value = self._evaluate_pipeline(action.pipeline, dot)
         if action.pipeline.variables:
             return
+        if value is None:
+            self.missing_values[action.offset] = self._latest_miss
         self._node = action
         if isinstance(value, Channel):
             raise FunctionError(f"can't print {action} of type {value.go_type}")
@@ -273,9 +287,7 @@ class Evaluator:
         if isinstance(value, dict):
             if has_arguments:
                 raise FunctionError(f"{name} is not a method but has arguments")
-            if name not in value and self._missing_key is MissingKey.ERROR:
-                raise FunctionError(f"map has no entry for key {quote(name)}")
-            return _wrap_element(value, value.get(name, "" if isinstance(value, StringMap) else None))
+            return self._select_element(value, name)
         if method := find_method(value, name):
             return self._call_function(method, name, node, dot, call)
         if isinstance(value, Struct) and name in value.fields and name[0].isupper():
@@ -286,6 +298,13 @@ class Evaluator:
         if value is None or isinstance(value, NilPointer):
             raise FunctionError(f"nil pointer evaluating {go_type}.{name}")
         raise FunctionError(f"can't evaluate field {name} in type {go_type}")
+
+    def _select_element(self, mapping: dict[str, Any], name: str) -> Any:
+        if name not in mapping:
+            if self._missing_key is MissingKey.ERROR:
+                raise FunctionError(f"map has no entry for key {quote(name)}")
+            self._latest_miss = MissingValue(name, mapping)
+        return _wrap_element(mapping, mapping.get(name, "" if isinstance(mapping, StringMap) else None))
 
     def _evaluate_argument(self, node: Operand, go_type: str, dot: Any) -> Any:
         self._visit(node)

@@ -206,7 +206,7 @@ async def test_restart_never_changes_the_identity_in_a_file_or_empties_it(dev_se
     before = {file: app.read(file) for file in expected}
     lost = data.draw(st.sets(st.sampled_from([*expected, *(f".{name}.pkicert" for name in templates)]), max_size=2))
     for file in lost:
-        (app.directory / file).unlink()
+        (app.directory / file).unlink(missing_ok=True)
     await issuer.run(templates)
     assert issuer.describe(*expected) == [part for parts in expected.values() for part in parts]
     if not lost and not any(each.field == "Key" and "base64" in each.encoding for each in itertools.chain(*plan)):

@@ -36,3 +36,21 @@ def test_skipping_certificate_verification_is_reported(load):
 def test_a_relative_and_an_absolute_path_to_one_destination_are_rejected(load, tmp_path):
     (error,) = load(format_template() + format_template(tmp_path / "out")).errors
     assert "is already rendered" in error
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
+def test_utf16_template_causes_a_warning(load, tmp_path, encoding):
+    (tmp_path / "a.tpl").write_text('{{ env "A" }}', encoding)
+    plan = load('template {\n source = "a.tpl"\n destination = "out"\n}')
+    assert (plan.errors, "a.tpl is UTF-16" in str(*plan.notices)) == ((), True)
+
+
+def test_key_with_a_dash_gets_a_hint(load):
+    (error,) = load(format_template().replace("text", "{{ .Data.data.api-key }}")).errors
+    assert "bad character U+002D '-'\nFor a key with a dash, use index" in error
+
+
+def test_unreadable_configuration_causes_no_warning_about_exit_after_auth(tmp_path):
+    (tmp_path / "a.hcl").write_text(AUTO_AUTH + format_template(), "utf-16")
+    plan = load_plan(AgentOptions(config_paths=(f"{tmp_path}/a.hcl",), environ={}, overrides={"exit_after_auth": True}))
+    assert (plan.notices, "it is UTF-16" in str(*plan.errors)) == ((), True)

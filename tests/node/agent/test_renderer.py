@@ -256,3 +256,21 @@ async def test_a_reload_applies_templates_and_ignores_an_invalid_configuration(a
         agent.agent.reload()
         await agent.wait_for(lambda: (app.read("out"), app.read("added")) == ("two", "three"))
     assert "some changes need a restart: settings=pid_file\n" in log.getvalue()
+
+
+async def test_no_value_is_written_with_a_warning_that_names_the_key(app, log):
+    app.put("a", "MARKED")
+    contents = app.value_of("a").replace(".Data.data.value", ".Data.value }}\n{{ .Data.data.typo")
+    async with running_agent(app.configure(app.template("out", contents))) as agent:
+        await agent.wait_for(lambda: agent.metric("template.rendered"))
+    assert app.read("out") == "<no value>\n<no value>"
+    assert "line 1: there is no key value; on KV version 2, write .Data.data.value" in log.getvalue()
+    assert 'line 2: there is no key typo"' in log.getvalue()
+
+
+async def test_template_and_its_command_see_the_address_of_the_vault_block(app):
+    command = f'command = "echo $VAULT_ADDR $VAULT_SKIP_VERIFY > {app.directory}/seen"'
+    config = app.configure(app.template("out", '{{ env "VAULT_ADDR" }}', command), "exit_after_auth = true")
+    async with running_agent(config) as agent:
+        assert await agent.task == 0
+    assert (app.read("out"), app.read("seen")) == (app.address, f"{app.address}\n")

@@ -4,6 +4,7 @@ import fnmatch
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from itertools import islice, starmap
 from typing import Any, Final
 
 from strongroom_node.agent.template.dependencies import Dependency, FileWrite, PKICertificate
@@ -22,9 +23,12 @@ from strongroom_node.gotemplate import (
     Tree,
     parse,
 )
+from strongroom_node.gotemplate.evaluator import MissingValue
 from strongroom_node.gotemplate.values import from_bytes, to_bytes
 
 _DEFAULT_OPTIONS: Final = Options()
+_WARNINGS_MAX: Final = 10
+"""Keeps a template that lacks all its keys from flooding the log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +41,13 @@ class Result:
     missing: tuple[Dependency, ...]
     writes: tuple[FileWrite, ...]
     certificates: tuple[PEMBundle, ...] = ()
+    """The values of `pkiCert`, each with its private key only if the template reads it."""
     lost_keys: tuple[PKICertificate, ...] = ()
     """The missing dependencies that have a value without the private key. They must be issued again."""
     lone_keys: tuple[PKICertificate, ...] = ()
     """The certificates of which the template reads the private key, but not the certificate itself."""
+    missing_values: tuple[str, ...] = ()
+    """Describes the first few places where the output has `<no value>`."""
 
 
 class Template:
@@ -78,11 +85,25 @@ class Template:
             external.used,
             (),
             tuple(external.writes),
-            certificates=tuple(bundle for bundle, _ in external.certificates.values()),
+            certificates=tuple(
+                bundle if "Key" in names else replace(bundle, private_key="")
+                for bundle, names in external.certificates.values()
+            ),
+            missing_values=tuple(
+                starmap(self._describe_missing, islice(evaluator.missing_values.items(), _WARNINGS_MAX))
+            ),
             lone_keys=tuple(
                 request for request, (_, names) in external.certificates.items() if names & {"Cert", "Key"} == {"Key"}
             ),
         )
+
+    def _describe_missing(self, offset: int, missing: MissingValue) -> str:
+        line = self._tree.source.count("\n", 0, offset) + 1
+        if missing.mapping is None:
+            return f"line {line}: the value is nil"
+        is_kv2 = missing.mapping.keys() == {"data", "metadata"}
+        hint = f"; on KV version 2, write .Data.data.{missing.key}" if is_kv2 else ""
+        return f"line {line}: there is no key {missing.key}{hint}"
 
     def list_certificate_fields(self) -> set[str]:
         """Return which of `.Cert` and `.Key` the text of a template that calls `pkiCert` names."""
