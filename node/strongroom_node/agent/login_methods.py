@@ -82,13 +82,22 @@ _BUILDERS: Final[Mapping[str, _Builder]] = {
 
 def build_login_method(method: MethodConfig) -> auth.LoginMethod:
     """Create the login method. No file is read before the first login. Raises SettingsInvalid."""
-    return _BUILDERS[method.type](method.settings, method.mount_path.removeprefix("auth/"))
+    return _BUILDERS[method.type](method.settings, _split_mount_path(method.mount_path)[1])
+
+
+def _split_mount_path(path: str) -> tuple[str, str]:
+    """Split a path such as `team/auth/approle` into a namespace and a mount. A mount alone may omit `auth/`."""
+    namespace, separator, mount = f"/{path}".partition("/auth/")
+    return (namespace.strip("/"), mount) if separator else ("", path)
 
 
 def build_login_settings(method: MethodConfig, vault: VaultConfig, settings: Settings) -> Settings:
     """Return the connection settings for logins. A method may have its own namespace, and `cert` its own TLS files."""
     if method.namespace and settings.namespace == vault.namespace:  # a flag or variable would take precedence
         settings = settings._replace(namespace=method.namespace)
+    if (child := _split_mount_path(method.mount_path)[0]) and method.type != "token_file":
+        parent = settings.namespace.strip("/")
+        settings = settings._replace(namespace=child if parent in ("", "root") else f"{parent}/{child}")
     if method.type != "cert":
         return settings
     if method.settings["ca_cert"]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import signal
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
@@ -34,6 +35,7 @@ class Supervisor:
         self._burst: Burst | None = None
         self._wake = asyncio.Event()
         self._child: asyncio.subprocess.Process | None = None
+        self._has_shell = False
 
     def update(self, variables: Mapping[str, str]) -> None:
         """Set the values of all variables."""
@@ -43,10 +45,10 @@ class Supervisor:
             self._wake.set()
 
     def forward_signal(self, number: int) -> None:
-        """Send a signal to the current child, if there is one."""
+        """Send a signal to the current child, if there is one. A shell's programs receive it too."""
         if self._child is not None and self._child.returncode is None:
             with suppress(ProcessLookupError):
-                os.kill(self._child.pid, number)
+                (os.killpg if self._has_shell else os.kill)(self._child.pid, number)
 
     async def run(self) -> int:
         """Return the child's exit code once it exits on its own. Cancellation stops it. Raises AgentFailed."""
@@ -68,10 +70,15 @@ class Supervisor:
                 await self._stop_child(exited)
 
     async def _start_child(self, variables: Mapping[str, str]) -> asyncio.subprocess.Process:
+        command = self._config.command
+        self._has_shell = len(command) == 1 and len(command[0].split()) > 1 and shutil.which(command[0]) is None
+        if self._has_shell:
+            command = ("sh", "-c", _build_traps(self._config.restart_stop_signal) + command[0])
         try:
             with ExitStack() as files:
                 child = await asyncio.create_subprocess_exec(
-                    *self._config.command,
+                    *command,
+                    process_group=0 if self._has_shell else None,
                     env={**self._environ, **variables},
                     stdout=_open_output(self._config.child_process_stdout, files),
                     stderr=_open_output(self._config.child_process_stderr, files),
@@ -111,6 +118,15 @@ class Supervisor:
             _log.warning("killing the child process, which did not stop in time", seconds=STOP_TIMEOUT_SECONDS)
             self.forward_signal(signal.SIGKILL)
         await asyncio.shield(exited)
+
+
+def _build_traps(stop_signal: signal.Signals) -> str:
+    """Return the commands that make a shell outlive the signals for its program, and exit only after that program.
+
+    Otherwise SIGUSR1 would kill the shell, and a restart would not wait for the old program.
+    """
+    traps = f"trap : {' '.join(str(number.value) for number in FORWARDED_SIGNALS)}; "
+    return traps if stop_signal in (signal.SIGKILL, signal.SIGSTOP) else f"{traps}trap exit {stop_signal.value}; "
 
 
 def _open_output(path: str, files: ExitStack) -> int | None:

@@ -83,3 +83,23 @@ async def test_a_session_shares_its_connections_with_another_namespace(create_te
             assert (f"{tenant.name}/" in response.data()) == is_listed
     finally:
         await session.close()
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_mount_path_may_start_with_a_namespace(create_tenant, dev_server, tmp_path, is_nested):
+    name, app = create_tenant()
+    parent, child = "", name
+    if is_nested:
+        app.write("sys/namespaces/child")
+        app.write("child/sys/mounts/secret", type="kv-v2")
+        parent, child, app = (
+            name,
+            "child",
+            Application(app.address, app.root_token, tmp_path, namespace=f"{name}/child"),
+        )
+    app.put("a", "first")
+    auth = app.auto_auth(app.sink()).replace('mount_path = "', f'mount_path = "{child}/')
+    template = app.template("value", app.value_of("a").replace('"secret/', f'"{child}/secret/data/'))
+    async with running_agent(app.configure(auth, template, vault=f'namespace = "{parent}"')) as agent:
+        await agent.wait_for(lambda: app.read("value") == "first" or agent.metric("auth.failure"))
+        assert app.read("value") == "first"

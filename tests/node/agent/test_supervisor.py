@@ -95,3 +95,17 @@ async def test_a_missing_program_is_an_error(app):
     async with running_agent(config) as agent:
         with pytest.raises(AgentFailed, match="/no/such/program: No such file"):
             await agent.task
+
+
+@pytest.mark.parametrize("command", ["'{}' --serve", "true && '{}' --serve; echo after", "{}"])
+async def test_command_string_runs_in_a_shell_unless_it_names_a_program(app, command):
+    program = app.directory / "my app"
+    traps = "trap 'echo usr1 >> events' USR1; trap 'sleep 0.1; echo stop >> events; exit' TERM"
+    program.write_text(f"#!/bin/sh\ncd {app.directory}; {traps}; echo start >> events; while :; do sleep 0.05; done")
+    program.chmod(0o700)
+    config = app.configure('env_template "A" { contents = "a" }', f'exec {{ command = ["{command.format(program)}"] }}')
+    async with running_agent(config) as agent:
+        await agent.wait_for(lambda: list_events(app))
+        agent.agent.supervisor.forward_signal(signal.SIGUSR1)
+        await agent.wait_for(lambda: list_events(app) == ["start", "usr1"])
+    assert list_events(app) == ["start", "usr1", "stop"]

@@ -1,5 +1,6 @@
 """The functions that need the state of an evaluation: dependencies, environment, time, randomness or step budget."""
 
+import posixpath
 import re
 import string
 from collections.abc import Mapping
@@ -37,15 +38,16 @@ _ALPHANUMERIC: Final = string.ascii_letters + string.digits
 
 
 def _parse_path(path: str, operation: str) -> str:
-    path = path.strip().strip("/")
+    """Remove empty segments, `.` and `..` as Vault's client does. The server rejects them."""
+    path = posixpath.normpath("/" + path.strip().strip("/")).lstrip("/")
     if not path:
         raise FunctionError(f'vault.{operation}: invalid format: ""')
     return path
 
 
 def _split_query(path: str) -> tuple[str, Pairs]:
-    path, _, query = path.partition("#")[0].partition("?")
-    return unquote(path), tuple(parse_qsl(query, keep_blank_values=True))
+    path, _, query = path.strip().partition("#")[0].partition("?")
+    return _parse_path(unquote(path), "read"), tuple(parse_qsl(query, keep_blank_values=True))
 
 
 def _parse_pairs(arguments: tuple[str, ...]) -> Pairs:
@@ -123,7 +125,7 @@ class ExternalFunctions:
         if len(arguments) > 1:
             data = _parse_pairs(arguments[1:])
             return self._recall(SecretWrite(_parse_path(arguments[0], "write"), data))
-        return self._recall(SecretRead(*_split_query(_parse_path(arguments[0], "read")))) if arguments else None
+        return self._recall(SecretRead(*_split_query(arguments[0]))) if arguments else None
 
     def list_secrets(self, path: str) -> StringList:
         """List the keys below a path, sorted."""
@@ -135,7 +137,7 @@ class ExternalFunctions:
         if not arguments:
             return None
         data = _parse_pairs(arguments[1:])
-        path, _ = _split_query(_parse_path(arguments[0], "read"))
+        path, _ = _split_query(arguments[0])
         return self._recall(PKICertificate(path, data, self._options.certificate_destinations))
 
     def read_file(self, path: str) -> str:
