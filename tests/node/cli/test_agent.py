@@ -90,7 +90,6 @@ async def test_a_generated_configuration_runs(strongroom, dev_server, tmp_path):
     ("flags", "code", "message"),
     [
         ((), 1, "Please specify a -type flag"),
-        (("-type=env-template",), 1, "at least one secret"),
         (("-type=env-template", "-path=secret/*/a"), 2, "wildcard"),
         (("-type=env-template", "-path=secret/none"), 2, "could not read secret"),
     ],
@@ -98,3 +97,10 @@ async def test_a_generated_configuration_runs(strongroom, dev_server, tmp_path):
 def test_generate_config_writes_nothing_after_an_error(strongroom, tmp_path, flags, code, message):
     outcome = strongroom("agent", "generate-config", *flags, f"{tmp_path}/agent.hcl")
     assert (outcome.code, message in outcome.err, (tmp_path / "agent.hcl").exists()) == (code, True, False)
+
+
+def test_generate_config_needs_no_path_and_keeps_the_namespace(strongroom, tmp_path):
+    outcome = strongroom("agent", "generate-config", "-type=env-template", "-namespace=team", f"{tmp_path}/agent.hcl")
+    assert (outcome.code, "has no env_template" in outcome.err) == (0, True)
+    plan = load_plan(AgentOptions(config_paths=(f"{tmp_path}/agent.hcl",), environ={}))
+    assert (plan.settings.namespace, plan.config.exec.command) == ("team", ("env",))

@@ -10,6 +10,7 @@ from typing import Final
 from strongroom_client.environment import variable
 from strongroom_client.files import write_atomically
 from strongroom_client.request import clean_path
+from strongroom_client.settings import Settings
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_path import KVPath, find_kv_mount
 from strongroom_node.cli.context import Context
@@ -32,11 +33,12 @@ auto_auth {{
 template_config {{
   static_secret_render_interval = "5m"
   exit_on_retry_failure         = true
+  max_connections_per_host      = 10
 }}
 
 vault {{
   address = {address}
-{ca_cert}}}
+{connection}}}
 
 {templates}
 exec {{
@@ -60,8 +62,6 @@ def _generate_config(context: Context) -> int:
             f'"{config_type}" is not a supported configuration type' if config_type else "Please specify a -type flag"
         )
         raise UsageFailed(f'{problem}; currently only -type="env-template" is supported.')
-    if not context.flags.get_list("path"):
-        raise UsageFailed("Please specify at least one secret with -path.")
     try:
         command = shlex.split(context.flags.get_string("exec")) or ["env"]
     except ValueError as error:
@@ -71,7 +71,7 @@ def _generate_config(context: Context) -> int:
     text = _CONFIG.format(
         token_path=_quote_hcl(variable(context.environment, "TOKEN_PATH") or f"{home}/.vault-token"),
         address=_quote_hcl(settings.address),
-        ca_cert=f"  ca_cert = {_quote_hcl(str(Path(settings.ca_cert).absolute()))}\n" if settings.ca_cert else "",
+        connection="".join(f"  {name} = {_quote_hcl(value)}\n" for name, value in _list_connection_settings(settings)),
         templates="".join(_build_templates(context)),
         command=", ".join(map(_quote_hcl, command)),
     )
@@ -85,7 +85,17 @@ def _generate_config(context: Context) -> int:
         "Warning: the generated file uses 'token_file' authentication method, "
         "which is not suitable for production environments."
     )
+    if not context.flags.get_list("path"):
+        context.streams.print_stderr("Warning: without -path, the file has no env_template. Add one before you use it.")
     return OK
+
+
+def _list_connection_settings(settings: Settings) -> list[tuple[str, str]]:
+    """Return the other settings that the agent needs to reach the same secrets."""
+    paths = {name: getattr(settings, name) for name in ("ca_cert", "ca_path", "client_cert", "client_key")}
+    values = {name: str(Path(path).absolute()) for name, path in paths.items() if path}
+    values |= {"namespace": settings.namespace, "tls_server_name": settings.tls_server_name}
+    return [(name, value) for name, value in values.items() if value]
 
 
 def _build_templates(context: Context) -> Iterator[str]:
