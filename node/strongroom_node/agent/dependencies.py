@@ -106,9 +106,9 @@ class DependencyStore:
                     entry.task = entry.task or tasks.create_task(self._track(entry))
 
     def _handle_login(self) -> None:
-        """Repeat writes, whose results may be children of the old token, and retry what failed with that token."""
+        """Repeat the writes whose results end with the old token, and retry what failed with that token."""
         for entry in self._entries.values():
-            if entry.failures or isinstance(entry.dependency, SecretWrite):
+            if entry.failures or (entry.fetched is not None and entry.fetched.ends_with_token):
                 entry.outdated.set()
 
     async def _track(self, entry: _Entry) -> None:
@@ -128,10 +128,10 @@ class DependencyStore:
                         await wait_for_event(self._clock, entry.outdated, self._record_failure(entry, error))
                     continue
                 self._publish(entry, fetched)
-                if fetched.refresh.kind != "lease":
-                    await self._wait_until_due(entry, fetched)
-                elif token == self._auth.renewer.token:  # otherwise the lease expires with the previous token
-                    await self._hold_lease(entry, fetched)
+                is_leased = fetched.refresh.kind == "lease"
+                if (is_leased or fetched.ends_with_token) and token != self._auth.renewer.token:
+                    continue  # it expires with the previous token
+                await (self._hold_lease if is_leased else self._wait_until_due)(entry, fetched)
         finally:
             entry.stop_watching()
 

@@ -47,6 +47,8 @@ class Fetched:
     envelope: ResponseEnvelope = _NO_ENVELOPE
     renew_at: float | None = None
     """For a certificate, the Unix time at which to replace it. It takes precedence over `refresh`."""
+    ends_with_token: bool = False
+    """Whether a write's result is a child token or in the cubbyhole. Leases have their own renewer."""
 
     def is_same(self, other: "Fetched") -> bool:
         """Compare the values, ignoring the request ID that differs in every response."""
@@ -87,9 +89,11 @@ class Fetcher:
     async def _read(self, read: SecretRead, token: str, path: str) -> Fetched:
         try:
             return self._parse(await self._session.request("GET", path, query=dict(read.query), token=token))
-        except NotFound:
+        except NotFound as error:
             self._session.mounts.invalidate(read.path)  # the mount may have been upgraded to KV version 2
-            raise
+            if error.errors:
+                raise
+            raise NotFound(f"no secret at {path} (status 404)", status=error.status) from error
 
     async def _write(self, write: SecretWrite, token: str) -> Fetched:
         mount = await self._session.mounts.resolve(write.path)
@@ -97,7 +101,10 @@ class Fetcher:
         body = {"data": data} if mount.is_versioned(path) else data
         fetched = self._parse(await self._session.request("PUT", path, body, token=token))
         # Repeating a KV write would only add versions, and overwrite what others wrote since.
-        return Fetched(fetched.value, _NEVER, fetched.envelope) if mount.type in ("kv", "generic") else fetched
+        if mount.type in ("kv", "generic"):
+            return replace(fetched, refresh=_NEVER)
+        auth = fetched.envelope.auth or {}
+        return replace(fetched, ends_with_token=mount.type == "cubbyhole" or (bool(auth) and not auth.get("orphan")))
 
     async def _list(self, listing: SecretList, token: str, path: str) -> Fetched:
         try:

@@ -19,6 +19,12 @@ _POLL_THRESHOLD: Final = 0.9
 _SPREAD: Final = 0.05
 _FRACTION_MAX: Final = 0.99
 _ROTATION_MARGIN_SECONDS: Final = 1.0
+_LIFETIME_FIELDS: Final = {
+    "ttl": ("token", "client_id"),  # an identity token
+    "token_ttl": ("token", "expires_at_seconds"),  # a GCP access token
+    "secret_id_ttl": ("secret_id",),
+}
+"""The fields of `data` that hold a TTL, each with the fields that identify such a response."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,11 +52,17 @@ def plan_refresh(secret: ResponseEnvelope, settings: TemplateSettings, unix_time
         return Refresh("expire", _scale(expiration - unix_time, threshold, jitter))
     if ("rotation_period" in data or "rotation_schedule" in data) and _is_number(data.get("ttl")):
         return Refresh("expire", _get_seconds(data, "ttl") + _ROTATION_MARGIN_SECONDS)
-    if "secret_id" in data and (secret_id_ttl := _get_seconds(data, "secret_id_ttl")):
-        return Refresh("expire", secret_id_ttl + _ROTATION_MARGIN_SECONDS)
+    if not secret.lease_duration and (lifetime := _find_lifetime(data)):  # in KV, these names could mean anything
+        return Refresh("expire", _scale(lifetime, threshold, jitter))
     # KV version 1 reports a secret's `ttl` field as a lease duration without a lease.
     interval = settings.static_secret_render_interval
     return Refresh("poll", compute_poll_delay(min(interval, secret.lease_duration or interval), jitter))
+
+
+def _find_lifetime(data: Mapping[str, Any]) -> float:
+    """Return the TTL of a credential that has no lease, or 0."""
+    ttls = (_get_seconds(data, ttl) for ttl, others in _LIFETIME_FIELDS.items() if all(name in data for name in others))
+    return next(filter(None, ttls), 0.0)
 
 
 def compute_poll_delay(interval: float, jitter: float) -> float:

@@ -215,3 +215,28 @@ async def test_database_credentials_are_read_once_renewed_and_replaced_when_revo
             await wait_for_new(agent, app, "a", lease, step=0.01)
     finally:
         app.root.call("DELETE", f"sys/mounts/{mount}")
+
+
+async def test_login_repeats_only_the_writes_that_end_with_the_old_token(app):
+    issue = add_pki(app).replace("pkiCert", "secret")
+    app.write(f"sys/policies/acl/{app.name}-child", policy='path "auth/token/create" { capabilities = ["update"] }')
+    app.write(app.role_path, token_policies=[app.name, f"{app.name}-child"])
+    values = {
+        "certificate": (issue, ".Data.serial_number"),
+        "kv": (f'secret "secret/{app.name}/new" "a=b"', ".Data.version"),
+        "child": ('secret "auth/token/create" "ttl=1h"', ".Auth.Accessor"),
+    }
+    templates = [app.template(name, f"{{{{ ({call}){field} }}}}") for name, (call, field) in values.items()]
+    async with running_agent(app.configure(*templates, app.template("lease", add_leased_secret(app)))) as agent:
+        before = {name: await wait_for_new(agent, app, name) for name in (*values, "lease", "token")}
+        app.write("auth/token/revoke", token=before["token"])
+        for name in ("child", "lease"):
+            await wait_for_new(agent, app, name, before[name])
+    assert (app.read("certificate"), app.read("kv")) == (before["certificate"], "1")
+    assert len(app.root.call("LIST", f"{app.name}/pki/certs").data()["keys"]) == 2
+
+
+async def test_missing_secret_is_named_in_the_log(app, log):
+    async with running_agent(app.configure(app.template("out", app.value_of("typo")))) as agent:
+        await agent.wait_for(lambda: agent.metric("template.stale") == 1)
+    assert f"no secret at secret/data/{app.name}/typo" in log.getvalue()

@@ -23,7 +23,11 @@ NOW = 1_000_000.0
         ({"data": {"certificate": "x", "expiration": int(NOW) + 1000}}, "expire", 850, 950),
         ({"data": {"rotation_period": 3600, "ttl": 40}}, "expire", 41, 41),
         ({"data": {"rotation_schedule": "0 * * * *", "ttl": 0}}, "expire", 1, 1),
-        ({"data": {"secret_id": "x", "secret_id_ttl": 600}}, "expire", 601, 601),
+        ({"data": {"secret_id": "x", "secret_id_ttl": 600}}, "expire", 510, 570),
+        ({"data": {"token": "x", "client_id": "a", "ttl": 5}}, "expire", 4.25, 4.75),
+        ({"data": {"token": "x", "client_id": "a", "ttl": 86_400}, "lease_duration": 86_400}, "poll", 255, 285),
+        ({"data": {"token": "x", "token_ttl": 100, "expires_at_seconds": int(NOW) + 100}}, "expire", 85, 95),
+        ({"data": {"name": "a role", "client_id": "a", "ttl": 5}}, "poll", 255, 285),
     ],
 )
 def test_refresh_rule(body, kind, earliest, latest):
