@@ -3,11 +3,17 @@
 from collections.abc import Callable
 from typing import Any, Final
 
+from strongroom_storage.cache_budget import CacheBudget
+
 # Negative entries have their own limit, so that requests for invented names cannot evict useful entries.
 ABSENCES_MAX: Final = 1_024
 
-# About the tokens, policies and keys a busy node uses in a minute; at 2 KiB an object this is 32 MiB.
-OBJECTS_MAX: Final = 16_384
+BYTES_MAX: Final = 128 << 20
+"""About 30,000 tokens: more than the tokens, policies and keys that a busy node uses in a minute."""
+
+_ENTRY_BYTES: Final = 1024
+_DECODED_BYTES_PER_BYTE: Final = 8
+"""An object's memory is estimated from its record. Short strings and parsed policies grow by about this factor."""
 
 Decoded = tuple[str, bytes, Callable[[bytes], Any], Any]
 """A path, the value written to it, a decoder, and the decoded object."""
@@ -19,29 +25,34 @@ class RecordCache:
     """A bounded map from path to (epoch of the last check, record index, decoder, object).
 
     An entry is used only if its index has been compared with the store in the current epoch, so it is never stale. When
-    the cache is full, the oldest entry is evicted.
+    the cache is full, the oldest entry is evicted, within the shares of `CacheBudget`.
 
     `absences` is the negative cache: it maps paths without a record to the epoch of that lookup.
     """
 
-    __slots__ = ("absences", "entries", "objects_max")
+    __slots__ = ("_budget", "absences", "entries", "find_tenant")
 
-    def __init__(self, objects_max: int = OBJECTS_MAX) -> None:
+    def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self.entries: dict[str, tuple[int, int, Callable[[bytes], Any], Any]] = {}
         self.absences: dict[str, int] = {}
-        self.objects_max = objects_max
+        self.find_tenant: Callable[[str], str] | None = None
+        """Returns the tenant that is charged for a path's entry, or "" for the root namespace."""
+        self._budget = CacheBudget(bytes_max)
 
-    def store(self, key: str, epoch: int, index: int, decode: Callable[[bytes], Any], value: Any) -> None:
+    def store(
+        self, key: str, epoch: int, index: int, decode: Callable[[bytes], Any], value: Any, record_bytes: int
+    ) -> None:
         """Cache an object, replacing any previous entry for the key."""
-        entries = self.entries
-        entries[key] = (epoch, index, decode, value)
-        if len(entries) > self.objects_max:
-            del entries[next(iter(entries))]
+        tenant = "" if self.find_tenant is None else self.find_tenant(key)
+        size_bytes = _ENTRY_BYTES + _DECODED_BYTES_PER_BYTE * record_bytes
+        self._budget.put(self.entries, key, (epoch, index, decode, value), size_bytes, tenant)
 
-    def update_if_cached(self, key: str, index: int, decode: Callable[[bytes], Any], value: Any) -> None:
+    def update_if_cached(
+        self, key: str, index: int, decode: Callable[[bytes], Any], value: Any, record_bytes: int
+    ) -> None:
         """Cache the object that was written at `index`, but only if the key is already cached."""
         if key in self.entries:
-            self.entries[key] = (_NO_EPOCH, index, decode, value)
+            self.store(key, _NO_EPOCH, index, decode, value, record_bytes)
 
     def record_absence(self, key: str, epoch: int) -> None:
         """Record that a key does not exist in this epoch."""
@@ -52,5 +63,5 @@ class RecordCache:
 
     def clear(self) -> None:
         """Remove all entries."""
-        self.entries.clear()
+        self._budget.clear()
         self.absences.clear()

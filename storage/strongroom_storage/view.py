@@ -99,7 +99,7 @@ class StorageView:
             self._barrier.checked.record_absence(full, self._backend.epoch)
             return None
         value = decode(self._barrier.open(key, record))
-        self._barrier.checked.store(full, self._backend.epoch, read_record_index(record), decode, value)
+        self._barrier.checked.store(full, self._backend.epoch, read_record_index(record), decode, value, len(record))
         return value
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:

@@ -155,7 +155,7 @@ async def test_sealing_forgets_objects(vault: Any) -> None:
 def test_checked_equals_get(make_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
     async def run() -> None:
         vault = await make_vault()
-        vault.barrier.checked.objects_max = 3
+        vault.barrier.checked._budget.bytes_max = 4096
         view = vault.barrier.view("m/")
         for path, value in steps:
             await put(view, path, value)
@@ -166,9 +166,9 @@ def test_checked_equals_get(make_vault: Any, steps: list[tuple[str, bytes | None
 
 
 def test_the_oldest_object_goes() -> None:
-    cache = RecordCache(objects_max=2)
+    cache = RecordCache(bytes_max=2100)
     for path in "abc":
-        cache.store(path, 1, 1, bytes, path)
+        cache.store(path, 1, 1, bytes, path, 1)
     assert list(cache.entries) == ["b", "c"]
 
 

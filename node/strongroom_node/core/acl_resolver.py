@@ -8,6 +8,7 @@ from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.spelling import Spelling
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
 
@@ -80,5 +81,10 @@ class ACLResolver:
         except PolicyNotCompiled:
             pass
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
-        await self._policies.precompile((*entry.policies, *identity_policies), context)
-        return self.get_acl(entry, identity_policies)
+        return await self._policies.precompile((*entry.policies, *identity_policies), context)
+
+    async def load_spelling(self, acl: ACL, spelling: Spelling) -> ACL:
+        """Return `acl.with_spelling(spelling)`, yielding to other requests while a slow compilation runs."""
+        for part, qualified in acl.list_slow_spellings(spelling):
+            part.add_spelling(qualified, await self._policies.offload(part.compile_spelling, qualified))
+        return acl.with_spelling(spelling)

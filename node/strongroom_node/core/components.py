@@ -15,7 +15,7 @@ from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.system_view import EngineServices
-from strongroom_node.core.thread_pool import ThreadPool
+from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.core.token_support import CoreTokenSupport, declare_token_type
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
@@ -71,9 +71,9 @@ class Components:
     expiration: ExpirationWorker
     connections: ExternalSystems
     wrapping: ResponseWrapper
-    engine_work: ThreadPool
-    long_work: ThreadPool
-    login_work: ThreadPool
+    engine_work: PoolShare
+    long_work: PoolShare
+    login_work: PoolShare
     watchers: WatchRegistry
     usage: NamespaceUsage
     sync: sync_store.SyncStore
@@ -106,8 +106,10 @@ def build_components(node: NodeServices, links: "NamespaceLinks") -> Components:
     """Construct a namespace's components without reading or starting anything. `links` lead to other namespaces."""
     namespace, scope, config, now = links.namespace, links.scope, node.config, node.now
     mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), links.child_names)
-    policies = PolicyStore(scope, now, node.policy_budgets, has_root=namespace.is_root)
-    identity = IdentityStore(scope, now, node.entity_budget, links.list_ancestor_views("identity/"))
+    tenant = namespace.tenant
+    offload = PoolShare(node.policy_work, tenant).run
+    policies = PolicyStore(scope, now, node.policy_budgets, has_root=namespace.is_root, offload=offload, tenant=tenant)
+    identity = IdentityStore(scope, now, node.entity_budget, links.list_ancestor_views("identity/"), tenant)
     index = LeaseIndex(scope, node.lease_pacer)
     tokens = links.create_token_store(index)
     acl_resolver = links.create_acl_resolver(policies, identity, tokens)
@@ -143,9 +145,9 @@ def build_components(node: NodeServices, links: "NamespaceLinks") -> Components:
         expiration=expiration,
         connections=services.connections,
         wrapping=ResponseWrapper(scope, tokens, now, lambda: config.api_addr, wrapping_keys, links.find_wrapper),
-        engine_work=node.engine_work,
-        long_work=node.long_work,
-        login_work=node.login_work,
+        engine_work=services.engine_work,
+        long_work=services.long_work,
+        login_work=services.login_work,
         watchers=node.watchers,
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
         sync=services.sync,
@@ -169,9 +171,9 @@ def _build_engine_services(
         now=node.now,
         mounts=mounts,
         policies=policies,
-        engine_work=node.engine_work,
-        long_work=node.long_work,
-        login_work=node.login_work,
+        engine_work=PoolShare(node.engine_work, tokens.namespace.tenant),
+        long_work=PoolShare(node.long_work, tokens.namespace.tenant),
+        login_work=PoolShare(node.login_work, tokens.namespace.tenant),
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
         intents=IntentStore(scope, index, tokens, node.now, node.require_primary),

@@ -220,7 +220,7 @@ class Pipeline:
         if route is not None and declaration is not None and id(declaration) in route.names:
             spelling = route.find_spelling(declaration)
             if spelling is not None:
-                acl, path = acl.with_spelling(spelling), spelling.one(path)
+                acl, path = await self._parts.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
         decision: Decision = acl.check(
             request.operation, path, request.data, request.wrap_ttl, request.wrap_ttl > 0, fields
         )

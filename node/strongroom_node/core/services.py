@@ -10,20 +10,20 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.mounts.plugins import find_installed_plugins
 from strongroom_node.core.mounts.router import PathTables
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
+from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, POLICY_THREADS, ThreadPool
 from strongroom_node.expiration.time_slices import Pacer
 from strongroom_node.identity.lockout import LockoutTables
-from strongroom_node.identity.store import ENTITY_CACHE_SIZE
-from strongroom_node.policy.store import PolicyCacheBudgets
+from strongroom_node.identity.store import ENTITY_CACHE_BYTES_MAX
+from strongroom_node.policy.acl_cache import PolicyCacheBudgets
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
-from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sites.gate import SiteGate
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.usage.counting import ProcessCounters
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.cache_budget import CacheBudget
 
 
 class NodeServices:
@@ -55,7 +55,8 @@ class NodeServices:
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_work = ThreadPool("engine", ENGINE_THREADS)
         self.long_work = ThreadPool("long", ENGINE_THREADS)
-        self.login_work = ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count)
+        self.login_work = ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count, reserves_threads=False)
+        self.policy_work = ThreadPool("policy", POLICY_THREADS)
         self.installed_plugins = find_installed_plugins()
         self.path_tables: PathTables = {}
         self.closing_engines = BackgroundTasks()
@@ -63,7 +64,7 @@ class NodeServices:
         self.lease_pacer = Pacer()
         self.lockouts = LockoutTables(config.user_lockout)
         self.policy_budgets = PolicyCacheBudgets()
-        self.entity_budget = CacheBudget(ENTITY_CACHE_SIZE)
+        self.entity_budget = CacheBudget(ENTITY_CACHE_BYTES_MAX)
         self.watchers = WatchRegistry()
         self.counters = ProcessCounters(now, is_enabled=config.tracks_usage)
 
@@ -78,3 +79,4 @@ class NodeServices:
         self.engine_work.stop()
         self.long_work.stop()
         self.login_work.stop()
+        self.policy_work.stop()

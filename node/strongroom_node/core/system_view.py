@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.mounts.table import MountTable
-from strongroom_node.core.thread_pool import ThreadPool
+from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
@@ -34,9 +34,9 @@ class EngineServices:
     now: Callable[[], float]
     mounts: MountTable
     policies: PolicyStore
-    engine_work: ThreadPool
-    long_work: ThreadPool
-    login_work: ThreadPool
+    engine_work: PoolShare
+    long_work: PoolShare
+    login_work: PoolShare
     api_address: str
     undo_window: float
     intents: IntentStore

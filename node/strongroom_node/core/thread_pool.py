@@ -4,10 +4,13 @@ import asyncio
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
 
 from strongroom_node.sdk.errors import Unavailable
 
@@ -15,6 +18,13 @@ T = TypeVar("T")
 
 QUEUED_MAX: Final = 256
 """Maximum pending calls: about 13 s of password hashing on one CPU. Clients time out not much later."""
+
+TENANT_QUEUED_MAX: Final = QUEUED_MAX // 2
+ALL_TENANTS_QUEUED_MAX: Final = QUEUED_MAX * 3 // 4
+"""The parts of the queue for one top-level namespace with its descendants, and for all namespaces other than root."""
+
+POLICY_THREADS: Final = 3
+"""Threads that compile large policies. They need the GIL, so their number serves fairness, not throughput."""
 
 ENGINE_THREADS: Final = 4
 """Threads in each of the engines' two pools, for short and for long work. More would only queue on two cores."""
@@ -31,13 +41,23 @@ NICENESS: Final = 10
 """A pool thread that wakes up must not preempt the event loop's thread."""
 
 
-class ThreadPool:
-    """A thread pool with a bounded queue.
+class _Job(NamedTuple):
+    future: Future[Any]
+    work: Callable[[], Any]
+    tenant: str
 
+
+class ThreadPool:
+    """A thread pool with a bounded queue, which no tenant can fill.
+
+    One tenant may use half of the threads, and all tenants together leave one to the root namespace. Without
+    `reserves_threads`, which suits short work, tenants may use every thread but take turns with all other callers.
     `others` returns the number of other requests handled so far. While their rate is high, one thread stays idle.
     """
 
-    def __init__(self, name: str, threads: int, others: Callable[[], int] = int) -> None:
+    def __init__(
+        self, name: str, threads: int, others: Callable[[], int] = int, *, reserves_threads: bool = True
+    ) -> None:
         """Create the pool. Threads start on demand."""
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
         self._threads = self._free = threads
@@ -45,16 +65,33 @@ class ThreadPool:
         self._others = others
         self._looked = time.monotonic(), others()
         self._kept = 0
-        self._waiting = 0  # calls that are queued or running
+        self._tenant_threads = max(1, threads // 2) if reserves_threads else threads
+        self._all_tenants_threads = max(1, threads - 1) if reserves_threads else threads
+        self._pending: Counter[str] = Counter()  # calls that are queued or running, by tenant
         self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # keyed by the awaiting task
+        self._tenant_lock = threading.Lock()  # guards the next two, because a thread submits its successor
+        self._held: dict[str, deque[_Job]] = {}  # the tenants' jobs that the executor has not received yet
+        self._submitted: Counter[str] = Counter()
 
-    async def run(self, work: Callable[..., T], *args: Any) -> T:
+    @property
+    def pending_count(self) -> int:
+        """Return the number of calls that are queued or running."""
+        return self._pending.total()
+
+    async def run(self, work: Callable[..., T], *args: Any, tenant: str = "") -> T:
         """Run blocking work in a thread. Raises Unavailable if the queue is full, or after `drop_queued_work`."""
-        if self._waiting >= QUEUED_MAX:
-            raise Unavailable("too many password checks and key generations are queued; try again later")
+        self._require_queue_space(tenant)
         task = asyncio.current_task()
-        job = self._jobs[task] = self._pool.submit(self._run_in_slot, work, *args)
-        self._waiting += 1
+        job: Future[T] = Future()
+        if tenant:
+            with self._tenant_lock:
+                held = [each for each in self._held.get(tenant, ()) if not each.future.cancelled()]
+                self._held[tenant] = deque([*held, _Job(job, partial(work, *args), tenant)])
+                self._submit_held_jobs()
+        else:
+            job = self._pool.submit(self._run_in_slot, work, *args)
+        self._jobs[task] = job
+        self._pending[tenant] += 1
         try:
             return await asyncio.wrap_future(job)
         except asyncio.CancelledError:
@@ -63,7 +100,40 @@ class ThreadPool:
             raise Unavailable("the client disconnected") from None
         finally:
             del self._jobs[task]
-            self._waiting -= 1
+            _decrement(self._pending, tenant)
+
+    def _require_queue_space(self, tenant: str) -> None:
+        total = self.pending_count
+        is_full = total >= QUEUED_MAX
+        if tenant and not is_full:
+            is_full = self._pending[tenant] >= TENANT_QUEUED_MAX or total - self._pending[""] >= ALL_TENANTS_QUEUED_MAX
+        if is_full:
+            raise Unavailable("too many password checks and key generations are queued; try again later")
+
+    def _submit_held_jobs(self) -> None:
+        """Submit what the shares allow, first for the tenant with the fewest threads. Needs `_tenant_lock`."""
+        while self._held and self._submitted.total() < self._all_tenants_threads:
+            tenant = min(self._held, key=self._submitted.__getitem__)
+            if self._submitted[tenant] >= self._tenant_threads:
+                return
+            jobs = self._held.pop(tenant)
+            job = jobs.popleft()
+            if jobs:
+                self._held[tenant] = jobs  # at the end, so that tenants take turns
+            self._pool.submit(self._run_tenant_job, job)
+            self._submitted[tenant] += 1
+
+    def _run_tenant_job(self, job: _Job) -> None:
+        """Run a job on the current pool thread. It counts against its tenant even if its caller has given up."""
+        try:
+            if job.future.set_running_or_notify_cancel():
+                job.future.set_result(self._run_in_slot(job.work))
+        except BaseException as error:  # noqa: BLE001 -- the caller receives it, as from an executor
+            job.future.set_exception(error)
+        finally:
+            with self._tenant_lock:
+                _decrement(self._submitted, job.tenant)
+                self._submit_held_jobs()
 
     def _run_in_slot(self, work: Callable[..., T], *args: Any) -> T:
         """Run work on the current pool thread as soon as a CPU slot is free."""
@@ -93,7 +163,33 @@ class ThreadPool:
 
     def stop(self) -> None:
         """Cancel queued work and shut down without waiting for running work."""
-        self._pool.shutdown(wait=False, cancel_futures=True)
+        with self._tenant_lock:
+            self._held.clear()
+            self._pool.shutdown(wait=False, cancel_futures=True)
+        for job in self._jobs.values():
+            job.cancel()
+
+
+@dataclass(frozen=True, slots=True)
+class PoolShare:
+    """A namespace's access to a thread pool. `tenant` is its top-level namespace, or "" for root."""
+
+    pool: ThreadPool
+    tenant: str
+
+    def run(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+        """Run blocking work in a thread. Raises Unavailable if the tenant's part of the queue is full."""
+        return self.pool.run(work, *args, tenant=self.tenant)
+
+    def drop_queued_work(self, task: asyncio.Task[Any]) -> None:
+        """Drop the queued work of a task whose client has disconnected, in any namespace."""
+        self.pool.drop_queued_work(task)
+
+
+def _decrement(counts: Counter[str], tenant: str) -> None:
+    counts[tenant] -= 1
+    if not counts[tenant]:
+        del counts[tenant]
 
 
 def _lower_priority() -> None:

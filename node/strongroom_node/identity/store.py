@@ -1,5 +1,6 @@
 """Look up entities and their policies for requests, and update them at login."""
 
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -12,17 +13,19 @@ from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
-from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names import lower_case
 from strongroom_node.sdk.timestamps import MICROSECONDS, micros
+from strongroom_storage.cache_budget import CacheBudget
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-ENTITY_CACHE_SIZE: Final = 10_000
-"""Maximum number of entities with a cached `ResolvedEntity`; about 1 KiB each."""
+ENTITY_CACHE_BYTES_MAX: Final = 64 << 20
+"""The budget for each `ResolvedEntity` with its inputs: 20,000 entities with one alias and a few groups."""
+_ENTITY_BYTES: Final = 1000
+"""The memory of a cache entry without its template values and policy names."""
 _PAGE: Final = 500
 """Number of aliases that one transaction deletes."""
 
@@ -39,6 +42,11 @@ class ResolvedEntity:
     merged_ids: tuple[str, ...] = ()
     tokens_valid_from: int = 0
     """Unix seconds. An older token with the entity's own ID belongs to a deleted entity that had this ID."""
+
+    def estimate_bytes(self) -> int:
+        """Estimate the memory that a cache retains with this entity."""
+        name_bytes = sum(map(sys.getsizeof, (*self.policies, *self.merged_ids)))
+        return _ENTITY_BYTES + name_bytes + (0 if self.context is None else self.context.estimate_bytes())
 
 
 _UNKNOWN_ENTITY: Final = ResolvedEntity(is_active=False)
@@ -70,13 +78,16 @@ class IdentityStore:
         now: Callable[[], float],
         budget: CacheBudget | None = None,
         ancestors: tuple[StorageView, ...] = (),
+        tenant: str = "",
     ) -> None:
         """Read nothing yet, because the barrier may still be sealed.
 
         `ancestors` are the `identity/` views of the namespace's ancestors, whose entities and groups may be members.
+        `tenant` is charged for the cached entities.
         """
         self.ancestors = ancestors
-        self._budget = budget or CacheBudget(ENTITY_CACHE_SIZE)
+        self._budget = budget or CacheBudget(ENTITY_CACHE_BYTES_MAX)
+        self._tenant = tenant
         self._guests: dict[str, tuple[ResolvedEntity, tuple[int, int], ResolvedEntity]] = {}
         self.oidc = scope.view("oidc/")  # outside identity/, so OIDC codes do not invalidate the cache
         self._scope = scope
@@ -334,7 +345,9 @@ class IdentityStore:
             context = replace(context, groups=(*context.groups, *map(_build_group_context, joined)))
         policies = tuple(sorted({name for group in joined for name in group.policies or ()}))
         resolved = replace(guest, policies=policies, context=context)
-        self._budget.put(self._guests, context.id, (guest, generations, resolved))
+        self._budget.put(
+            self._guests, context.id, (guest, generations, resolved), resolved.estimate_bytes(), self._tenant
+        )
         return resolved
 
     def resolve(self, entity_id: str) -> ResolvedEntity:
@@ -353,7 +366,7 @@ class IdentityStore:
         joined = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
         if cached is None or cached.entity is not entity or cached.joined != joined:
             cached = _CacheEntry(entity, joined, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity))
-            self._budget.put(self._standings, entity_id, cached)
+            self._budget.put(self._standings, entity_id, cached, cached.standing.estimate_bytes(), self._tenant)
         cached.generation = self._generation
         return cached.standing
 

@@ -48,6 +48,11 @@ class NestedACL(ACL):
         self.layers = layers
         self._combined: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
 
+    @property
+    def size_bytes(self) -> int:
+        """Return the estimated memory of all rules."""
+        return sum(layer.acl.size_bytes for layer in self.layers)
+
     def with_spelling(self, spelling: Spelling) -> ACL:
         """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
         return NestedACL(
@@ -55,6 +60,12 @@ class NestedACL(ACL):
                 layer._replace(acl=layer.acl.with_spelling(layer.qualify_spelling(spelling))) for layer in self.layers
             )
         )
+
+    def list_slow_spellings(self, spelling: Spelling) -> list[tuple[ACL, Spelling]]:
+        """Return what `with_spelling` would compile, if that is too slow for the event loop."""
+        return [
+            slow for layer in self.layers for slow in layer.acl.list_slow_spellings(layer.qualify_spelling(spelling))
+        ]
 
     def check(
         self,

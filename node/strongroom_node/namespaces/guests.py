@@ -9,10 +9,10 @@ from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
-from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
+from strongroom_storage.cache_budget import CacheBudget
 
 if TYPE_CHECKING:
     from strongroom_node.namespaces.links import NamespaceLinks
@@ -75,12 +75,17 @@ class TenantACLResolver(ACLResolver):
         for namespace, policies, entity in self.list_memberships(entry) if entry.entity_id else ():
             if entity.policies:
                 rules[namespace.path] = policies.get_acl(entity.policies, entity.context, inline=at_once)
+        return self._nest_acls(rules)
+
+    def _nest_acls(self, rules: dict[str, ACL]) -> NestedACL:
+        """Combine a guest's ACLs, given by the paths of their namespaces."""
         key = tuple(rules.items())  # an ACL is the same object while its policies are unchanged
         nested = self._nested.get(key)
         if nested is None:
             chain = (*self._links.ancestors.values(), self._links.namespace)
             nested = NestedACL(tuple(self._build_layer(each, rules[each.path]) for each in chain if each.path in rules))
-            self._budget.put(self._nested, key, nested)
+            # The entry is charged for its layers, because it retains them after their own eviction.
+            self._budget.put(self._nested, key, nested, nested.size_bytes, self._links.namespace.tenant)
         return nested
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
@@ -103,10 +108,14 @@ class TenantACLResolver(ACLResolver):
             return self.get_acl(entry, identity_policies, at_once=False)
         except PolicyNotCompiled:
             pass
-        await self._links.open_ancestor(home).acl_resolver.load_acl(entry, identity_policies)
-        for _, policies, entity in self.list_memberships(entry):
-            await policies.precompile(entity.policies, entity.context)
-        return self.get_acl(entry, identity_policies)
+        acl = await self._links.open_ancestor(home).acl_resolver.load_acl(entry, identity_policies)
+        if acl.is_root:
+            return acl
+        rules = {home.path: acl}
+        for namespace, policies, entity in self.list_memberships(entry):
+            if entity.policies:
+                rules[namespace.path] = await policies.precompile(entity.policies, entity.context)
+        return self._nest_acls(rules)
 
     def list_memberships(self, entry: TokenEntry) -> list[tuple[Namespace, PolicyStore, ResolvedEntity]]:
         """Return a guest's entity as each namespace below its home sees it, down to this one."""

@@ -52,7 +52,7 @@ class NamespaceLinks:
         """Create the namespace's resolver of callers."""
         if self.namespace.is_root:
             return ACLResolver(policies, identity, tokens)
-        return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.compiled)
+        return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.lookups)
 
     def find_wrapper(self, token: str) -> ResponseWrapper | None:
         """Return the wrapper of a token's namespace, or None if that is this one. Raises NamespaceLocked."""

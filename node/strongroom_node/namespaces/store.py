@@ -199,6 +199,14 @@ class NamespaceStore:
         lineage = self.find_by_id(namespace_id) if namespace_id else None
         return None if lineage is None or lineage.is_tainted else lineage
 
+    def find_tenant(self, key: str) -> str:
+        """Return the top-level namespace that a storage key belongs to; "" for the root namespace."""
+        if not key.startswith(TENANT_PREFIX):
+            return ""
+        namespace_id = key[len(TENANT_PREFIX) :].partition("/")[0]
+        lineage = self.find_by_id(namespace_id)
+        return namespace_id if lineage is None else lineage.namespace.tenant
+
     def _drop_stale_lookups(self) -> None:
         generation = self._scope.generation(_GENERATION)
         if generation != self._generation:

@@ -70,6 +70,7 @@ class NamespaceTree:
         self.store = NamespaceStore(node.barrier)
         self.ledger = Ledger(node.barrier, self.store, node.now)
         node.barrier.on_tenant_write = self.ledger.record_write
+        node.barrier.checked.find_tenant = self.store.find_tenant
         self.boundary = Boundary(self)
         self.scheduler = NamespaceScheduler(self)
         self.root = NamespaceRuntime(self, ROOT_LINEAGE)

@@ -13,7 +13,7 @@ An ACL does no I/O. It is built once and checked many times. The deciding rule i
 Only that rule applies. Rules with the same pattern in several policies are merged beforehand (deny wins).
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from strongroom_node.policy import capability
@@ -22,13 +22,22 @@ from strongroom_node.policy.denials import WildcardDenial
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import Policy, ResolvedRule
 from strongroom_node.policy.segments import EXACT, Entry
-from strongroom_node.policy.table import SPELLINGS_MAX, RuleTable
+from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.request import LISTS, Operation
 from strongroom_node.sdk.spelling import Spelling
 
 ROOT_POLICY: Final = "root"
+
+INLINE_BYTES_MAX: Final = 400 << 10
+"""Larger rule tables are compiled on a thread. This is about 300 rules, which take up to 4 ms."""
+
+_ACL_BYTES: Final = 500
+_DENIAL_BYTES: Final = 1200
+_DENIAL_BYTES_PER_CHARACTER: Final = 50
+_PARSED_BYTES_PER_CHARACTER: Final = 12
+"""The measured memory of an ACL, of a denial with its regular expression, and of a parsed policy with its text."""
 
 _ROOT: Final = Decision(allowed=True, is_root=True, sudo=True, granting_policies=(ROOT_POLICY,))
 _HELP: Final = Decision(allowed=True)
@@ -55,6 +64,7 @@ class ACL:
         "_shared",
         "expires",
         "is_root",
+        "on_growth",
     )
 
     def __init__(
@@ -73,19 +83,54 @@ class ACL:
         self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
         self._by_spelling: dict[Spelling, ACL] = {}
+        self.on_growth: Callable[[int], None] | None = None
+        """Called with the bytes that a new spelling adds. A cache that retains this ACL sets it."""
+
+    @property
+    def own_bytes(self) -> int:
+        """Return the estimated memory of what this ACL does not share with other callers."""
+        denial_bytes = sum(_DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(each.pattern) for each in self._denials)
+        return _ACL_BYTES + (0 if self._own is _EMPTY_TABLE else self._own.size_bytes) + denial_bytes
+
+    @property
+    def size_bytes(self) -> int:
+        """Return the estimated memory of all rules."""
+        return self._shared.size_bytes + self.own_bytes
 
     def with_spelling(self, spelling: Spelling) -> "ACL":
-        """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
-        if self.is_root:
-            return self
+        """Return an ACL for paths with a name that has several spellings; check it with the full canonical path.
+
+        The first call for a spelling compiles rules. Prefer `ACLResolver.load_spelling` on the event loop.
+        """
         acl = self._by_spelling.get(spelling)
-        if acl is None:
-            shared = self._shared.with_spelling(spelling)
-            own = self._own if self._own is _EMPTY_TABLE else self._own.with_spelling(spelling, shared)
-            denials = (WildcardDenial(spelling.one(denial.pattern), denial.expires) for denial in self._denials)
-            if len(self._by_spelling) >= SPELLINGS_MAX:
-                self._by_spelling.clear()
-            acl = self._by_spelling[spelling] = ACL(shared, own, tuple(denials))
+        if acl is not None:
+            return acl
+        if self.is_root or self._shared is _EMPTY_TABLE:
+            return self
+        return self.add_spelling(spelling, self.compile_spelling(spelling))
+
+    def list_slow_spellings(self, spelling: Spelling) -> list[tuple["ACL", Spelling]]:
+        """Return what `with_spelling` would compile, if that is too slow for the event loop."""
+        if spelling in self._by_spelling:
+            return []
+        size_bytes = self.own_bytes if spelling in self._shared.spellings else self.size_bytes
+        return [(self, spelling)] if size_bytes > INLINE_BYTES_MAX else []
+
+    def compile_spelling(self, spelling: Spelling) -> "ACL":
+        """Compile the ACL for a spelling without caching anything, so that a thread can do it."""
+        shared = self._shared.spellings.get(spelling) or self._shared.compile_spelling(spelling)
+        own = self._own if self._own is _EMPTY_TABLE else self._own.compile_spelling(spelling, shared)
+        denials = (WildcardDenial(spelling.one(denial.pattern), denial.expires) for denial in self._denials)
+        return ACL(shared, own, tuple(denials))
+
+    def add_spelling(self, spelling: Spelling, acl: "ACL") -> "ACL":
+        """Cache the result of `compile_spelling`, and return it."""
+        shared = acl._shared  # noqa: SLF001 -- same class
+        if self.on_growth is not None:
+            is_shared = self._shared.spellings.get(spelling) is shared
+            self.on_growth(acl.own_bytes if is_shared else acl.size_bytes)
+        self._shared.spellings.setdefault(spelling, shared)
+        self._by_spelling[spelling] = acl
         return acl
 
     def check(
@@ -195,20 +240,29 @@ NO_RULES: Final = ACL(_EMPTY_TABLE)
 
 
 class PolicySet:
-    """The policies for one list of policy names, at one generation of the store.
+    """The policies for one list of policy names.
 
     Rules common to all callers are compiled once; only templated rules are compiled per caller.
     """
 
-    __slots__ = ("_shared", "generation", "is_root", "policies", "templated")
+    __slots__ = ("_parsed_bytes", "_shared", "is_root", "policies", "templated")
 
-    def __init__(self, policies: tuple[Policy, ...], generation: int = 0) -> None:
+    def __init__(self, policies: tuple[Policy, ...]) -> None:
         """Defer compilation until first use."""
-        self.generation = generation
         self.policies = policies
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
         self.templated = tuple(resolved for resolved in _iter_rules(policies) if resolved[2].is_templated)
         self._shared: RuleTable | None = None
+        self._parsed_bytes = _PARSED_BYTES_PER_CHARACTER * sum(len(policy.text) for policy in policies)
+
+    def estimate_bytes(self) -> int:
+        """Estimate the memory of the policies and of the rules that all callers share."""
+        return _ACL_BYTES + self._parsed_bytes + (0 if self._shared is None else self._shared.size_bytes)
+
+    def clear_spellings(self) -> None:
+        """Discard the shared rules that were compiled for other spellings."""
+        if self._shared is not None:
+            self._shared.spellings.clear()
 
     def compile_acl(self, identity: IdentityContext | None, now: float) -> ACL:
         """Return a caller's ACL at `now` (Unix seconds). Combined with other policies, `root` grants nothing."""

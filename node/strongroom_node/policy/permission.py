@@ -17,6 +17,10 @@ _CHECKED_PARAMETERS: Final = frozenset(
 )
 _PAGED: Final = frozenset({Operation.LIST, Operation.SCAN})
 
+_PERMISSION_BYTES: Final = 1000
+_PARAMETER_BYTES: Final = 700
+"""The measured memory of a permission with its index entries, and of the values of one parameter while they are few."""
+
 
 @dataclass(frozen=True, slots=True)
 class Decision:
@@ -92,6 +96,12 @@ class Permission:
         self.allowed, self.denied, self.required, self.grants = {}, {}, {}, {}
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
         self.page_limit = 0
+
+    def estimate_bytes(self) -> int:
+        """Estimate the memory of the permission. A table holds its pattern up to three times."""
+        constraints = (*self.allowed.values(), *self.denied.values())
+        parameter_bytes = _PARAMETER_BYTES * len(constraints) + 8 * sum(map(len, constraints)) + 40 * len(self.required)
+        return _PERMISSION_BYTES + 3 * len(self.pattern) + parameter_bytes
 
     def is_constrained(self, operation: Operation) -> bool:
         """Return whether a wrapping, parameter or pagination constraint applies to an operation."""

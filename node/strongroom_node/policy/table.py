@@ -9,8 +9,9 @@ from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.policy.segments import Entry, SegmentRules
 from strongroom_node.sdk.spelling import Spelling
 
-SPELLINGS_MAX: Final = 1024
-"""Cached variants of one rule table. A token needs a few for each mount that it uses, in any number of namespaces."""
+_TABLE_BYTES: Final = 800
+_RULE_BYTES: Final = 100
+"""The measured memory of an empty table, and of a rule's place in it."""
 
 
 class RuleTable:
@@ -20,7 +21,6 @@ class RuleTable:
     """
 
     __slots__ = (
-        "_by_spelling",
         "_chain",
         "_entries",
         "_exact_paths",
@@ -30,6 +30,8 @@ class RuleTable:
         "exact",
         "expires",
         "rules",
+        "size_bytes",
+        "spellings",
     )
 
     def __init__(self, rules: Iterable[ResolvedRule], now: float = 0.0, base: "RuleTable | None" = None) -> None:
@@ -38,7 +40,8 @@ class RuleTable:
         """Unix time at which the first rule expires and the table must be rebuilt; 0 for never."""
         self._patterns: dict[str, Permission] = {}
         self.rules: list[ResolvedRule] = []
-        self._by_spelling: dict[Spelling, RuleTable] = {}
+        self.spellings: dict[Spelling, RuleTable] = {}
+        """The results of `compile_spelling` that the ACLs with this table share."""
         before = {} if base is None else base._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
             if rule.expires:
@@ -65,17 +68,15 @@ class RuleTable:
         self._entries = [_build_prefix_entry(path, prefixes[path]) for path in self._prefixes]
         self._chain = _find_parent_prefixes(self._prefixes)
         self._segments = SegmentRules(segments) if segments else None
+        self.size_bytes = _TABLE_BYTES + _RULE_BYTES * len(self.rules)
+        """The estimated memory of the table, without `spellings` and the parsed policies."""
+        self.size_bytes += sum(permission.estimate_bytes() for permission in self._patterns.values())
+        self.size_bytes += 0 if self._segments is None else self._segments.size_bytes
 
-    def with_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
-        """Return the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
-        table = self._by_spelling.get(spelling)
-        if table is None:
-            concerned = (resolved for resolved in self.rules if spelling.concerns(resolved[1]))
-            rules = ((policy, spelling.one(path), rule) for policy, path, rule in concerned)
-            if len(self._by_spelling) >= SPELLINGS_MAX:
-                self._by_spelling.clear()
-            table = self._by_spelling[spelling] = RuleTable(rules, base=base)
-        return table
+    def compile_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
+        """Compile the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
+        concerned = (resolved for resolved in self.rules if spelling.concerns(resolved[1]))
+        return RuleTable(((policy, spelling.one(path), rule) for policy, path, rule in concerned), base=base)
 
     @property
     def has_wildcards(self) -> bool:

@@ -2,11 +2,16 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
 from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.sdk.names import PATH_MARKS
+
+_CONTEXT_BYTES: Final = 300
+_STRING_BYTES: Final = 70
+"""The memory of a context with its ID and name, and of a string in a mapping without its characters."""
 
 
 class TemplateInvalid(ValueError):
@@ -42,6 +47,13 @@ class IdentityContext:
     metadata: Mapping[str, str] = field(default_factory=dict)
     aliases: tuple[AliasContext, ...] = ()
     groups: tuple[GroupContext, ...] = ()
+
+    def estimate_bytes(self) -> int:
+        """Estimate the memory that a cache retains with this context."""
+        mappings = [self.metadata, *(group.metadata for group in self.groups)]
+        mappings += (mapping for alias in self.aliases for mapping in (alias.metadata, alias.custom_metadata))
+        texts = (text for mapping in mappings for pair in mapping.items() for text in pair)
+        return _CONTEXT_BYTES * len(mappings) + sum(_STRING_BYTES + len(text) for text in texts)
 
 
 def check_template(path: str) -> bool:

@@ -23,6 +23,11 @@ class Namespace:
         return not self.path
 
     @property
+    def tenant(self) -> str:
+        """Return the top-level namespace's name, whose share of the node's resources this one uses; "" for root."""
+        return self.path.partition("/")[0]
+
+    @property
     def suffix(self) -> str:
         """Return the ending of the namespace's tokens, accessors and lease IDs."""
         return f".{self.id}" if self.path else ""

@@ -65,15 +65,17 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
             resolver = parts.acl_resolver
             identity = resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
             acl = await resolver.load_acl(entry, identity)
-            data[path] = _look_up_capabilities(parts, acl, relative)
+            data[path] = await _look_up_capabilities(parts, acl, relative)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
     return Response(data=data, flat=True)
 
 
-def _look_up_capabilities(parts: Components, acl: ACL, path: str) -> list[str]:
+async def _look_up_capabilities(parts: Components, acl: ACL, path: str) -> list[str]:
     spelling = parts.router.find_spelling(path)
-    return acl.capabilities(path) if spelling is None else acl.with_spelling(spelling).capabilities(spelling.one(path))
+    if spelling is None:
+        return acl.capabilities(path)
+    return (await parts.acl_resolver.load_spelling(acl, spelling)).capabilities(spelling.one(path))
 
 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes

@@ -59,10 +59,10 @@ async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
 async def test_engines_make_rsa_keys_among_long_work(node, monkeypatch, kind, path, fields):
     await node.ask("update", f"sys/mounts/{kind}", type=kind)
     begun = []
-    run = node.core.parts.long_work.run
-    monkeypatch.setattr(ThreadPool, "run", lambda pool, *work: begun.append(pool) or run(*work))
+    run = ThreadPool.run
+    monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, tenant: begun.append(pool) or run(pool, *work))
     await node.ask("update", path, **fields)
-    assert begun == [node.core.parts.long_work]
+    assert begun == [node.core.parts.long_work.pool]
 
 
 async def test_threads_let_requests_go_first(node):

@@ -7,9 +7,9 @@ import pytest
 from support.namespaces import create_namespaces, create_token
 
 from strongroom_node.identity import lockout
-from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
 from strongroom_node.sdk.mount import Mount, MountConfig
+from strongroom_storage.cache_budget import CacheBudget
 
 
 async def test_only_idle_namespaces_are_evicted(node):
@@ -77,7 +77,7 @@ def test_a_tenant_can_neither_lift_nor_flood_out_the_lockouts_of_another(monkeyp
 def test_the_caches_of_all_namespaces_share_one_limit():
     budget, first, second = CacheBudget(3), {}, {}
     for cache, key in ((first, 1), (second, 1), (first, 2), (first, 1), (second, 2)):
-        budget.put(cache, key, "value")
+        budget.put(cache, key, "value", 1)
     assert (sorted(first), sorted(second)) == ([1, 2], [2])
 
 

@@ -6,7 +6,7 @@ from support.pauses import pauses
 
 from strongroom_cluster.store import open_store
 from strongroom_node.policy.parse import PolicyInvalid
-from strongroom_node.policy.store import COMPILED_MAX, PolicyNotCompiled, PolicyStore
+from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_storage.codec import pack
@@ -134,14 +134,6 @@ async def test_rules_end_in_time(policies, clock):
 
 async def test_names_that_storage_refuses_grant_nothing(policies):
     assert policies.get_acl(("..", "a/", "x" * 600, "")).capabilities("a") == ["deny"]
-
-
-@pytest.mark.integration
-async def test_the_caches_are_bounded(policies):
-    await policies.write("own", OWN)
-    for n in range(COMPILED_MAX + 10):
-        policies.get_acl(("own",), IdentityContext(f"e{n}", "x"))
-    assert len(policies._compiled) == COMPILED_MAX
 
 
 async def test_a_stored_policy_that_does_not_parse_stops_its_holders(policies, barrier):

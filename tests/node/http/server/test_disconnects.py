@@ -53,13 +53,13 @@ async def test_logins_whose_callers_have_gone_hold_up_nobody(monkeypatch, tmp_pa
         try:
             for client in clients:
                 client.send(LOGIN)
-            await node.until(lambda: work._waiting == 40 and len(checked) == LOGIN_THREADS)
+            await node.until(lambda: work.pool.pending_count == 40 and len(checked) == LOGIN_THREADS)
             for client in clients:
                 client.writer.close()
-            await node.until(lambda: work._waiting <= LOGIN_THREADS)
+            await node.until(lambda: work.pool.pending_count <= LOGIN_THREADS)
             last = await node.connect(**given)
             last.send(LOGIN)
-            await node.until(lambda: work._waiting == LOGIN_THREADS + 1)
+            await node.until(lambda: work.pool.pending_count == LOGIN_THREADS + 1)
             release.set()
             assert (await last.reply()).status == 200
             assert len(checked) <= LOGIN_THREADS + 1

@@ -1,0 +1,208 @@
+"""The cache of one namespace's compiled policies, within the memory budget of the process."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from typing import Any, Final, Protocol, TypeVar
+
+from strongroom_node.policy.acl import ACL, PolicySet
+from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.template import IdentityContext
+from strongroom_storage.cache_budget import CacheBudget
+
+T = TypeVar("T")
+
+POLICY_SETS_BYTES_MAX: Final = 256 << 20
+"""The budget for compiled rules. A rule takes about 1 KiB, so a tenant's share holds three policies of 1 MiB."""
+
+LOOKUPS_BYTES_MAX: Final = 64 << 20
+"""The budget for what is cheap to build again: which of a token's policies exist, and the ACLs of guests."""
+
+DERIVED_BYTES_MIN: Final = 48 << 20
+"""What a set may cache for single callers and spellings before it starts over: 10,000 entities with `default`."""
+
+INLINE_CHARACTERS_MAX: Final = 16 << 10
+"""Longer policies are parsed on a thread. A 57-character rule takes 20 us, so the event loop blocks for up to 6 ms."""
+
+_NAME_BYTES: Final = 150
+"""The memory of a name in a cache key without its characters, including its part of the entry."""
+
+
+class Offload(Protocol):
+    """Runs blocking work on a thread."""
+
+    def __call__(self, work: Callable[..., T], /, *args: Any) -> Awaitable[T]:
+        """Return the result of `work(*args)`."""
+
+
+class PolicyNotCompiled(Exception):
+    """Large policies must first be compiled with `PolicyStore.precompile`."""
+
+
+class StoredPolicy:
+    """A stored policy text. Its rules are parsed on first use and then cached."""
+
+    __slots__ = ("name", "policy", "text")
+
+    def __init__(self, name: str, text: str) -> None:
+        self.name = name
+        self.text = text
+        self.policy: Policy | None = None
+
+    def parse(self) -> Policy:
+        """Return the parsed policy. Raises PolicyInvalid if another version with a different syntax wrote it."""
+        if self.policy is None:
+            self.policy = parse_policy(self.name, self.text)
+        return self.policy
+
+
+class PolicyCacheBudgets:
+    """The limits of the compiled policies of all namespaces together."""
+
+    def __init__(self) -> None:
+        self.policy_sets = CacheBudget(POLICY_SETS_BYTES_MAX)
+        self.lookups = CacheBudget(LOOKUPS_BYTES_MAX)
+
+
+class _CachedSet:
+    """A policy set with everything that refers to its rules, so that evicting it frees all of their memory."""
+
+    __slots__ = ("acls", "derived_bytes", "generation", "names", "policy_set")
+
+    def __init__(self, policy_set: PolicySet, generation: int) -> None:
+        self.policy_set = policy_set
+        self.names = tuple(policy.name for policy in policy_set.policies)
+        self.generation = generation
+        """The latest generation of the store at which the policies were found unchanged."""
+        self.acls: dict[str, tuple[IdentityContext | None, ACL]] = {}
+        """By entity ID; "" if the rules do not depend on the caller."""
+        self.derived_bytes = 0
+        """The memory of `acls` and of the tables for other spellings."""
+
+
+class ACLCache:
+    """Compiled ACLs, by the names of the policies that exist and by caller."""
+
+    def __init__(
+        self,
+        load_policies: Callable[[tuple[str, ...]], list[StoredPolicy]],
+        get_generation: Callable[[], int],
+        now: Callable[[], float],
+        budgets: PolicyCacheBudgets,
+        offload: Offload,
+        tenant: str,
+    ) -> None:
+        """Set up an empty cache. `load_policies` returns the named policies that exist."""
+        self._load_policies = load_policies
+        self._get_generation = get_generation
+        self._now = now
+        self._budgets = budgets
+        self._offload = offload
+        self._tenant = tenant
+        self._sets: dict[tuple[str, ...], _CachedSet] = {}
+        self._existing_names: dict[tuple[str, ...], tuple[int, tuple[str, ...]]] = {}
+        """For lists with a name that has no policy: a generation, and the key of the set at that generation."""
+        self._compile_lock = asyncio.Lock()
+
+    def get_acl(self, names: tuple[str, ...], identity: IdentityContext | None = None, *, inline: bool = True) -> ACL:
+        """Return the ACL for a caller's policies and identity. Unknown policy names grant nothing.
+
+        The ACL is cached until the policies change or, with templates, the identity changes. If `inline` is false,
+        raises PolicyNotCompiled instead of compiling large policies inline.
+        """
+        generation = self._get_generation()
+        cached = self._sets.get(names)
+        if cached is None or cached.generation != generation:
+            cached = self._load_set(names, generation, inline=inline)
+        if not cached.policy_set.templated:
+            identity = None
+        entry = cached.acls.get("" if identity is None else identity.id)
+        if entry is not None and (entry[0] is identity or entry[0] == identity):
+            acl = entry[1]
+            if not acl.expires or self._now() < acl.expires:
+                return acl
+        if not inline:
+            _reject_large_inline_compile(cached.policy_set.policies)
+        acl = cached.policy_set.compile_acl(identity, self._now())
+        self._add_acl(cached, identity, acl)
+        return acl
+
+    async def precompile(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> ACL:
+        """Compile on a thread after `get_acl` raised PolicyNotCompiled. Concurrent callers share the cached result.
+
+        Use the returned ACL. The policies may have changed meanwhile, and `get_acl` would then compile them inline.
+        """
+        async with self._compile_lock:
+            try:
+                return self.get_acl(names, identity, inline=False)
+            except PolicyNotCompiled:
+                generation = self._get_generation()
+                records = self._load_policies(names)
+                cached = self._find_unchanged_set(records, generation)
+                if cached is None:
+                    cached = _CachedSet(await self._offload(_parse_policy_set, records), generation)
+                identity = identity if cached.policy_set.templated else None
+                acl = await self._offload(cached.policy_set.compile_acl, identity, self._now())
+                self._add_acl(cached, identity, acl)
+                return acl
+
+    def _load_set(self, names: tuple[str, ...], generation: int, *, inline: bool) -> _CachedSet:
+        """Return the current set for a list of names. A new one is cached together with its first ACL."""
+        existing = self._existing_names.get(names)
+        if existing is not None and existing[0] == generation:
+            cached = self._sets.get(existing[1])
+            if cached is not None and cached.generation == generation:
+                return cached
+        records = self._load_policies(names)
+        cached = self._find_unchanged_set(records, generation)
+        if cached is None:
+            if not inline:
+                _reject_large_inline_compile(records)
+            cached = _CachedSet(_parse_policy_set(records), generation)
+        if cached.names != names:
+            size_bytes = _NAME_BYTES * (len(names) + 2) + sum(map(len, names))
+            self._budgets.lookups.put(self._existing_names, names, (generation, cached.names), size_bytes, self._tenant)
+        return cached
+
+    def _find_unchanged_set(self, records: list[StoredPolicy], generation: int) -> _CachedSet | None:
+        """Return the cached set with exactly these texts, which are those of `generation`."""
+        cached = self._sets.get(tuple(stored.name for stored in records))
+        if cached is None:
+            return None
+        if any(policy.text != stored.text for policy, stored in zip(cached.policy_set.policies, records, strict=True)):
+            return None
+        cached.generation = generation
+        return cached
+
+    def _add_acl(self, cached: _CachedSet, identity: IdentityContext | None, acl: ACL) -> None:
+        if acl.is_root:  # all callers share this object
+            self._charge_set(cached, 0)
+        else:
+            acl.on_growth = partial(self._charge_growth, cached.names)
+            self._charge_set(cached, acl.own_bytes + (0 if identity is None else identity.estimate_bytes()))
+        cached.acls["" if identity is None else identity.id] = identity, acl
+
+    def _charge_growth(self, names: tuple[str, ...], size_bytes: int) -> None:
+        cached = self._sets.get(names)
+        if cached is not None:
+            self._charge_set(cached, size_bytes)
+
+    def _charge_set(self, cached: _CachedSet, added_bytes: int) -> None:
+        """Cache a set at its new size. If it has derived too much from its rules, it discards all of that."""
+        base_bytes = cached.policy_set.estimate_bytes()
+        cached.derived_bytes += added_bytes
+        if cached.derived_bytes > max(DERIVED_BYTES_MIN, 2 * base_bytes) + added_bytes:
+            cached.acls.clear()
+            cached.policy_set.clear_spellings()
+            cached.derived_bytes = added_bytes
+        self._budgets.policy_sets.put(self._sets, cached.names, cached, base_bytes + cached.derived_bytes, self._tenant)
+
+
+def _reject_large_inline_compile(policies: Iterable[Policy | StoredPolicy]) -> None:
+    if sum(len(policy.text) for policy in policies) > INLINE_CHARACTERS_MAX:
+        raise PolicyNotCompiled
+
+
+def _parse_policy_set(records: list[StoredPolicy]) -> PolicySet:
+    return PolicySet(tuple(stored.parse() for stored in records))

@@ -1,0 +1,89 @@
+"""A memory limit that the caches of all namespaces share."""
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import Any, Final, TypeAlias
+
+TENANT_SHARE: Final = 0.25
+"""The part of the tenants' budget for one tenant: a top-level namespace with its descendants, which it can create."""
+
+_EntryID: TypeAlias = tuple[int, Hashable]
+"""The identity of a cache, and a key in it."""
+
+
+class _Account:
+    """Cache entries in the order of their insertion, each with its cache, size and tenant."""
+
+    __slots__ = ("entries", "size_bytes")
+
+    def __init__(self) -> None:
+        self.entries: OrderedDict[_EntryID, tuple[dict[Any, Any], int, str]] = OrderedDict()
+        self.size_bytes = 0
+
+
+class CacheBudget:
+    """Limits the estimated memory of several dictionaries, evicting the oldest entry of any of them.
+
+    The root namespace has `bytes_max`, and all tenants together have as much again, so a tenant never evicts an entry
+    of root. A tenant that has used its share evicts only its own entries. Lookups go straight to the dictionary, so
+    only an insertion pays for the limit.
+    """
+
+    def __init__(self, bytes_max: int) -> None:
+        self.bytes_max = bytes_max
+        self._root = _Account()
+        self._all_tenants = _Account()
+        self._by_tenant: dict[str, _Account] = {}
+
+    @property
+    def size_bytes(self) -> int:
+        """Return the total size of the entries."""
+        return self._root.size_bytes + self._all_tenants.size_bytes
+
+    def put(self, cache: dict[Any, Any], key: Hashable, value: object, size_bytes: int, tenant: str = "") -> None:
+        """Insert or replace an entry of a cache. `tenant` is "" for the root namespace.
+
+        An entry that exceeds its owner's limit becomes that owner's only entry. Rejecting it would make each request
+        repeat the work that is most worth caching.
+        """
+        entry_id = id(cache), key
+        self._release(entry_id)
+        share = int(self.bytes_max * TENANT_SHARE) if tenant else self.bytes_max
+        size_bytes = min(size_bytes, share)
+        accounts: tuple[_Account, ...] = (self._root,)
+        if tenant:
+            accounts = self._by_tenant.get(tenant) or _Account(), self._all_tenants
+        for account, limit in zip(accounts, (share, self.bytes_max), strict=False):
+            while account.size_bytes + size_bytes > limit:
+                oldest_id, (oldest_cache, _, _) = next(iter(account.entries.items()))
+                oldest_cache.pop(oldest_id[1], None)
+                self._release(oldest_id)
+        cache[key] = value
+        entry = cache, size_bytes, tenant
+        for account in accounts:
+            account.entries[entry_id] = entry
+            account.size_bytes += size_bytes
+        if tenant:
+            self._by_tenant[tenant] = accounts[0]
+
+    def _release(self, entry_id: _EntryID) -> None:
+        """Stop counting an entry, if it is counted."""
+        if entry := self._root.entries.pop(entry_id, None):
+            self._root.size_bytes -= entry[1]
+        elif entry := self._all_tenants.entries.pop(entry_id, None):
+            _, size_bytes, tenant = entry
+            account = self._by_tenant[tenant]
+            del account.entries[entry_id]
+            account.size_bytes -= size_bytes
+            self._all_tenants.size_bytes -= size_bytes
+            if not account.entries:
+                del self._by_tenant[tenant]
+
+    def clear(self) -> None:
+        """Evict all entries."""
+        for account in (self._root, self._all_tenants):
+            for (_, key), (cache, _, _) in account.entries.items():
+                cache.pop(key, None)
+        self._root = _Account()
+        self._all_tenants = _Account()
+        self._by_tenant = {}

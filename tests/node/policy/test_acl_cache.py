@@ -1,0 +1,128 @@
+"""The cache of compiled policies stays within its budget in bytes, and compiles large policies on a thread."""
+
+import gc
+import threading
+import tracemalloc
+
+import pytest
+from support.namespaces import create_namespaces, create_token
+from support.node import running_node
+
+from strongroom_node.policy import acl_cache
+from strongroom_node.policy.acl_cache import ACLCache, PolicyCacheBudgets, PolicyNotCompiled, StoredPolicy
+from strongroom_node.policy.table import RuleTable
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.spelling import Spelling, fold_name
+
+BUDGET_BYTES = 1 << 20
+
+
+def build_policy(pattern, count, body='capabilities = ["read"]'):
+    return "".join(f'path "{pattern.replace("N", str(number))}" {{ {body} }}\n' for number in range(count))
+
+
+async def run_inline(work, *args):
+    return work(*args)
+
+
+def create_cache(texts, get_generation=int, offload=run_inline):
+    """Return a tenant's cache whose share is `BUDGET_BYTES`."""
+    budgets = PolicyCacheBudgets()
+    budgets.policy_sets.bytes_max = 4 * BUDGET_BYTES
+
+    def load_policies(names):
+        return [StoredPolicy(name, texts[name]) for name in names if name in texts]
+
+    return ACLCache(load_policies, get_generation, float, budgets, offload, "tenant")
+
+
+def measure_retained_bytes(work):
+    gc.disable()  # an evicted entry must not wait for the garbage collector
+    tracemalloc.start()
+    try:
+        work()
+        return tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+        gc.enable()
+
+
+def test_names_without_a_policy_do_not_compile_another_set():
+    texts, generation = {"long": build_policy("kN/+/x", 3)}, [0]
+    cache = create_cache(texts, lambda: generation[0])
+    acl = cache.get_acl(("long",))
+    assert all(cache.get_acl(("long", f"absent-{number % 2}")) is acl for number in range(4))
+    texts["absent-1"], generation[0] = build_policy("new", 1), 1
+    assert cache.get_acl(("long", "absent-1")).capabilities("new") == ["read"]
+    assert cache.get_acl(("long", "absent-0")) is acl
+    del texts["absent-1"]
+    generation[0] = 2
+    assert cache.get_acl(("long",)) is acl
+    assert cache.get_acl(("long", "absent-1")) is acl
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    "text",
+    [
+        build_policy("N", 120),
+        build_policy("N*", 120),
+        build_policy("kN" + "/+" * 120, 30),
+        build_policy("+" + "/xN" * 40, 20),
+        build_policy("N", 15, "allowed_parameters = {" + "".join(f"p{number} = []\n" for number in range(10)) + "}"),
+    ],
+    ids=["exact", "prefix", "plus", "segments", "parameters"],
+)
+def test_distinct_sets_retain_no_more_than_the_share(text):
+    cache = create_cache({f"p{number}": text for number in range(14)})
+    retained = measure_retained_bytes(lambda: [cache.get_acl((f"p{number}",)).is_root for number in range(14)])
+    assert BUDGET_BYTES / 5 < retained < BUDGET_BYTES
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("kind", ["entities", "denials", "spellings", "spellings of entities"])
+def test_what_is_derived_from_one_set_is_limited(kind, monkeypatch):
+    monkeypatch.setattr(acl_cache, "DERIVED_BYTES_MIN", BUDGET_BYTES // 2)
+    pattern = "+/N" if kind == "spellings" else "+/N/{{identity.entity.name}}"
+    cache = create_cache({"p": build_policy(pattern, 20, 'capabilities = ["deny"]')})
+
+    def use_cache():
+        for number in range(120):
+            identity = IdentityContext("e" if "spellings" in kind else f"e{number}", "*" if kind == "denials" else "x")
+            acl = cache.get_acl(("p",), identity)
+            if "spellings" in kind:
+                acl.with_spelling(Spelling(1, fold=fold_name, mount=f"m{number}/"))
+
+    assert measure_retained_bytes(use_cache) < 0.6 * BUDGET_BYTES
+
+
+async def test_policy_that_changes_while_it_is_compiled_is_not_compiled_inline():
+    texts, generation = {"long": build_policy("old/N", 500)}, [0]
+
+    async def change_and_run(work, *args):
+        texts["long"], generation[0] = build_policy("new/N", 500), 1
+        return work(*args)
+
+    cache = create_cache(texts, lambda: generation[0], change_and_run)
+    assert (await cache.precompile(("long",))).capabilities("old/7") == ["read"]
+    with pytest.raises(PolicyNotCompiled):
+        cache.get_acl(("long",), inline=False)
+    assert (await cache.precompile(("long",))).capabilities("old/7") == ["deny"]
+
+
+@pytest.mark.parametrize("prefix", ["", "a/"])
+async def test_large_policy_is_compiled_for_a_spelling_on_a_thread(prefix, monkeypatch):
+    threads, compile_spelling = [], RuleTable.compile_spelling
+
+    def record_thread(table, *args):
+        if len(table.rules) > 400:
+            threads.append(threading.current_thread().name)
+        return compile_spelling(table, *args)
+
+    monkeypatch.setattr(RuleTable, "compile_spelling", record_thread)
+    async with running_node() as node:
+        await create_namespaces(node, "a")
+        token = await create_token(node, "", build_policy(prefix + "sys/policies/acl/DefaultN", 500).replace("t0", "t"))
+        for _ in range(2):
+            assert (await node.ask("read", prefix + "sys/policies/acl/default", token)).data["name"] == "default"
+    assert [name.partition("_")[0] for name in threads] == ["policy"]
