@@ -33,20 +33,27 @@ class Pacer:
 
     def __init__(self) -> None:
         self._records = 0.0
-        self._deadline = time.perf_counter() + SLICE_SECONDS
+        self._started_at = time.perf_counter()
+        self._earlier_seconds = 0.0
 
     @property
     def is_due(self) -> bool:
         """Return whether the slice has ended. Synchronous code uses this to return to a caller that can yield."""
-        return self._records >= SLICE_RECORDS or time.perf_counter() >= self._deadline
+        return self._records >= SLICE_RECORDS or time.perf_counter() - self._started_at >= SLICE_SECONDS
+
+    @property
+    def spent_seconds(self) -> float:
+        """Return the duration of all slices so far, without the time between them."""
+        return self._earlier_seconds + time.perf_counter() - self._started_at
 
     async def add_work(self, records: float = 1.0) -> None:
         """Count work that has been done, and let other tasks run if the slice has ended."""
         self._records += records
         if self.is_due:
+            self._earlier_seconds = self.spent_seconds
             await asyncio.sleep(0)
             self._records = 0.0
-            self._deadline = time.perf_counter() + SLICE_SECONDS
+            self._started_at = time.perf_counter()
 
 
 async def pace(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:

@@ -1,5 +1,6 @@
 """`sys/watch`: a long poll that returns when a path, a listing or one of the caller's leases has changed."""
 
+from collections import deque
 from collections.abc import Container, Iterable
 from contextlib import suppress
 from functools import partial
@@ -16,6 +17,7 @@ from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
+from strongroom_node.sdk.pacing import KEY_COST, Pacer, pace
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream
@@ -70,7 +72,6 @@ class _Query(NamedTuple):
 
 async def watch(engine: "SystemEngine", request: Request) -> Response:
     """Return a stream that waits for a change."""
-    # This also compiles large policies, so that polling does not have to.
     await authorize_self_service(engine.parts, request)
     if (entry := request.auth) is None:
         raise PermissionDenied
@@ -80,15 +81,15 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     leases, parts = request.get("leases") or {}, engine.parts
     previous = validate_indexes(request.get("paths") or {}, leases)
     names = _group_by_namespace(parts, previous, leases)
-    for namespace_id in names.keys() - {parts.namespace.id}:
+    for namespace_id, paths in names.items():
         with suppress(NotFound), parts.descendants.keep_open(namespace_id) as opened:
-            await opened.acl_resolver.load_acl(entry, request.identity_policies)
+            await _load_acls(opened, request, entry, paths.values())
     uncounted = {name for name in previous if name not in leases}
     query = _Query(request.token, request.remote_address, previous, names, frozenset(leases), uncounted)
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
     check = partial(_compute_watch_result, parts.descendants, parts.namespace.id, query)
     encode = partial(_encode_response, request.id)
-    size, tenant = sum(map(len, previous)), parts.namespace.path.partition("/")[0]
+    size, tenant = sum(map(len, previous)), parts.namespace.tenant
     pending = Watch(parts.watchers, request.token, seconds, check, encode, size=size, tenant=tenant)
     return Response(stream=Stream(pending, JSON))
 
@@ -111,15 +112,30 @@ def _encode_response(request_id: str, result: Result) -> bytes:
     return msgspec.json.encode(envelope(request_id, Response(data=result)))
 
 
-def _compute_watch_result(descendants: Descendants, own_id: str, query: _Query) -> Result | None:
-    """Compute the result from the current state and the token's current permissions."""
+async def _load_acls(parts: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
+    """Compile the rules that checking these paths of a namespace needs, so that polling does not have to."""
+    acl = await parts.acl_resolver.load_acl(entry, request.identity_policies)
+    async for path in pace(paths, KEY_COST):
+        with suppress(NotFound):  # the mount's plugin is not installed
+            if (spelling := parts.router.find_spelling(path)) is not None:
+                await parts.acl_resolver.load_spelling(acl, spelling)
+
+
+async def _compute_watch_result(descendants: Descendants, own_id: str, query: _Query, pacer: Pacer) -> Result | None:
+    """Compute the result from the current state and the token's current permissions.
+
+    Each slice looks up the token and its policies again, so that it reports no write that follows a revocation.
+    """
     current: dict[str, int | str] = dict.fromkeys(query.previous, _UNWATCHABLE)
     keys_left = KEYS_MAX
     for namespace_id, names in query.names.items():
+        pending = deque(names.items())
         try:
-            with descendants.keep_open(namespace_id) as parts:
-                parts.descendants.require_unlocked()
-                keys_left = _read_indexes(parts, query, current, keys_left)
+            while pending:
+                with descendants.keep_open(namespace_id) as parts:
+                    parts.descendants.require_unlocked()
+                    keys_left = _read_indexes(parts, query, pending, current, keys_left, pacer)
+                await pacer.add_work(0)
         except PolicyNotCompiled:
             return build_empty_result(POLICIES_CHANGED)
         except (NotFound, NamespaceLocked) as error:
@@ -129,25 +145,39 @@ def _compute_watch_result(descendants: Descendants, own_id: str, query: _Query) 
     return compare_indexes(query.previous, current)
 
 
-def _read_indexes(parts: Components, query: _Query, current: dict[str, int | str], keys_left: int) -> int:
-    """Add one namespace's names to `current`, and return what remains of the budget. Raises PolicyNotCompiled."""
-    names, resolver = query.names[parts.namespace.id], parts.acl_resolver
+def _read_indexes(
+    parts: Components,
+    query: _Query,
+    pending: deque[tuple[str, str]],
+    current: dict[str, int | str],
+    keys_left: int,
+    pacer: Pacer,
+) -> int:
+    """Move one slice of a namespace's names from `pending` to `current`, and return what remains of the budget.
+
+    Raises PolicyNotCompiled.
+    """
+    resolver = parts.acl_resolver
     entry = resolver.lookup_token(query.token)
     is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(query.address, entry.bound_cidrs))
     if entry is None or not is_valid or (policies := resolver.get_identity_policies(entry)) is None:
-        current |= dict.fromkeys(names, _DENIED)
+        current |= dict.fromkeys(query.names[parts.namespace.id], _DENIED)
+        pending.clear()
         return keys_left
     acl = resolver.get_acl(entry, policies, at_once=False)
-    for name, path in names.items():
+    while pending:
+        name, path = pending.popleft()
         if name in query.leases:
             current[name] = _get_lease_validity(parts, entry, name)
-            continue
-        current[name], key_count = _get_path_index(parts, acl, path, has_budget=keys_left > 0)
-        keys_left -= key_count
+        else:
+            current[name], key_count = _get_path_index(parts, acl, path, has_budget=keys_left > 0)
+            keys_left -= key_count
         if name in query.uncounted:
             query.uncounted.remove(name)
             if isinstance(current[name], int) and parts.usage.identify(path) is not None:
                 parts.usage.requests.count_watch(entry, path)
+        if pacer.is_due:
+            break
     return keys_left
 
 
@@ -167,7 +197,7 @@ def _get_lease_validity(parts: Components, entry: TokenEntry, lease_id: str) -> 
 def _get_path_index(parts: Components, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
     """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.
 
-    A denial does not reveal whether the path exists.
+    A denial does not reveal whether the path exists. Raises PolicyNotCompiled.
     """
     try:
         route, spelling = parts.router.find(path), parts.router.find_spelling(path)
@@ -177,6 +207,8 @@ def _get_path_index(parts: Components, acl: ACL, path: str, *, has_budget: bool)
     match = None if route is None else route.match(path[len(route.mount.path) :], operation)
     declaration, captures = match or (None, {})
     if declaration is None or not (declaration.unauthenticated and declaration.record):
+        if spelling is not None and acl.list_slow_spellings(spelling):
+            raise PolicyNotCompiled
         rules, canonical = (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.one(path))
         decision = rules.check(operation, canonical, fields={} if declaration is None else declaration.fields)
         if not decision.allowed or (declaration is not None and declaration.sudo and not decision.sudo):

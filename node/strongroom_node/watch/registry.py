@@ -3,11 +3,12 @@
 import asyncio
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final
 
 from strongroom_node.sdk.errors import RequestError, TooManyRequests, Unavailable
+from strongroom_node.sdk.pacing import Pacer
 from strongroom_node.watch.indexes import IndexCache
 from strongroom_node.watch.protocol import SEALED, UNREADABLE, NodeState, Result, build_empty_result, find_end_reason
 from strongroom_storage.errors import StorageError
@@ -39,8 +40,6 @@ _DELAY_SECONDS_MIN: Final = 0.02
 _IDLE_FACTOR: Final = 9
 """The loop sleeps this many times as long as its last check took, which limits it to a tenth of a CPU."""
 
-_BATCH_WATCHES: Final = 8
-
 
 class Watch:
     """The streamed response to one watch. `check` returns the result, or None while nothing has changed."""
@@ -50,7 +49,7 @@ class Watch:
         registry: "WatchRegistry",
         token: str,
         seconds: float,
-        check: Callable[[], Result | None],
+        check: Callable[[Pacer], Awaitable[Result | None]],
         encode: Callable[[Result], bytes],
         *,
         size: int = 0,
@@ -70,9 +69,12 @@ class Watch:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield keep-alive spaces, then the result. Raises TooManyRequests or Unavailable before the first chunk."""
-        result = self.check()
+        written_index = self._registry.written_index
+        result = await self.check(Pacer())
         if result is None:
             self._registry.add(self)
+            if self._registry.written_index != written_index:  # the check may have missed a write between its slices
+                self._registry.notify_write(self._registry.written_index)
             deadline = time.monotonic() + self._seconds
             while not self.result.done() and (remaining := deadline - time.monotonic()) > 0:
                 yield b" "
@@ -104,6 +106,8 @@ class WatchRegistry:
         self.indexes = IndexCache()
         self.site_offset = 0
         """Added to the record indexes that clients see; 0 without replication."""
+        self.written_index = 0
+        """The index of the latest write."""
         self._written = asyncio.Event()
         self._get_node_state: Callable[[], NodeState] | None = None
         """None while watches are rejected."""
@@ -158,8 +162,9 @@ class WatchRegistry:
         if not self._count_by_token[watch.token]:
             del self._count_by_token[watch.token]
 
-    def notify_write(self, _index: int) -> None:
+    def notify_write(self, index: int) -> None:
         """Wake the loop after a write. Called after every batch, so it must be very cheap."""
+        self.written_index = index
         if self._watches:
             self._written.set()
 
@@ -197,20 +202,17 @@ class WatchRegistry:
                 watch.complete(build_empty_result(reason))
 
     async def _check_all_watches(self) -> float:
-        """Check every watch, yielding to other requests between batches. Return the seconds spent checking."""
-        spent, watches = 0.0, list(self._watches.values())
-        for at in range(0, len(watches), _BATCH_WATCHES):
-            started_at = time.perf_counter()
-            for watch in watches[at : at + _BATCH_WATCHES]:
-                if not watch.result.done():
-                    watch.complete(_check_watch(watch))
-            spent += time.perf_counter() - started_at
-            await asyncio.sleep(0)
-        return spent
+        """Check every watch, yielding to other requests between slices. Return the seconds spent checking."""
+        pacer = Pacer()
+        for watch in list(self._watches.values()):
+            if not watch.result.done():
+                watch.complete(await _check_watch(watch, pacer))
+                await pacer.add_work()
+        return pacer.spent_seconds
 
 
-def _check_watch(watch: Watch) -> Result | None:
+async def _check_watch(watch: Watch, pacer: Pacer) -> Result | None:
     try:
-        return watch.check()
+        return await watch.check(pacer)
     except (RequestError, StorageError):
         return build_empty_result(UNREADABLE)

@@ -150,7 +150,7 @@ async def test_a_change_of_node_state_ends_only_earlier_watches():
     await asyncio.sleep(0)
 
     async def register():
-        one = Watch(watchers, "token", 30, lambda: None, msgspec.json.encode)
+        one = Watch(watchers, "token", 30, lambda _pacer: asyncio.sleep(0), msgspec.json.encode)
         task = asyncio.create_task(anext(aiter(one)))
         await task
         return one
