@@ -6,6 +6,7 @@ from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
 from strongroom_node.sync.client import ClientCache
+from strongroom_node.system.openapi_cache import DocumentCache
 from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.errors import NotActive
 
@@ -18,11 +19,7 @@ class SharedSystemState:
 
     def __init__(self) -> None:
         self.scans = ScanScheduler()
-        self.documents: dict[tuple[str, bool, tuple[str, ...]], tuple[int, bytes]] = {}
-        """Cached OpenAPI documents, which are slow to build, by namespace ID, options and visible mounts.
-
-        Each is stored with the generation of the mount table.
-        """
+        self.documents = DocumentCache()
 
 
 class SystemEngine(Engine):

@@ -1,10 +1,10 @@
 """`sys/internal/*`: data for user interfaces, and the OpenAPI document."""
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
-import msgspec
-
+from strongroom_node.policy.acl import INLINE_BYTES_MAX
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.pacing import encode_if_many, pace
@@ -12,14 +12,11 @@ from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.system.mount_entries import describe_mount
-from strongroom_node.system.openapi import build_document, list_visible_mounts
+from strongroom_node.system.openapi import list_visible_mounts
 
 if TYPE_CHECKING:
     from strongroom_node.sdk.mount import Mount
     from strongroom_node.system.engine import SystemEngine
-
-DOCUMENTS_MAX = 16
-"""Maximum number of cached OpenAPI documents. Each takes about 300 KiB with a mount of every type."""
 
 COUNT_PAGE_SIZE = 1000
 """Entries counted between yields to the event loop."""
@@ -82,11 +79,10 @@ async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Respon
     """Return the effective ACL of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
-    return Response(
-        data=engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies).describe_resultant(
-            engine.parts.namespace.path
-        )
-    )
+    acl = await engine.parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+    describe = partial(acl.describe_resultant, engine.parts.namespace.path)
+    is_small = acl.size_bytes <= INLINE_BYTES_MAX
+    return Response(data=describe() if is_small else await engine.parts.policies.offload(describe))
 
 
 async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
@@ -106,20 +102,11 @@ async def count_entities(engine: "SystemEngine", _request: Request) -> Response:
 
 async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
-    generic, generation = bool(request.get("generic_mount_paths")), engine.parts.mounts.generation
+    generic = bool(request.get("generic_mount_paths"))
     visible_paths, selected = await list_visible_mounts(engine.parts, request), request.get("mount", "").strip("/")
     paths = tuple(path for path in visible_paths if not selected or path == f"{selected}/")
-    cache_key = engine.parts.namespace.id, generic, paths
-    cached = engine.documents.pop(cache_key, None)
-    if cached is None or cached[0] != generation:
-        cached = (
-            generation,
-            msgspec.json.encode(build_document(engine.parts, paths, generic_mount_paths=generic)),
-        )
-    engine.documents[cache_key] = cached
-    if len(engine.documents) > DOCUMENTS_MAX:
-        del engine.documents[next(iter(engine.documents))]
-    return Response(raw=EncodedResponse(200, cached[1]))
+    document = await engine.documents.load(engine.parts, paths, generic_mount_paths=generic)
+    return Response(raw=EncodedResponse(200, document))
 
 
 PATHS = allow_in_namespaces(

@@ -4,10 +4,13 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+import msgspec
+
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.components import Components
 from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.pacing import Pacer, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system import direct
@@ -40,27 +43,32 @@ async def list_visible_mounts(parts: Components, request: Request) -> tuple[str,
         await parts.acl_resolver.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
     )
     return tuple(
-        path
-        for path, mount in sorted(parts.mounts.all().items())
-        if mount.config.listing_visibility == "unauth"
-        or path in {"sys/", "auth/token/"}
-        or (acl is not None and acl.has_mount_access(path))
+        [
+            path
+            async for path, mount in pace(sorted(parts.mounts.all().items()))
+            if mount.config.listing_visibility == "unauth"
+            or path in {"sys/", "auth/token/"}
+            or (acl is not None and acl.has_mount_access(path))
+        ]
     )
 
 
-def build_document(
-    parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool = False
-) -> dict[str, Any]:
-    """Build the OpenAPI document for the given mounts."""
-    written, described = _DocumentBuilder(), set[str]()
+async def encode_document(parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
+    """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled meanwhile."""
+    written, described, pacer = _DocumentBuilder(), set[str](), Pacer()
     for mount_path in mount_paths:
-        mount = parts.mounts.all()[mount_path]
-        if generic_mount_paths and get_mount_parameter(mount) in described:
-            continue  # another mount of its type has the same paths
+        mount = parts.mounts.all().get(mount_path)
+        if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described):
+            continue  # with generic paths, another mount of its type has the same ones
         described.add(get_mount_parameter(mount))
         declared = parts.router.get_route(mount).table.paths
         for path in (*direct.PATHS, *declared) if mount_path == "sys/" else declared:
             _add_path(written, mount, path, generic=generic_mount_paths)
+            await pacer.add_work()
+    return msgspec.json.encode(_describe_document(written))
+
+
+def _describe_document(written: "_DocumentBuilder") -> dict[str, Any]:
     return {
         "openapi": "3.0.2",
         "info": {
@@ -86,11 +94,14 @@ def build_document(
 
 
 class _DocumentBuilder:
-    """The document under construction: its paths, its body schemas by name, and the operation IDs in use."""
+    """The document under construction: its paths, its body schemas by name, and the operation IDs in use.
+
+    Paths and schemas are stored as JSON, so that the final encoding and the garbage collector need not visit them.
+    """
 
     def __init__(self) -> None:
-        self.paths: dict[str, Any] = {}
-        self.bodies: dict[str, Any] = {}
+        self.paths: dict[str, msgspec.Raw] = {}
+        self.bodies: dict[str, msgspec.Raw] = {}
         self._names: set[str] = set()
 
     def reserve_operation_id(self, preferred_id: str, generated_id: str) -> str:
@@ -104,9 +115,10 @@ class _DocumentBuilder:
     ) -> str:
         """Add the schema of an operation's request or response body, and return its name."""
         name = "".join(word[:1].upper() + word[1:] for word in operation.split("-")) + suffix
-        self.bodies[name] = {"type": "object", "properties": properties}
+        schema: dict[str, Any] = {"type": "object", "properties": properties}
         if required:
-            self.bodies[name]["required"] = list(required)
+            schema["required"] = list(required)
+        self.bodies[name] = msgspec.Raw(msgspec.json.encode(schema))
         return name
 
 
@@ -117,7 +129,7 @@ def _add_path(written: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
         prefix = f"auth/{{{variable}}}/" if mount.is_auth else f"{{{variable}}}/"
     url = "/" + prefix + _PLACEHOLDER.sub(r"{\1}", path.pattern)
     url = url.rstrip("/") or "/"
-    item: dict[str, Any] = written.paths.setdefault(url, {})
+    item: dict[str, Any] = msgspec.json.decode(written.paths[url]) if url in written.paths else {}
     fields = path.all_fields
     captures = path.captures
     item["description"] = path.help
@@ -139,6 +151,7 @@ def _add_path(written: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
         ):
             continue
         item[verb] = _describe_operation(written, mount, path, operation, verb)
+    written.paths[url] = msgspec.Raw(msgspec.json.encode(item))
 
 
 def _add_list_parameter(item: dict[str, Any]) -> bool:

@@ -16,7 +16,6 @@ from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response, Secret
-from strongroom_node.system.internal import DOCUMENTS_MAX
 from strongroom_storage.errors import NotActive
 
 
@@ -430,14 +429,16 @@ async def test_the_open_document_is_made_once_and_follows_the_mounts(node):
     seen = (await node.ask("read", "sys/internal/specs/openapi", one)).raw.body
     assert b"/secret/data/" in seen
     assert (await node.ask("read", "sys/internal/specs/openapi", other)).raw.body is seen
-    for n in range(DOCUMENTS_MAX + 4):
+    budget = node.core.parts.router.find("sys/x").engine.documents.budget
+    budget.bytes_max = 3 * len(seen)
+    for n in range(5):
         await node.ask("update", f"sys/mounts/m{n}", type="kv")
         await node.policy(f"m{n}", f'path "m{n}/*" {{ capabilities = ["read"] }}')
         assert (
             f"/m{n}/".encode()
             in (await node.ask("read", "sys/internal/specs/openapi", await node.token(f"m{n}"))).raw.body
         )
-    assert len(node.core.parts.router.find("sys/x").engine.documents) == DOCUMENTS_MAX
+    assert 2 * len(seen) < budget.size_bytes <= budget.bytes_max
 
 
 async def test_for_the_last_use_of_a_token_no_secret_is_made_that_would_end_with_it(node, leased):
