@@ -1,6 +1,6 @@
 """Run `policy test`: check policy files against assertions about requests. No I/O, and no server is needed."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -70,8 +70,11 @@ class _Test(NamedTuple):
         return f'{self.file}:{self.line}: test "{self.name}"'
 
 
-def run_policy_tests(files: Mapping[str, str], now: float) -> dict[str, Any]:
-    """Run the tests among the files, which map file names to texts, and return the report. Raises TestsInvalid."""
+def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[[], object] = int) -> dict[str, Any]:
+    """Run the tests among the files, which map file names to texts, and return the report. Raises TestsInvalid.
+
+    `on_step` is called before each assertion, and may raise to end the run.
+    """
     policies, tests = _parse_files(files)
     if not tests:
         raise TestsInvalid('no file has a block such as test "name" { policies = ["app"] allow = ["read a/b"] }')
@@ -83,6 +86,7 @@ def run_policy_tests(files: Mapping[str, str], now: float) -> dict[str, Any]:
         identity = _build_identity(test.body.identity)
         acl = policy_set.compile_acl(identity, now)
         for expected, text in (*(("allow", text) for text in test.body.allow), *(("deny", t) for t in test.body.deny)):
+            on_step()
             assertions += 1
             query = _find_violating_query(acl, _parse_request(test, text), is_expected=expected == "allow")
             if query is not None:

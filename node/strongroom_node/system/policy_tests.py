@@ -1,6 +1,7 @@
 """`sys/policies/test`: run policy tests for clients that lack the CLI."""
 
-from typing import TYPE_CHECKING, Final
+import time
+from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.policy.assertions import TestsInvalid, run_policy_tests
 from strongroom_node.sdk.errors import BadRequest
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
 BODY_BYTES_MAX: Final = 256 << 10
 """Every test may compile every policy, so the work grows with the square of the size. The CLI has no such limit."""
 
+CPU_SECONDS_MAX: Final = 3.0
+"""A run occupies a shared thread, and continues if its client disconnects. A thousand ordinary tests take 0.3 s."""
+
 
 async def run_tests(engine: "SystemEngine", request: Request) -> Response:
     """Run the tests among the files. No stored policy is read."""
@@ -22,9 +26,22 @@ async def run_tests(engine: "SystemEngine", request: Request) -> Response:
     if not all(isinstance(text, str) for text in files.values()):
         raise BadRequest("files must map file names to their texts")
     try:
-        return Response(data=await engine.system.run_long(run_policy_tests, files, engine.parts.now()))
+        return Response(data=await engine.system.run_long(_run_within_budget, files, engine.parts.now()))
     except TestsInvalid as error:
         raise BadRequest(str(error)) from None
+
+
+def _run_within_budget(files: dict[str, str], now: float) -> dict[str, Any]:
+    deadline = time.thread_time() + CPU_SECONDS_MAX
+
+    def check_deadline() -> None:
+        if time.thread_time() > deadline:
+            raise BadRequest(
+                f"the tests need more than {CPU_SECONDS_MAX:g} seconds of CPU time; "
+                "send fewer at once, or run them with `strongroom policy test`"
+            )
+
+    return run_policy_tests(files, now, on_step=check_deadline)
 
 
 PATHS: Final = (
