@@ -14,12 +14,9 @@ Credentials that a client has read therefore stay valid until the rotation after
 
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Final, Protocol, assert_never
+from typing import Protocol, assert_never
 
 import msgspec
-
-REFUSALS_MAX: Final = 2
-"""The system may reject a password for its content, so another one is generated after this many rejections."""
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -42,6 +39,7 @@ class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     next: str = ""
     """The pending password of the account being rotated, which may already be set in the external system."""
     refusals: int = 0
+    """How often the latest rotation was rejected. A rejected rotation is retried, with or without `next`."""
     changed_at: float = 0.0
     """When `given` was last changed, in Unix seconds."""
 
@@ -90,10 +88,10 @@ def next_step(
         return Passwords(given=changed, other=passwords.other and passwords.given, changed_at=now), Step.END
     if done is Step.LOG_IN and not was_set:
         return passwords, Step.SET
-    refusals = passwords.refusals + 1
-    if refusals < REFUSALS_MAX or done is Step.LOG_IN:  # a password that the system accepted is never discarded
-        return msgspec.structs.replace(passwords, refusals=refusals), Step.GIVE_UP
-    return msgspec.structs.replace(passwords, next="", refusals=0), Step.GIVE_UP
+    # A password that the system accepted stays. One that it rejected is discarded: each login with it would count
+    # towards a lockout, and a corrected password policy could not replace it.
+    pending = passwords.next if done is Step.LOG_IN else ""
+    return msgspec.structs.replace(passwords, next=pending, refusals=passwords.refusals + 1), Step.GIVE_UP
 
 
 class RotationTarget(Protocol):
@@ -106,7 +104,10 @@ class RotationTarget(Protocol):
         """Store `after`, or raise if the stored record is no longer `before`."""
 
     async def set_password(self, username: str, password: str) -> None:
-        """Change the password. Raise PasswordRefused only if the account certainly does not have it."""
+        """Change the password. PasswordRefused discards it, so raise that only if the account does not have it.
+
+        In a resumed rotation, an earlier attempt may have set the password that the system now rejects.
+        """
 
     async def log_in(self, username: str, password: str) -> None:
         """Verify the password by logging in. Raises PasswordRefused."""

@@ -68,7 +68,7 @@ class RotationTimes(NamedTuple):
 
     def compute_after_step(self, passwords: Passwords, now: float) -> float:
         """Return when the task is due after a request has stored a step of a rotation."""
-        return now + RESUME_DELAY_SECONDS if passwords.next else self.compute_next(now)
+        return now + RESUME_DELAY_SECONDS if passwords.next or passwords.refusals else self.compute_next(now)
 
     def compute_after_write(self, passwords: Passwords, now: float) -> float:
         """Return when the task is due after its record was written.
@@ -77,7 +77,7 @@ class RotationTimes(NamedTuple):
         """
         if not passwords.changed_at:
             return now + RESUME_DELAY_SECONDS  # the request is about to set the first password
-        if passwords.next or not self.period:
+        if passwords.next or passwords.refusals or not self.period:
             return self.compute_after_step(passwords, now)
         return max(now, self.compute_next(passwords.changed_at))
 

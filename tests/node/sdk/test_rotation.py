@@ -94,13 +94,12 @@ async def test_of_two_users_the_one_that_was_read_works_until_the_rotation_after
     assert {account.username for account in read[1:]} <= {"app_a", "app_b"}
 
 
-async def test_a_password_that_is_refused_twice_is_replaced():
-    users = Users(ONE, ["", "refuse", "", "", "refuse", "", "", ""])
-    for message in ("first", "second"):
-        with pytest.raises(RotationRefused, match="of app was rejected"):
-            await rotate(users.stored, users, lambda: 0.0)
-        assert bool(users.stored.next) is (message == "first")
-    assert (await rotate(users.stored, users, lambda: 0.0)).given.password == "p3"
+async def test_a_rejected_password_is_discarded():
+    users = Users(ONE, ["", "refuse"])
+    with pytest.raises(RotationRefused, match="of app was rejected"):
+        await rotate(users.stored, users, lambda: 0.0)
+    assert (users.stored.next, users.stored.refusals) == ("", 1)
+    assert (await rotate(users.stored, users, lambda: 0.0)).given.password == "p2"
 
 
 def test_no_password_is_shown():

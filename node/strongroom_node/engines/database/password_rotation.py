@@ -50,7 +50,7 @@ class PasswordRotation:
     async def run(self, passwords: Passwords) -> Passwords:
         """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
         self._old = passwords.turn
-        if passwords.refusals and self._old.password:  # the user is known not to have the pending password
+        if passwords.next and passwords.refusals and self._old.password:  # the user is known not to have `next`
             refused, passwords = passwords, replace(passwords, next="", refusals=0)
             await self.store(refused, passwords)
         self._is_resumed = bool(passwords.next)
