@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 from support.slapd import ADMIN, ADMIN_PASSWORD, BASE, Directory
 
 from strongroom_node.sdk.ldap import filters
+from strongroom_node.sdk.ldap.ber import OCTETS, boolean, element
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Search
 
 MANAGER_PASSWORD = "vault-pw"
@@ -82,3 +83,10 @@ async def create_managed_tree(slapd: Directory) -> ManagedTree:
     for account in ("vault", "app", "desk1", "desk2"):
         await tree.add_account(account)
     return tree
+
+
+async def move_entry(connection: Connection, dn: str, new_dn: str) -> None:
+    """Rename or move an entry with the Modify DN operation (RFC 4511, section 4.9)."""
+    rdn, _, parent = new_dn.encode().partition(b",")
+    request = element(0x6C, element(OCTETS, dn.encode()), element(OCTETS, rdn), boolean(True), element(0x80, parent))
+    await connection._send_and_confirm(request, 0x6D)

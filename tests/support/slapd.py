@@ -25,6 +25,7 @@ include {etc}/schema/nis.schema
 include {etc}/schema/inetorgperson.schema
 attributetype ( 1.2.840.113556.1.4.90 NAME 'unicodePwd' SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )
 attributetype ( 1.2.840.113556.1.4.656 NAME 'userPrincipalName' SUP name )
+attributetype ( 1.2.840.113556.1.4.221 NAME 'sAMAccountName' SUP name )
 attributetype ( 1.1.2.1.1 NAME 'racfid' SUP name )
 attributetype ( 1.1.2.1.2 NAME 'racfPassword' SUP name )
 attributetype ( 1.1.2.1.3 NAME 'racfPassPhrase' SUP name )

@@ -129,7 +129,7 @@ def _build_bind_name(settings: Settings, username: str) -> str:
     return f"{settings.userattr}={filters.escape(username)},{settings.userdn}"
 
 
-async def bind_search_account(connection: Connection, config: Config) -> str:
+async def bind_search_account(connection: Connection, config: Config, *, is_pending_first: bool = False) -> str:
     """Bind as the search account, or anonymously if there is none. Return the password that was accepted.
 
     During a rotation, either the old or the new password may be valid. Raises BadRequest if neither is.
@@ -139,7 +139,8 @@ async def bind_search_account(connection: Connection, config: Config) -> str:
         await connection.bind_anonymously()
         return ""
     refusal = None
-    for password in filter(None, (settings.bindpass, config.next_bindpass)):
+    passwords = (settings.bindpass, config.next_bindpass)
+    for password in filter(None, reversed(passwords) if is_pending_first else passwords):
         try:
             await connection.bind(settings.binddn, password)
         except DirectoryErrorResult as error:

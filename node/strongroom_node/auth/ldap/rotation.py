@@ -9,7 +9,9 @@ from strongroom_node.auth.ldap.lookup import bind_search_account
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import Directory
+from strongroom_node.sdk.ldap.entries import find_domain_accounts
 from strongroom_node.sdk.ldap.passwords import change_password
+from strongroom_node.sdk.ldap.results import describe_result
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -48,10 +50,10 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
     async def change(connection: Connection) -> None:
         await connection.bind(account, present)
         await engine.system.require_active()  # else the next active node, which may rotate too, would not know it
-        await change_password(connection, config.schema, account, new_password)
+        await change_password(connection, config.schema, dn, new_password)
 
     try:
-        present = await directory.run(lambda connection: bind_search_account(connection, config))
+        present, dn = await directory.run(lambda connection: _bind_and_find_account(connection, config))
         await _store_passwords(engine, config.settings.bindpass, present, new_password)
         try:
             await directory.run(change, is_change=True)
@@ -60,10 +62,24 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
             raise
         await directory.run(lambda connection: connection.bind(account, new_password))
     except DirectoryFailed as error:
+        reason = describe_result(error, new_password) if isinstance(error, DirectoryErrorResult) else error
         raise BadRequest(
-            f"the rotation failed; if the password may have changed, both passwords are stored: {error}"
+            f"the rotation failed; if the password may have changed, both passwords are stored: {reason}"
         ) from None
     await _store_passwords(engine, present, new_password, "")
+
+
+async def _bind_and_find_account(connection: Connection, config: Config) -> tuple[str, str]:
+    """Return the bind account's current password and its DN.
+
+    The password of an interrupted rotation is tried first: Active Directory also accepts the previous one for an hour.
+    """
+    account = config.settings.binddn
+    password = await bind_search_account(connection, config, is_pending_first=True)
+    dns = None if "=" in account else await find_domain_accounts(connection, account)
+    if dns is not None and len(dns) != 1:
+        raise BadRequest(f'the domain has no single entry that binds as "{account}"; set binddn to the account\'s DN')
+    return password, dns[0] if dns else account
 
 
 async def _store_passwords(engine: LDAPEngine, before: str, bindpass: str, next_bindpass: str) -> None:

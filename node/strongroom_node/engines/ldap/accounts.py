@@ -1,6 +1,5 @@
 """Find existing accounts in the directory, and rotate their passwords."""
 
-import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
@@ -9,6 +8,7 @@ from strongroom_node.engines.ldap.engine import ChangeRejected, LDAPSecretsEngin
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Scope, Search
+from strongroom_node.sdk.ldap.entries import NO_ATTRIBUTES, find_domain_accounts, normalize_dn
 from strongroom_node.sdk.ldap.passwords import change_password
 from strongroom_node.sdk.ldap.results import ResultCode
 from strongroom_node.sdk.ldap.settings import ALIASES
@@ -18,18 +18,19 @@ ACCOUNT_NAME_CHARACTERS_MAX: Final = 512
 """Escaped, a name of four-byte characters still fits in a search filter."""
 DN_CHARACTERS_MAX: Final = 4096
 
-NO_ATTRIBUTES: Final = ("1.1",)
-"""Requests only the DNs of search results (RFC 4511, section 4.5.1.8)."""
-
 _ANY_ENTRY: Final = filters.encode("(objectClass=*)")
-_SEPARATOR: Final = re.compile(r" ?([,=+]) ?")
+_ACCESS_ERRORS: Final = frozenset(
+    {
+        ResultCode.STRONGER_AUTH_REQUIRED,
+        ResultCode.REFERRAL,
+        ResultCode.CONFIDENTIALITY_REQUIRED,
+        ResultCode.NO_SUCH_OBJECT,
+        ResultCode.INSUFFICIENT_ACCESS_RIGHTS,
+    }
+)
+"""Results with which a directory rejects any password."""
 
 StorePasswords = Callable[[Passwords, Passwords], Awaitable[None]]
-
-
-def normalize_dn(dn: str) -> str:
-    """Return a DN without the case and the spaces that directories ignore."""
-    return _SEPARATOR.sub(r"\1", " ".join(dn.lower().split()))
 
 
 async def search_entries(engine: LDAPSecretsEngine, base: str, attribute: str = "", value: str = "") -> list[str]:
@@ -50,14 +51,21 @@ async def search_entries(engine: LDAPSecretsEngine, base: str, attribute: str = 
 
 
 async def find_by_bind_name(engine: LDAPSecretsEngine, name: str) -> str:
-    """Return the DN of the account with this DN, user principal name or down-level logon name. Raises BadRequest."""
+    """Return the DN of the account with this DN, or with another name that binds. Raises BadRequest."""
     settings = engine.get_config().settings
     if "=" in name:
         return _require_one(await search_entries(engine, name), f'"{name}"')
+    if settings.upndomain and not set(name).intersection("@\\"):
+        name = f"{name}@{settings.upndomain}"
+    try:
+        dns = await engine.call("search", lambda connection: find_domain_accounts(connection, name))
+    except DirectoryErrorResult as error:
+        raise ChangeRejected(f'search for "{name}"', error) from None
+    if dns is not None:
+        return _require_one(dns, f'that binds as "{name}"')
     if "\\" in name:
         return await _find_by_attribute(engine, "sAMAccountName", name.partition("\\")[2])
-    suffix = f"@{settings.upndomain}" if settings.upndomain and "@" not in name else ""
-    return await _find_by_attribute(engine, "userPrincipalName", name + suffix)
+    return await _find_by_attribute(engine, "userPrincipalName", name)
 
 
 async def find_managed_account(engine: LDAPSecretsEngine, username: str, dn: str = "") -> str:
@@ -91,18 +99,23 @@ class AccountRotation:
     """Implements `sdk.rotation.RotationTarget` for the entry `dn`.
 
     One request sets a password atomically, so its result is reliable. Only the bind account also has to log in
-    afterwards: other accounts may be disabled or locked.
+    afterwards: other accounts may be disabled or locked. An interrupted rotation sends its password again instead of
+    trying a login, because failed logins lock an account.
     """
 
     engine: LDAPSecretsEngine
     dn: str
     store_step: StorePasswords
     is_root: bool = False
+    ends_previous_password: bool = False
+    """Whether to end the hour in which Active Directory accepts the previous password, by an extra change."""
+    is_resumed: bool = False
     was_set: bool = False
     refusal: str = ""
 
     async def run(self, passwords: Passwords) -> None:
         """Rotate the password, or resume a rotation. Raises BadRequest if the directory rejects it."""
+        self.is_resumed = bool(passwords.next)
         try:
             await rotate(passwords, self, self.engine.system.now)
         except RotationRefused:
@@ -118,6 +131,32 @@ class AccountRotation:
 
     async def set_password(self, _username: str, password: str) -> None:
         """Change the password as the bind account."""
+        try:
+            if self.ends_previous_password and self.engine.get_config().schema == "ad":
+                await self._change_password(self.make_password())
+                self.is_resumed = False  # whatever an earlier attempt set has been replaced
+            await self._change_password(password)
+        except ChangeRejected as error:
+            if self.is_resumed and error.result.code in _ACCESS_ERRORS:
+                raise  # the earlier attempt may have set the password, so it stays pending
+            # A password history rejects the password that the earlier attempt has set.
+            if not (self.is_resumed and await self._is_accepted(password)):
+                self.refusal = error.messages[0]
+                raise PasswordRefused from None
+        self.was_set = True
+
+    async def log_in(self, username: str, password: str) -> None:
+        """Verify the bind account's new password."""
+        if not self.was_set:
+            raise PasswordRefused  # set it again
+        if self.is_root and not await self._is_accepted(password):
+            self.refusal = (
+                f"the password of {username} was changed, but the directory rejects a bind with it; "
+                "the old and the new one are both stored until a retry succeeds"
+            )
+            raise PasswordRefused
+
+    async def _change_password(self, password: str) -> None:
         config = self.engine.get_config()
 
         async def change(connection: Connection) -> None:
@@ -129,20 +168,9 @@ class AccountRotation:
         try:
             await self.engine.call("rotate", change, is_change=True)
         except DirectoryErrorResult as error:
-            self.refusal = ChangeRejected(f'set the password of "{self.dn}"', error, password).messages[0]
-            raise PasswordRefused from None
-        self.was_set = True
+            raise ChangeRejected(f'set the password of "{self.dn}"', error, password) from None
 
-    async def log_in(self, username: str, password: str) -> None:
-        """Verify a password that was just set, or that an interrupted rotation may have set."""
-        if self.was_set and not self.is_root:
-            return
+    async def _is_accepted(self, password: str) -> bool:
         config = self.engine.get_config()
         with self.engine.system.connection().asking("login"):
-            is_accepted = await is_bind_accepted(config, config.bind_name if self.is_root else self.dn, password)
-        if not is_accepted:
-            self.refusal = (
-                f"the password of {username} was changed, but the directory rejects a bind with it; "
-                "the old and the new one are both stored until a retry succeeds"
-            )
-            raise PasswordRefused
+            return await is_bind_accepted(config, config.bind_name if self.is_root else self.dn, password)

@@ -1,12 +1,13 @@
 """Configure the connection to the directory."""
 
 import re
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec.structs import replace
 
 from strongroom_node.engines.ldap import root
-from strongroom_node.engines.ldap.accounts import DN_CHARACTERS_MAX, normalize_dn
+from strongroom_node.engines.ldap.accounts import DN_CHARACTERS_MAX
 from strongroom_node.engines.ldap.engine import (
     CONNECT_SECONDS_MAX,
     PASSWORD_CHARACTERS,
@@ -18,6 +19,7 @@ from strongroom_node.engines.ldap.records import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.ldap import settings
+from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
@@ -33,6 +35,15 @@ LENGTH_RANGE: Final = range(8, 257)
 
 _NEW_SERVER: Final = (
     "url has a new server: provide bindpass too, because the stored one is never sent to another server"
+)
+_BOTH_ACCEPTED: Final = (
+    "the directory accepts the provided bindpass and the rotated password, so both are stored; "
+    "the rotated one stays in use until the directory rejects it"
+)
+_ROTATED_PASSWORD_WORKS: Final = (
+    "url has a new server, and the rotated password still works, so bindpass may be the previous one, which Active "
+    "Directory accepts for an hour: set a new password twice in the directory and provide it with url, or delete "
+    "the configuration first if this is another domain"
 )
 
 _ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
@@ -109,20 +120,49 @@ def _update_config(before: Config | None, request: Request, now: float) -> Confi
     if has_new_server and not updated.bindpass:
         raise BadRequest(_NEW_SERVER)
     if has_new_server or (updated.bindpass and updated.bindpass != config.passwords.given.password):
-        return replace(config, passwords=Passwords(given=Account(username=updated.binddn, password=updated.bindpass)))
+        passwords = Passwords(given=Account(username=updated.binddn, password=updated.bindpass))
+        return replace(config, passwords=passwords, fallback_password="")
     return config
 
 
-async def _is_outdated_password(before: Config, config: Config) -> bool:
-    """Return whether a write would replace a rotated password with one that does not work, as Terraform's would."""
+async def _protect_rotated_password(before: Config, config: Config) -> tuple[Config, str]:
+    """Return the configuration to store and a warning, for a write that may repeat an old `bindpass` as Terraform does.
+
+    Raises BadRequest if the rotated password would be lost, and SystemUnreachable.
+    """
     was_rotated = before.passwords.changed_at or before.passwords.next
+    if not was_rotated or config.passwords == before.passwords:
+        return config, ""
     is_same_account = normalize_dn(before.bind_name) == normalize_dn(config.bind_name)
-    if not (was_rotated and is_same_account) or config.passwords == before.passwords:
-        return False
-    try:
-        return not await is_bind_accepted(config, config.bind_name, config.passwords.given.password)
-    except SystemUnreachable as error:
-        raise Unavailable(f"bindpass must be verified before it replaces a rotated password: {error}") from None
+    if not config.servers <= before.servers:
+        if is_same_account:
+            await _check_password_for_new_server(before, config)
+        return config, ""
+    written_password = config.passwords.given.password
+    if is_same_account:
+        unchanged = replace(config, passwords=before.passwords, fallback_password=before.fallback_password)
+        if not await is_bind_accepted(config, config.bind_name, written_password):
+            return unchanged, "the directory rejects the provided bindpass, so the rotated password stays in use"
+        if await _is_rotated_password_accepted(unchanged):
+            return replace(unchanged, fallback_password=written_password), _BOTH_ACCEPTED
+    # Another `binddn` may be another name of the same account, and a replica may not have the rotated password yet.
+    return replace(config, fallback_password=before.passwords.next or before.passwords.given.password), ""
+
+
+async def _check_password_for_new_server(before: Config, config: Config) -> None:
+    """Raise BadRequest unless the written password can replace the rotated one, which no new server receives."""
+    if not await is_bind_accepted(config, config.bind_name, config.passwords.given.password):
+        raise BadRequest(  # a hostile server would reject it to obtain the rotated one
+            "the directory rejects the provided bindpass, and the rotated one is never sent to another server: "
+            "set a new password in the directory, and provide it with url"
+        )
+    with suppress(SystemUnreachable):  # the former servers may have been shut down
+        if before.schema == "ad" and await _is_rotated_password_accepted(before):
+            raise BadRequest(_ROTATED_PASSWORD_WORKS)
+
+
+async def _is_rotated_password_accepted(config: Config) -> bool:
+    return await is_bind_accepted(config, config.bind_name, config.passwords.given.password, config.passwords.next)
 
 
 async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:
@@ -131,14 +171,11 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     async with root.SCHEDULER.get_lock(engine, root.TASK_NAME):
         before = CONFIG.get(engine.view)
         config, warning = _update_config(before, request, now), ""
-        if before is not None and await _is_outdated_password(before, config):
-            if not config.servers <= before.servers:  # a hostile server would reject it to obtain the rotated one
-                raise BadRequest(
-                    "the directory rejects the provided bindpass, and the rotated one is never sent to another server: "
-                    "set a new password in the directory, and provide it with url"
-                )
-            config = config.with_rotation_step(before.passwords)
-            warning = "the directory rejects the provided bindpass, so the rotated password stays in use"
+        if before is not None:
+            try:
+                config, warning = await _protect_rotated_password(before, config)
+            except SystemUnreachable as error:
+                raise Unavailable(f"bindpass must be verified before it replaces a rotated password: {error}") from None
         with engine.view.transaction() as tx:
             if CONFIG.get(tx) != before:
                 raise Unavailable("the configuration was modified concurrently")

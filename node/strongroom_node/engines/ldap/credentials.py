@@ -1,27 +1,19 @@
 """Dynamic accounts, which exist for the duration of their leases."""
 
-from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from strongroom_node.engines.ldap.accounts import NO_ATTRIBUTES, normalize_dn, search_entries
+from strongroom_node.engines.ldap.accounts import search_entries
 from strongroom_node.engines.ldap.engine import RESPONSE_SECONDS_MAX, ChangeRejected, LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import ROLES
+from strongroom_node.engines.ldap.revocation import apply_record, list_tracked_dns, read_entry_ids, undo_creation
 from strongroom_node.engines.ldap.templates import build_values, generate_username, plan_account
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList, Text
 from strongroom_node.sdk.intents import Creation
-from strongroom_node.sdk.ldap import filters
-from strongroom_node.sdk.ldap.connection import (
-    Connection,
-    DirectoryErrorResult,
-    Modification,
-    ModifyOperation,
-    Scope,
-    Search,
-)
-from strongroom_node.sdk.ldap.ldif import AddRecord, ChangeRecord, DeleteRecord, ModifyRecord, parse_ldif
+from strongroom_node.sdk.ldap.entries import EntryID, normalize_dn
+from strongroom_node.sdk.ldap.ldif import AddRecord, ChangeRecord, parse_ldif
 from strongroom_node.sdk.ldap.results import ResultCode
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -33,16 +25,6 @@ IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_SECONDS_MAX + 5.0
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before revocation runs a second time, because a directory cannot time out a request that a node sends late."""
-
-_VERBS: Final = {AddRecord: "add", ModifyRecord: "modify", DeleteRecord: "delete"}
-_ALREADY_IN_EFFECT: Final = frozenset(
-    {
-        ResultCode.NO_SUCH_OBJECT,
-        ResultCode.NO_SUCH_ATTRIBUTE,
-        ResultCode.ATTRIBUTE_OR_VALUE_EXISTS,
-        ResultCode.ENTRY_ALREADY_EXISTS,
-    }
-)
 
 
 async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Response | None:
@@ -65,111 +47,39 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
         if await search_entries(engine, dn):  # revoking an interrupted creation would delete it
             raise BadRequest(f'the directory already has "{dn}"; username_template needs (random 10) or (uuid)')
     reservation = Reservation(intent.lease_id, list(dict.fromkeys(map(normalize_dn, entries))))
+    tracked_dns = list_tracked_dns([*plan.deletion.records, *plan.rollback.records])
+    ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) not in reservation.names])
     # An interrupted creation may be partial or complete. The lease holds rendered LDIF, so it outlives its role.
-    secret.internal = {"name": name, "ldif": [plan.rollback.text, plan.deletion.text], **reservation.encode()}
-    undo = partial(_undo, engine, plan.rollback.records or plan.deletion.records, reservation, password)
+    secret.internal = {
+        "name": name,
+        "ldif": [plan.rollback.text, plan.deletion.text],
+        "ids": ids,
+        **reservation.encode(),
+    }
+    undo = partial(undo_creation, engine, plan.rollback.records or plan.deletion.records, reservation, ids, password)
     on_begin = partial(reservation.acquire, engine)
     async with Creation(intent, undo=undo, on_begin=on_begin, on_drop=reservation.release) as creation:
         for record in plan.creation.records:
             await creation.send(partial(_create, engine, record, reservation, password))
-    secret.internal["ldif"] = [plan.deletion.text]
+        new_ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) in reservation.names])
+    secret.internal.update(ldif=[plan.deletion.text], ids=ids | new_ids)
     dns = [record.dn for record in plan.creation.records]
     return await intent.settle({"username": username, "password": password, "distinguished_names": dns})
 
 
 async def _create(engine: LDAPSecretsEngine, record: ChangeRecord, reservation: Reservation, password: str) -> None:
     try:
-        await _apply(engine, "make", record, password)
+        await apply_record(engine, "make", record, password)
     except ChangeRejected as error:
         if isinstance(record, AddRecord) and error.result.code == ResultCode.ENTRY_ALREADY_EXISTS:
             await reservation.give_up(engine, normalize_dn(record.dn))
         raise
 
 
-async def _apply(engine: LDAPSecretsEngine, operation: str, record: ChangeRecord, password: str) -> None:
-    """Send one record to the directory. Raises ChangeRejected."""
-
-    async def send(connection: Connection) -> None:
-        if isinstance(record, AddRecord):
-            await connection.add(record.dn, record.attributes)
-        elif isinstance(record, ModifyRecord):
-            await connection.modify(record.dn, record.modifications)
-        else:
-            await connection.delete(record.dn)
-
-    try:
-        await engine.call(operation, send, is_change=operation == "make")
-    except DirectoryErrorResult as error:
-        raise ChangeRejected(f'{_VERBS[type(record)]} "{record.dn}"', error, password) from None
-
-
-async def _undo(
-    engine: LDAPSecretsEngine, records: Sequence[ChangeRecord], reservation: Reservation, password: str = ""
-) -> None:
-    """Apply every record of a deletion or rollback, even after a rejection. Raises BadRequest with all rejections."""
-    foreign = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
-    errors: list[str] = []
-    for record in records:
-        if foreign.isdisjoint(_list_mentioned_dns(record)):
-            try:
-                await _apply_idempotently(engine, record, password)
-            except ChangeRejected as error:
-                errors += error.messages
-    if errors:
-        raise BadRequest("; ".join(errors))
-
-
-def _list_mentioned_dns(record: ChangeRecord) -> list[str]:
-    """Return a record's DN and its modified values, which may be the DNs of group members."""
-    modifications = record.modifications if isinstance(record, ModifyRecord) else ()
-    values = (value.decode(errors="replace") for each in modifications for value in each.values)
-    return [normalize_dn(text) for text in (record.dn, *values)]
-
-
-async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, password: str) -> None:
-    """Apply a record, ignoring the parts that are already in effect."""
-    try:
-        await _apply(engine, "remove", record, password)
-    except ChangeRejected as error:
-        code = error.result.code
-        # Active Directory is "unwilling" to remove a member that is not in the group.
-        is_unwilling = code == ResultCode.UNWILLING_TO_PERFORM
-        if code not in _ALREADY_IN_EFFECT and not is_unwilling:
-            raise
-        parts = _split_modifications(record.modifications) if isinstance(record, ModifyRecord) else []
-        if len(parts) > 1:  # one value that is already gone fails the whole request, and the others would stay
-            for part in parts:
-                await _apply_idempotently(engine, ModifyRecord(record.dn, (part,)), password)
-        elif is_unwilling and not (parts and await _is_value_deleted(engine, record.dn, parts[0])):
-            raise
-
-
-async def _is_value_deleted(engine: LDAPSecretsEngine, dn: str, modification: Modification) -> bool:
-    """Return whether a modification deletes a value that a search shows the entry not to have."""
-    if modification.operation is not ModifyOperation.DELETE or not modification.values:
-        return False
-    value = filters.escape(modification.values[0].decode(errors="replace"))
-    try:
-        search = Search(dn, filters.encode(f"(!({modification.attribute}={value}))"), NO_ATTRIBUTES, Scope.BASE)
-        return bool(await engine.call("search", lambda connection: connection.search(search)))
-    except (filters.FilterInvalid, DirectoryErrorResult):
-        return False
-
-
-def _split_modifications(modifications: Sequence[Modification]) -> list[Modification]:
-    """Return equivalent modifications that each add or delete at most one value."""
-    parts: list[Modification] = []
-    for each in modifications:
-        if each.values and each.operation in {ModifyOperation.ADD, ModifyOperation.DELETE}:
-            parts += [Modification(each.operation, each.attribute, (value,)) for value in each.values]
-        else:
-            parts.append(each)
-    return parts
-
-
 async def _revoke_lease(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     records = [record for text in request.secret_data["ldif"] for record in parse_ldif(text)]
-    await _undo(engine, records, Reservation.decode(request.secret_data))
+    ids = {dn: EntryID(*entry_id) for dn, entry_id in request.secret_data.get("ids", {}).items()}
+    await undo_creation(engine, records, Reservation.decode(request.secret_data), ids)
     return None
 
 

@@ -102,13 +102,22 @@ class LDAPSecretsEngine(Engine):
     async def _bind_as_root(self, connection: Connection, opened_with: Config) -> None:
         config = self._get_config_for_servers(opened_with)
         try:
-            await _bind(connection, config.bind_name, (config.passwords.given.password, config.passwords.next))
+            password = await _bind(connection, config.bind_name, config.bind_passwords)
         except SystemRejected:
             latest = self._get_config_for_servers(opened_with)
             if latest.passwords == config.passwords:
                 raise
-            # A root rotation overtook the bind.
-            await _bind(connection, latest.bind_name, (latest.passwords.given.password, latest.passwords.next))
+            await _bind(connection, latest.bind_name, latest.bind_passwords)  # a root rotation overtook the bind
+            return
+        if password != config.passwords.given.password and not config.passwords.next:
+            await self._prefer_fallback_password(config)
+
+    async def _prefer_fallback_password(self, config: Config) -> None:
+        """Store the new order, so that later binds do not start with a failed login."""
+        with self.view.transaction() as tx:
+            if CONFIG.get(tx) == config:
+                CONFIG.put(tx, "", config, config.with_swapped_passwords())
+        await tx.commit()
 
     def _get_config_for_servers(self, opened_with: Config) -> Config:
         """Return the latest configuration, unless its password could reach a server that it no longer lists."""
@@ -124,11 +133,11 @@ class LDAPSecretsEngine(Engine):
         return self._directory
 
 
-async def is_bind_accepted(config: Config, name: str, password: str) -> bool:
-    """Return whether an account has this password. `config` need not be stored. Raises SystemUnreachable."""
+async def is_bind_accepted(config: Config, name: str, *passwords: str) -> bool:
+    """Return whether one of the passwords binds. `config` need not be stored. Raises SystemUnreachable."""
     directory = Directory(_limit_timeouts(config.settings))
     try:
-        await _run(directory, lambda connection: _bind(connection, name, (password,)), is_change=False)
+        await _run(directory, lambda connection: _bind(connection, name, passwords), is_change=False)
     except SystemRejected:
         return False
     finally:
@@ -158,8 +167,8 @@ async def _run(directory: Directory, work: Callable[[Connection], Awaitable[T]],
         raise SystemUnreachable(reason if "://" in reason else f"{url}: {reason}") from None
 
 
-async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> None:
-    """Bind with the first password that works: during a root rotation, the current or the pending one."""
+async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> str:
+    """Bind with the first password that works, and return that password."""
     reason = ""
     for password in filter(None, passwords):
         try:
@@ -169,5 +178,5 @@ async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> 
                 raise
             reason = describe_result(error, password)
         else:
-            return
+            return password
     raise SystemRejected(f"the directory rejects the bind as {name}: {reason}")

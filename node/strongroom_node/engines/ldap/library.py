@@ -9,7 +9,6 @@ from strongroom_node.engines.ldap.accounts import (
     ACCOUNT_NAME_CHARACTERS_MAX,
     AccountRotation,
     find_managed_account,
-    normalize_dn,
 )
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import (
@@ -23,6 +22,7 @@ from strongroom_node.engines.ldap.records import (
 )
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList
+from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -50,7 +50,7 @@ async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: s
         if check_out_id or account.needs_rotation:
             dn = await find_managed_account(engine, account.passwords.given.username)
             store = partial(SCHEDULER.store_step, engine, key, is_task=is_task)
-            await AccountRotation(engine, dn, store).run(account.passwords)
+            await AccountRotation(engine, dn, store, ends_previous_password=True).run(account.passwords)
 
 
 def _update_set(before: LibrarySet | None, request: Request) -> LibrarySet:

@@ -36,12 +36,26 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rotation_schedule: str = ""
     rotation_window: float = 0.0
     disable_automated_rotation: bool = False
+    fallback_password: str = ""
+    """A second candidate for the bind account's password, after a written one competed with a rotated one.
+
+    Active Directory accepts the previous password for an hour, so a bind does not show which of the two will last.
+    """
+
+    def __repr__(self) -> str:
+        """Omit the passwords."""
+        return f"<Config {self.settings}>"
 
     @property
     def bind_name(self) -> str:
         """Return the name to bind as: `binddn`, with `upndomain` if it is a bare account name."""
         name, domain = self.settings.binddn, self.settings.upndomain
         return f"{name}@{domain}" if domain and not set(name).intersection("=@\\") else name
+
+    @property
+    def bind_passwords(self) -> tuple[str, ...]:
+        """Return the passwords that the bind account may have, in the order in which to try them."""
+        return tuple(filter(None, (self.passwords.given.password, self.passwords.next, self.fallback_password)))
 
     @property
     def servers(self) -> set[tuple[str, int]]:
@@ -57,7 +71,17 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def with_rotation_step(self, passwords: Passwords) -> Self:
         """Return the configuration after one step of a root rotation."""
-        return msgspec.structs.replace(self, passwords=passwords)
+        fallback_password = self.fallback_password if passwords.given == self.passwords.given else ""
+        return msgspec.structs.replace(self, passwords=passwords, fallback_password=fallback_password)
+
+    def with_swapped_passwords(self) -> Self:
+        """Return the configuration that binds with the fallback first.
+
+        The rejected password stays as the fallback: the server that rejected it may not have replicated it yet.
+        """
+        account = msgspec.structs.replace(self.passwords.given, password=self.fallback_password)
+        passwords = msgspec.structs.replace(self.passwords, given=account)
+        return msgspec.structs.replace(self, passwords=passwords, fallback_password=self.passwords.given.password)
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -126,8 +150,8 @@ class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
     @property
     def needs_rotation(self) -> bool:
-        """Return whether the stored password may not work, because a rotation is pending or none has run."""
-        return bool(self.passwords.next or not self.passwords.changed_at)
+        """Return whether the stored password may not work, because a rotation is pending, failed or never ran."""
+        return bool(self.passwords.next or self.passwords.refusals or not self.passwords.changed_at)
 
     @property
     def is_available(self) -> bool:

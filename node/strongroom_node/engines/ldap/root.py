@@ -18,10 +18,9 @@ SCHEDULER: Final = RotationScheduler("rotate-root", CONFIG, noun="configuration"
 
 async def _rotate(engine: LDAPSecretsEngine, name: str, *, is_task: bool = False) -> None:
     async with SCHEDULER.get_lock(engine, name):
-        config = engine.get_config()
-        dn = await find_by_bind_name(engine, config.bind_name)
+        dn = await find_by_bind_name(engine, engine.get_config().bind_name)
         store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
-        await AccountRotation(engine, dn, store, is_root=True).run(config.passwords)
+        await AccountRotation(engine, dn, store, is_root=True).run(engine.get_config().passwords)
 
 
 async def _rotate_now(engine: LDAPSecretsEngine, _request: Request) -> Response | None:

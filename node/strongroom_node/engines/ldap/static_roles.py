@@ -10,12 +10,12 @@ from strongroom_node.engines.ldap.accounts import (
     DN_CHARACTERS_MAX,
     AccountRotation,
     find_managed_account,
-    normalize_dn,
 )
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import STATIC_ROLES, StaticRole, with_folders
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Name, Text, Unsupported
+from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request

@@ -7,10 +7,12 @@ from urllib.parse import urlsplit
 
 import pytest
 from node.engines.ldap.conftest import advance, interrupt
+from support.managed_directory import create_managed_tree, move_entry
 from support.relay import Relay
 from support.scripted_auth import log_in, mount_scripted
 
 from strongroom_node.engines.ldap import credentials, engine
+from strongroom_node.expiration.intents import LeaseIntent
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Modification, ModifyOperation
 
@@ -221,3 +223,86 @@ async def test_roles_may_be_in_folders(node, tree):
     assert (await node.ask("list", "ldap/role/shop")).data["keys"] == ["web"]
     data = (await node.ask("read", "ldap/creds/shop/web")).data
     assert await tree.accepts(data["username"], data["password"])
+
+
+async def revoke(node, response):
+    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+
+
+async def test_revocation_follows_a_moved_account_and_a_renamed_group(node, tree):
+    before, elsewhere = await tree.read_entries(), await create_managed_tree(tree.slapd)
+    response = await node.ask("read", "ldap/creds/app")
+    name = response.data["username"]
+    async with tree.connect() as admin:
+        await move_entry(admin, tree.dn(name), elsewhere.dn("moved"))
+        await move_entry(admin, tree.dn("team"), tree.dn("crew"))
+    await tree.add_account(name)
+    await revoke(node, response)
+    assert not await elsewhere.accepts("moved", response.data["password"])
+    entries = await tree.read_entries()
+    assert entries["crew"].texts("member") == before["team"].texts("member")
+    assert name in entries, "the entry that took over the DN is not the lease's"
+
+
+async def test_revocation_removes_a_member_under_its_new_dn(node, tree):
+    membership = f"dn: {tree.dn('team')}\nchangetype: modify\n%s: member\nmember: {tree.dn('app')}\n"
+    await node.ask("update", "ldap/role/app", creation_ldif=membership % "add", deletion_ldif=membership % "delete")
+    before = await tree.read_entries()
+    response = await node.ask("read", "ldap/creds/app")
+    async with tree.connect() as admin:  # as a directory with referential integrity does it
+        await move_entry(admin, tree.dn("app"), tree.dn("moved"))
+        changes = {ModifyOperation.DELETE: tree.dn("app"), ModifyOperation.ADD: tree.dn("moved")}
+        await admin.modify(tree.dn("team"), [Modification(op, "member", (dn.encode(),)) for op, dn in changes.items()])
+    await revoke(node, response)
+    assert (await tree.read_entries())["team"] == before["team"]
+
+
+async def test_the_rollback_of_an_interrupted_creation_follows_a_renamed_group(node, tree):
+    before = await tree.read_entries()
+    with interrupt("modify", 1, "after"):
+        await node.refusal("read", "ldap/creds/app")
+    async with tree.connect() as admin:
+        await move_entry(admin, tree.dn("team"), tree.dn("crew"))
+    await advance(node, 61)
+    assert (await tree.read_entries())["crew"].texts("member") == before["team"].texts("member")
+
+
+async def test_revocation_fails_and_keeps_the_lease_if_the_account_was_moved_out_of_reach(node, tree):
+    response = await node.ask("read", "ldap/creds/app")
+    outside = f"cn={response.data['username']},ou=dynamic,dc=example,dc=org"
+    async with tree.connect() as admin:
+        await move_entry(admin, tree.dn(response.data["username"]), outside)
+        with pytest.raises(BadRequest, match=f'delete "{outside}".*insufficient access'):
+            await revoke(node, response)
+        assert await list_leases(node)
+        await admin.delete(outside)
+    await revoke(node, response)
+    assert not await list_leases(node)
+
+
+async def test_an_account_that_is_moved_during_its_revocation_is_deleted_by_the_retry(node, tree, monkeypatch):
+    response = await node.ask("read", "ldap/creds/app")
+    delete = Connection.delete
+
+    async def move_and_delete(connection, dn):
+        await move_entry(connection, dn, tree.dn("moved"))
+        await delete(connection, dn)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(Connection, "delete", move_and_delete)
+        with pytest.raises(BadRequest, match="moved during the revocation"):
+            await revoke(node, response)
+    await revoke(node, response)
+    assert "moved" not in await tree.read_entries()
+
+
+async def test_a_lease_of_an_earlier_release_without_entry_ids_is_revoked_by_dn(node, tree, monkeypatch):
+    before, settle = await tree.read_entries(), LeaseIntent.settle
+
+    async def settle_without_ids(intent, data):
+        del intent._secret.internal["ids"]
+        return await settle(intent, data)
+
+    monkeypatch.setattr(LeaseIntent, "settle", settle_without_ids)
+    await revoke(node, await node.ask("read", "ldap/creds/app"))
+    assert await tree.read_entries() == before

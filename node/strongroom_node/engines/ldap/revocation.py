@@ -1,0 +1,193 @@
+"""Apply the deletion or rollback of a dynamic account, to entries that may have been changed, moved or deleted."""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from strongroom_node.engines.ldap.engine import ChangeRejected, LDAPSecretsEngine
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.ldap import filters
+from strongroom_node.sdk.ldap.connection import (
+    Connection,
+    DirectoryErrorResult,
+    Modification,
+    ModifyOperation,
+    Scope,
+    Search,
+)
+from strongroom_node.sdk.ldap.entries import NO_ATTRIBUTES, EntryID, find_moved_entry, normalize_dn, read_entry_id
+from strongroom_node.sdk.ldap.ldif import AddRecord, ChangeRecord, DeleteRecord, ModifyRecord
+from strongroom_node.sdk.ldap.results import ResultCode
+from strongroom_node.sdk.reservations import Reservation
+
+TRACKED_ENTRIES_MAX: Final = 256
+"""Entries whose IDs a lease stores, at one search each: those of two templates' 100 records, and some members."""
+
+_VERBS: Final = {AddRecord: "add", ModifyRecord: "modify", DeleteRecord: "delete"}
+_ALREADY_IN_EFFECT: Final = frozenset(
+    {
+        ResultCode.NO_SUCH_OBJECT,
+        ResultCode.NO_SUCH_ATTRIBUTE,
+        ResultCode.ATTRIBUTE_OR_VALUE_EXISTS,
+        ResultCode.ENTRY_ALREADY_EXISTS,
+    }
+)
+_DN_START: Final = re.compile(r"[A-Za-z]+ ?=[^,]+,")
+
+EntryIDs = Mapping[str, EntryID]
+"""The IDs of entries, by the normalized DNs that they had when the account was created."""
+
+
+async def apply_record(engine: LDAPSecretsEngine, operation: str, record: ChangeRecord, password: str) -> None:
+    """Send one record to the directory. Raises ChangeRejected."""
+
+    async def send(connection: Connection) -> None:
+        if isinstance(record, AddRecord):
+            await connection.add(record.dn, record.attributes)
+        elif isinstance(record, ModifyRecord):
+            await connection.modify(record.dn, record.modifications)
+        else:
+            await connection.delete(record.dn)
+
+    try:
+        await engine.call(operation, send, is_change=operation == "make")
+    except DirectoryErrorResult as error:
+        raise ChangeRejected(f'{_VERBS[type(record)]} "{record.dn}"', error, password) from None
+
+
+def list_tracked_dns(records: Sequence[ChangeRecord]) -> list[str]:
+    """Return the DNs of the entries that these records change or delete, then those of the members that they remove."""
+    dns = [record.dn for record in records if not isinstance(record, AddRecord)]
+    dns += [value for record in records for value in _list_deleted_values(record) if _DN_START.match(value)]
+    return list({normalize_dn(dn): dn for dn in dns}.values())[:TRACKED_ENTRIES_MAX]
+
+
+async def read_entry_ids(engine: LDAPSecretsEngine, dns: Sequence[str]) -> dict[str, EntryID]:
+    """Return the IDs of those entries that exist and show one. Raises ChangeRejected."""
+
+    async def read(connection: Connection) -> dict[str, EntryID]:
+        return {normalize_dn(dn): entry_id for dn in dns if (entry_id := await read_entry_id(connection, dn))}
+
+    try:
+        return await engine.call("search", read) if dns else {}
+    except DirectoryErrorResult as error:
+        raise ChangeRejected("read the ID of an entry", error) from None
+
+
+async def undo_creation(
+    engine: LDAPSecretsEngine,
+    records: Sequence[ChangeRecord],
+    reservation: Reservation,
+    ids: EntryIDs,
+    password: str = "",
+) -> None:
+    """Apply every record of a deletion or rollback, even after a rejection. Raises BadRequest with all rejections."""
+    foreign = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
+    errors: list[str] = []
+    for record in records:
+        if foreign.isdisjoint(_list_mentioned_dns(record)):
+            try:
+                await _apply_at_current_dns(engine, record, ids, password)
+            except BadRequest as error:
+                errors += error.messages
+    if errors:
+        raise BadRequest("; ".join(errors))
+
+
+async def _apply_at_current_dns(engine: LDAPSecretsEngine, record: ChangeRecord, ids: EntryIDs, password: str) -> None:
+    if isinstance(record, AddRecord):
+        await _apply_idempotently(engine, record, password)
+        return
+    dns = [record.dn, *_list_deleted_values(record)]
+    moves = await _find_moves(engine, dns, ids)
+    is_applied = await _apply_idempotently(engine, _follow_moves(record, moves), password)
+    if not is_applied and not (await _find_moves(engine, dns, ids)).items() <= moves.items():
+        raise BadRequest(f'"{record.dn}" or one of its members was moved during the revocation')
+
+
+async def _find_moves(engine: LDAPSecretsEngine, dns: Iterable[str], ids: EntryIDs) -> dict[str, str]:
+    """Return the new DNs of those entries that were moved or renamed, by their old DNs. Raises ChangeRejected."""
+    tracked = {dn: ids[normalize_dn(dn)] for dn in dns if normalize_dn(dn) in ids}
+
+    async def find(connection: Connection) -> dict[str, str]:
+        return {dn: new_dn for dn in tracked if (new_dn := await find_moved_entry(connection, dn, tracked[dn]))}
+
+    try:
+        return await engine.call("search", find) if tracked else {}
+    except DirectoryErrorResult as error:
+        raise ChangeRejected(f'search for the current DN of "{next(iter(tracked))}"', error) from None
+
+
+def _follow_moves(record: ModifyRecord | DeleteRecord, moves: Mapping[str, str]) -> ChangeRecord:
+    """Return the record for the entries' new DNs.
+
+    A moved member is deleted under both DNs: Active Directory updates the value, and plain OpenLDAP does not.
+    """
+    dn = moves.get(record.dn, record.dn)
+    if isinstance(record, DeleteRecord):
+        return DeleteRecord(dn)
+    new_values = {old.encode(): new.encode() for old, new in moves.items()}
+    modifications = (
+        replace(each, values=(*each.values, *(new_values[value] for value in each.values if value in new_values)))
+        if each.operation is ModifyOperation.DELETE
+        else each
+        for each in record.modifications
+    )
+    return ModifyRecord(dn, tuple(modifications))
+
+
+def _list_deleted_values(record: ChangeRecord) -> list[str]:
+    modifications = record.modifications if isinstance(record, ModifyRecord) else ()
+    deletions = (each for each in modifications if each.operation is ModifyOperation.DELETE)
+    return [value.decode(errors="replace") for each in deletions for value in each.values]
+
+
+def _list_mentioned_dns(record: ChangeRecord) -> list[str]:
+    """Return a record's DN and its modified values, which may be the DNs of group members."""
+    modifications = record.modifications if isinstance(record, ModifyRecord) else ()
+    values = (value.decode(errors="replace") for each in modifications for value in each.values)
+    return [normalize_dn(text) for text in (record.dn, *values)]
+
+
+async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, password: str) -> bool:
+    """Apply a record, ignoring the parts that are already in effect. Return False if there were such parts."""
+    try:
+        await apply_record(engine, "remove", record, password)
+    except ChangeRejected as error:
+        code = error.result.code
+        # Active Directory is "unwilling" to remove a member that is not in the group.
+        is_unwilling = code == ResultCode.UNWILLING_TO_PERFORM
+        if code not in _ALREADY_IN_EFFECT and not is_unwilling:
+            raise
+        parts = _split_modifications(record.modifications) if isinstance(record, ModifyRecord) else []
+        if len(parts) > 1:  # one value that is already gone fails the whole request, and the others would stay
+            for part in parts:
+                await _apply_idempotently(engine, ModifyRecord(record.dn, (part,)), password)
+        elif is_unwilling and not (parts and await _is_value_deleted(engine, record.dn, parts[0])):
+            raise
+        return False
+    return True
+
+
+async def _is_value_deleted(engine: LDAPSecretsEngine, dn: str, modification: Modification) -> bool:
+    """Return whether a modification deletes a value that a search shows the entry not to have."""
+    if modification.operation is not ModifyOperation.DELETE or not modification.values:
+        return False
+    value = filters.escape(modification.values[0].decode(errors="replace"))
+    try:
+        search = Search(dn, filters.encode(f"(!({modification.attribute}={value}))"), NO_ATTRIBUTES, Scope.BASE)
+        return bool(await engine.call("search", lambda connection: connection.search(search)))
+    except (filters.FilterInvalid, DirectoryErrorResult):
+        return False
+
+
+def _split_modifications(modifications: Sequence[Modification]) -> list[Modification]:
+    """Return equivalent modifications that each add or delete at most one value."""
+    parts: list[Modification] = []
+    for each in modifications:
+        if each.values and each.operation in {ModifyOperation.ADD, ModifyOperation.DELETE}:
+            parts += [Modification(each.operation, each.attribute, (value,)) for value in each.values]
+        else:
+            parts.append(each)
+    return parts
