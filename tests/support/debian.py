@@ -29,8 +29,9 @@ PROGRAMS = {
     "promtool": ("prometheus", "usr/bin/promtool"),
     "patroni": ("patroni", "usr/bin/patroni"),
     "docker-compose": ("docker-compose", "usr/bin/docker-compose"),
+    "samba": ("samba samba-ad-provision samba-dsdb-modules samba-vfs-modules winbind", "usr/sbin/samba"),
 }
-"""By the name of the fixture: the package that brings the program, and where."""
+"""By the name of the fixture: the packages that bring the program, separated by spaces, and its path."""
 
 
 class Package:
@@ -117,7 +118,8 @@ def _own_lists() -> list[str]:
 
 def _missing(ends: float, name: str, options: list[str]) -> list[str]:
     """The package and what it needs of those that are not installed."""
-    plan = _run(ends, CACHE, "apt-get", *options, "--simulate", "--no-install-recommends", "install", PROGRAMS[name][0])
+    packages = PROGRAMS[name][0].split()
+    plan = _run(ends, CACHE, "apt-get", *options, "--simulate", "--no-install-recommends", "install", *packages)
     return [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
 
 
