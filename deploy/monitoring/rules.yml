@@ -31,6 +31,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "p99 request latency is {{ $value | humanize }} ms on {{ $labels.instance }}", runbook: runbooks/StrongroomSlow.md}
+      - alert: StrongroomStalls
+        expr: increase(vault_runtime_loop_stall_sum[10m]) / 1000 > 3
+        labels: {severity: warning}
+        annotations: {summary: "the event loop of {{ $labels.instance }} was blocked for {{ $value | humanize }} s within ten minutes", runbook: runbooks/StrongroomStalls.md}
       - alert: StrongroomDiskFull
         expr: vault_raft_disk_full == 1
         labels: {severity: critical}

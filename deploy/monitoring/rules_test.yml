@@ -59,6 +59,16 @@ tests:
             exp_annotations: {summary: "p99 request latency is 1.5k ms on one:8200", runbook: runbooks/StrongroomSlow.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_runtime_loop_stall_sum{job="strongroom", instance="one:8200"}', values: '0+500x30'}
+      - {series: 'vault_runtime_loop_stall_sum{job="strongroom", instance="two:8200"}', values: '0+200x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: StrongroomStalls
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
+            exp_annotations: {summary: "the event loop of one:8200 was blocked for 5 s within ten minutes", runbook: runbooks/StrongroomStalls.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_raft_disk_full{job="strongroom", instance="one:8200"}', values: '0 0 1x30'}
     alert_rule_test:
       - eval_time: 5m

@@ -68,7 +68,7 @@ class Prometheus:
     @property
     def alerts(self):
         """But those that come of the test itself: a busy machine, and one restart after the other."""
-        return self.firing - {"StrongroomSlow", "StrongroomElections"}
+        return self.firing - {"StrongroomSlow", "StrongroomStalls", "StrongroomElections"}
 
     def has(self, expression):
         return bool(self.ask("query", query=expression)["result"])

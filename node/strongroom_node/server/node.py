@@ -54,6 +54,7 @@ from strongroom_node.telemetry.monitor import LogStream
 from strongroom_node.telemetry.runtime import RuntimeMetrics
 from strongroom_node.telemetry.series import WatchedCounter
 from strongroom_node.telemetry.usage import UsageCollector, collect_cheap_readings
+from strongroom_node.telemetry.watchdog import STALL_METRIC, StallWatchdog
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.pool import WorkerPool
 from strongroom_node.workers.shared_memory import NodeSharedMemory
@@ -175,6 +176,7 @@ class ServerNode:
         if self.workers is not None:
             self.workers.may_begin.set()
         await self.core.auto_unseal()
+        self._background.start("watchdog", StallWatchdog(self.metrics.summary(STALL_METRIC).observe).run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._renewal.run, lambda: self.config.listeners))
         if self.is_locked and self.folder is not None:

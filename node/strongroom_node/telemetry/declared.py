@@ -207,6 +207,9 @@ DECLARED: Final = (
         "route.{operation}.{mount}", "summary", "Milliseconds to handle a request, by operation and mount"
     ),
     MetricDeclaration("runtime.alloc_bytes", "gauge", "Resident memory of all processes of the node"),
+    MetricDeclaration(
+        "runtime.loop.stall", "summary", "Milliseconds of each event loop stall over 100 ms, in any process"
+    ),
     MetricDeclaration("runtime.num_goroutines", "gauge", "Event loop tasks and threads"),
     MetricDeclaration("runtime.sys_bytes", "gauge", "Address space of all processes of the node"),
     MetricDeclaration("runtime.total_gc_pause_ns", "gauge", "Nanoseconds spent in garbage collection"),

@@ -20,6 +20,7 @@ from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.errors import RedirectToActive, RequestError
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log import LEVELS, ServerLog
+from strongroom_node.telemetry.watchdog import STALL_METRIC
 from strongroom_node.workers.messages import (
     LOG_MESSAGE,
     LOST,
@@ -150,5 +151,7 @@ class WorkerHandlers:
         for mount, operation, is_login, durations in report.handled:
             for seconds in durations:
                 self._core.parts.metrics.request(seconds, mount, operation, is_login)
+        for milliseconds in report.stalls:
+            self._core.parts.metrics.summary(STALL_METRIC).observe(milliseconds)
         await self._core.usage.accept_worker_counters(report.usage)
         return _DONE

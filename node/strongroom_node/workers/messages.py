@@ -100,6 +100,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
     in_flight: dict[str, dict[str, Any]]
     usage: list[tuple[str, bytes]] = []
     """Encoded usage counters, with their namespace IDs."""
+    stalls: list[float] = []
+    """The milliseconds of each stall of the worker's event loop."""
 
 
 def serialize_core_config(config: CoreConfig) -> CoreConfig:

@@ -84,6 +84,7 @@ class WorkerMetrics(Metrics):
         """Start with no recorded requests."""
         super().__init__()
         self._handled: dict[tuple[str, str, bool], list[float]] = {}
+        self._stalls: list[float] = []
 
     def record_handled(self, request: Request, response: Response | None, seconds: float) -> None:
         """Record a request, unless it was forwarded and the core process has already counted it."""
@@ -94,10 +95,15 @@ class WorkerMetrics(Metrics):
         """Record a request's duration for the next report."""
         self._handled.setdefault((mount_path, operation, is_login), []).append(seconds)
 
+    def record_stall(self, milliseconds: float) -> None:
+        """Record a stall of the event loop for the next report."""
+        self._stalls.append(milliseconds)
+
     def report(self, in_flight: dict[str, Any]) -> WorkerReport:
         """Return and reset the metrics collected since the last report."""
         handled, self._handled = self._handled, {}
-        return WorkerReport([(*key, durations) for key, durations in handled.items()], in_flight)
+        stalls, self._stalls = self._stalls, []
+        return WorkerReport([(*key, durations) for key, durations in handled.items()], in_flight, stalls=stalls)
 
 
 class WorkerPipeline(NamedTuple):

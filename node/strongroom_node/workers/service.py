@@ -19,6 +19,7 @@ from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.server import hardening, tuning
+from strongroom_node.telemetry.watchdog import StallWatchdog
 from strongroom_node.workers.channel import Channel
 from strongroom_node.workers.log import ForwardedLog
 from strongroom_node.workers.messages import (
@@ -115,6 +116,7 @@ class WorkerService:
         return True
 
     async def _serve(self) -> None:
+        self._background.start("watchdog", StallWatchdog(self._tally.record_stall).run)
         self._background.start("look", self._poll_store)
         self._background.start("report", self._report_periodically)
         tuning.tune_interpreter()

@@ -190,6 +190,22 @@ def test_metrics_are_the_node_s(node: KVNode, make_pair: MakePair, nodes: KVClus
     assert (handled("read"), handled("create")) == (10, 1)
 
 
+def test_stall_of_a_worker_or_the_core_process_is_logged_and_counted(node: KVNode, nodes: KVCluster) -> None:
+    def read_stalled_milliseconds() -> float:
+        text = node.ask("GET", "sys/metrics?format=prometheus").raw.decode()
+        return float(re.findall(r"^vault_runtime_loop_stall_sum (\S+)", text, re.MULTILINE)[0])
+
+    worker = workers(node)[0]
+    for pid, ending in ((worker, f"worker={worker}"), (node.process.pid, "")):
+        expected = read_stalled_milliseconds() + 300
+        os.kill(pid, signal.SIGSTOP)
+        threading.Event().wait(0.3)
+        os.kill(pid, signal.SIGCONT)
+        nodes.eventually(lambda: read_stalled_milliseconds() >= expected, "the stall is counted")
+        line = re.compile(f"event loop stalled.*{ending}$", re.MULTILINE)
+        nodes.eventually(lambda: line.search(node.log), "the stall is logged")
+
+
 def test_what_they_answer_is_in_the_node_s_audit_log(node: KVNode, make_pair: MakePair, nodes: KVCluster) -> None:
     file = nodes.folder / "audit" / "log"
     pair = make_pair(nodes.token)

@@ -1,0 +1,173 @@
+"""Detects stalls of the event loop, and logs what the loop was doing.
+
+A timer on the loop records a heartbeat, and a thread samples the loop's stack when the heartbeat is late. Requests take
+no part in this, so they cost nothing more.
+"""
+
+import asyncio
+import gc
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import PurePath
+from types import FrameType
+from typing import Any, Final
+
+import structlog
+
+from strongroom_node.sdk.request import Request
+
+STALL_METRIC: Final = "runtime.loop.stall"
+
+STALL_SECONDS: Final = 0.1
+"""A longer gap between two heartbeats is a stall."""
+
+HEARTBEAT_INTERVAL_SECONDS: Final = 0.025
+"""A stall's reported duration is at most this much too long."""
+
+STUCK_SECONDS: Final = 5.0
+"""After this time the thread logs a stall that is still in progress, because it may never end."""
+
+LINES_PER_WINDOW_MAX: Final = 10
+WINDOW_SECONDS: Final = 60.0
+"""Limits the log of an overloaded machine, which stalls several times a second."""
+
+_FIRST_SAMPLE_SECONDS: Final = 0.07
+"""Earlier than `STALL_SECONDS`, because the thread has to wait for the GIL."""
+
+_FRAMES_MAX: Final = 20
+
+_log = structlog.get_logger("server.watchdog")
+
+
+@dataclass(slots=True)
+class LogLimit:
+    """Admits `LINES_PER_WINDOW_MAX` stalls per window, and then only one that is twice as long as any before it."""
+
+    window_start: float = -WINDOW_SECONDS
+    lines: int = 0
+    longest_seconds: float = 0.0
+    omitted: int = 0
+
+    def admit(self, now: float, seconds: float) -> int | None:
+        """Return how many stalls were omitted since the last admitted one, or None to omit this one too."""
+        if now - self.window_start >= WINDOW_SECONDS:
+            self.window_start = now
+            self.lines = 0
+            self.longest_seconds = 0.0
+        if self.lines >= LINES_PER_WINDOW_MAX and seconds < 2 * self.longest_seconds:
+            self.omitted += 1
+            return None
+        self.lines += 1
+        self.longest_seconds = max(self.longest_seconds, seconds)
+        omitted = self.omitted
+        self.omitted = 0
+        return omitted
+
+
+class StallWatchdog:
+    """Watches the running event loop while `run` is awaited. `record_stall` receives each stall's milliseconds."""
+
+    def __init__(self, record_stall: Callable[[float], object]) -> None:
+        self._record_stall = record_stall
+        self._limit = LogLimit()
+        self._heartbeat = 0.0
+        self._sample: tuple[float, dict[str, Any]] = (0.0, {})
+        """The log fields of the latest sample, with the heartbeat that preceded it."""
+
+    async def run(self) -> None:
+        """Record heartbeats and report stalls until cancelled."""
+        stopped = threading.Event()
+        self._heartbeat = time.monotonic()
+        arguments = asyncio.get_running_loop(), threading.get_ident(), stopped
+        threading.Thread(target=self._sample_stalls, args=arguments, name="watchdog", daemon=True).start()
+        try:
+            while True:
+                cpu_start = time.thread_time()
+                await asyncio.sleep(HEARTBEAT_INTERVAL_SECONDS)
+                previous = self._heartbeat
+                self._heartbeat = time.monotonic()
+                if self._heartbeat - previous > STALL_SECONDS:
+                    self._report_stall(previous, time.thread_time() - cpu_start)
+        finally:
+            stopped.set()
+
+    def _report_stall(self, started_at: float, cpu_seconds: float) -> None:
+        seconds = self._heartbeat - started_at
+        self._record_stall(seconds * 1000)
+        omitted = self._limit.admit(self._heartbeat, seconds)
+        if omitted is None:
+            return
+        sampled_after, sample = self._sample
+        fields = {"duration_ms": round(seconds * 1000), "cpu_ms": round(cpu_seconds * 1000)}
+        if omitted:
+            fields["omitted"] = omitted
+        _log.warning("event loop stalled", **fields, **(sample if sampled_after == started_at else {}))
+
+    def _sample_stalls(self, loop: asyncio.AbstractEventLoop, thread_id: int, stopped: threading.Event) -> None:
+        """Sample a stall whenever its duration has doubled, so that the last sample is from its second half."""
+        while not stopped.is_set():
+            heartbeat = self._heartbeat
+            delay = _FIRST_SAMPLE_SECONDS
+            is_logged = False
+            while not stopped.wait(min(heartbeat + delay - time.monotonic(), _FIRST_SAMPLE_SECONDS)):
+                seconds = time.monotonic() - heartbeat
+                if self._heartbeat != heartbeat:
+                    break
+                if seconds < delay:
+                    continue
+                sample = _describe_activity(loop, thread_id)
+                self._sample = heartbeat, sample
+                if seconds >= STUCK_SECONDS and not is_logged:
+                    is_logged = True
+                    _log.error("event loop is stuck", duration_ms=round(seconds * 1000), **sample)
+                delay = 2 * seconds if is_logged else min(2 * seconds, STUCK_SECONDS)
+
+
+def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[str, Any]:
+    """Return log fields for what a loop's thread is doing. They hold no value, and no name from a request's path."""
+    task = asyncio.current_task(loop)
+    frames = list(_walk_stack(thread_id))
+    locations = [f"{PurePath(each.f_code.co_filename).name}:{each.f_lineno} {each.f_code.co_name}" for each in frames]
+    stack = " < ".join(locations[:_FRAMES_MAX])
+    request = _find_request(frames)
+    if request is None:
+        # The rest of a task's name may be that of a secret or a role.
+        return {"stack": stack} if task is None else {"task": task.get_name().partition("/")[0], "stack": stack}
+    mount = "" if request.mount is None else request.mount.path
+    return {
+        "operation": request.operation.value,
+        "route": mount + ("" if request.declaration is None else request.declaration.pattern),
+        "namespace": request.resolved_namespace.id,
+        "namespace_path": request.resolved_namespace.path,
+        "request_id": request.id,
+        "stack": stack,
+    }
+
+
+def _walk_stack(thread_id: int) -> Iterator[FrameType]:
+    """Yield a thread's frames, starting with the innermost."""
+    was_enabled = gc.isenabled()
+    gc.disable()  # in Python 3.11, a collection inside this call can deadlock with a thread that starts or ends
+    try:
+        frame = sys._current_frames().get(thread_id)  # noqa: SLF001 -- documented, despite its name
+    finally:
+        if was_enabled:
+            gc.enable()
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def _find_request(frames: list[FrameType]) -> Request | None:
+    """Return the outermost routed request among the variables named `request`; a handler may create others."""
+    fallback = None
+    for frame in reversed(frames):
+        code = frame.f_code
+        if "request" in code.co_varnames and isinstance(request := frame.f_locals.get("request"), Request):
+            if request.mount is not None:
+                return request
+            fallback = fallback or request
+    return fallback

@@ -1,0 +1,99 @@
+"""The watchdog logs and counts stalls of the event loop, with the route and the stack but without values."""
+
+import asyncio
+import threading
+import time
+
+import pytest
+from structlog.testing import capture_logs
+from support.namespaces import create_namespaces
+from support.node import running_node
+
+from strongroom_node.core.pipeline import Pipeline
+from strongroom_node.telemetry import watchdog
+from strongroom_node.telemetry.watchdog import LINES_PER_WINDOW_MAX, WINDOW_SECONDS, LogLimit, StallWatchdog
+
+
+def block_until(is_over):
+    deadline = time.monotonic() + 20
+    while not is_over():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
+def block_until_sampled(dog):
+    started_at = time.monotonic()
+    block_until(lambda: "block_until" in dog._sample[1].get("stack", "") and time.monotonic() - started_at > 0.1)
+
+
+@pytest.fixture
+async def dog():
+    stalls = []
+    dog = StallWatchdog(stalls.append)
+    dog.stalls = stalls
+    task = asyncio.create_task(dog.run())
+    await asyncio.sleep(0)
+    [thread] = (thread for thread in threading.enumerate() if thread.name == "watchdog")
+    yield dog
+    task.cancel()
+    await asyncio.wait([task])
+    thread.join(20)
+    assert not thread.is_alive()
+
+
+async def wait_for_line(dog, lines, function):
+    heartbeat = dog._heartbeat
+    while dog._heartbeat == heartbeat:
+        await asyncio.sleep(0.01)
+    [line] = (line for line in lines if line["event"] == "event loop stalled" and function in line.get("stack", ""))
+    return line
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_stall_in_a_request_is_logged_with_route_namespace_and_stack(dog, monkeypatch, prefix):
+    async with running_node() as node:
+        [namespace_id] = await create_namespaces(node, "team")
+        await node.ask("update", f"{prefix}sys/mounts/apps", type="kv", options={"version": "2"})
+        await asyncio.sleep(2 * watchdog.HEARTBEAT_INTERVAL_SECONDS)
+        monkeypatch.setattr(Pipeline, "_resolve_create_or_update", lambda *_: block_until_sampled(dog))
+        with capture_logs() as lines:
+            await node.ask("update", f"{prefix}apps/data/hidden-name", data={"key": "hidden-value"})
+            line = await wait_for_line(dog, lines, "block_until")
+    assert (line["operation"], line["route"]) == ("update", "apps/data/{path+}")
+    assert (line["namespace"], line["namespace_path"]) == (namespace_id if prefix else "root", prefix)
+    assert "pipeline.py:" in line["stack"]
+    assert "hidden" not in repr(line)
+    assert line["duration_ms"] in map(round, dog.stalls)
+
+
+@pytest.mark.integration
+async def test_loop_that_is_stuck_is_logged_once_before_it_resumes(dog, monkeypatch):
+    monkeypatch.setattr(watchdog, "STUCK_SECONDS", 0.1)
+
+    async def hang():
+        block_until(lambda: any("block_" in line["stack"] for line in lines))
+        time.sleep(0.15)
+
+    with capture_logs() as lines:
+        await asyncio.create_task(hang(), name="expiry/hidden")
+        await wait_for_line(dog, lines, " hang <")
+    assert [(line["event"], line["task"]) for line in lines if "hang" in line.get("stack", "")] == [
+        ("event loop is stuck", "expiry"),
+        ("event loop stalled", "expiry"),
+    ]
+
+
+async def test_loop_without_a_stall_is_not_reported(dog, monkeypatch):
+    monkeypatch.setattr(watchdog, "STALL_SECONDS", 20.0)
+    heartbeat = dog._heartbeat
+    while dog._heartbeat == heartbeat:
+        await asyncio.sleep(0.01)
+    assert dog.stalls == []
+
+
+def test_log_is_limited_but_admits_a_much_longer_stall():
+    limit = LogLimit()
+    assert [limit.admit(1.0, 0.2) for _ in range(LINES_PER_WINDOW_MAX + 2)] == [0] * LINES_PER_WINDOW_MAX + [None] * 2
+    assert [limit.admit(2.0, seconds) for seconds in (0.39, 0.4, 0.7)] == [None, 3, None]
+    assert [limit.admit(1.0 + WINDOW_SECONDS, 0.2) for _ in range(2)] == [1, 0]
