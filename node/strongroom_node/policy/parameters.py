@@ -68,6 +68,8 @@ def _is_denied(value: Any, pattern: Any, field: Field | None) -> bool:
     """Return whether a value matches or may be equivalent to a denied one, ignoring case and list order."""
     if _is_match(value, pattern):
         return True
+    if value is None and field is not None:
+        value = field.coerce_null()
     parsed = _INVALID if field is None else _parse_value(field, value)
     if field is None or parsed is _INVALID:
         return False

@@ -8,7 +8,7 @@ from support.catalog import list_paths, mount_everything
 from support.differential.areas.null import ACCEPTED, REJECTED, SAMPLES, TYPES_WITHOUT_SAMPLE
 from support.node import running_node
 
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.request import Operation
 
 ROLE = "auth/approle/role/web"
@@ -98,3 +98,15 @@ async def test_patch_with_null_clears_only_that_field(node):
     role = (await node.ask("patch", "pki/roles/web", allowed_domains=None, allow_localhost=None, ttl=None)).data
     assert (list(role["allowed_domains"]), role["allow_localhost"]) == ([], False)
     assert (list(role["ou"]), role["ttl"]) == (["shop"], 60)
+
+
+@pytest.mark.parametrize(
+    "constraint",
+    ['denied_parameters = { "bind_secret_id" = [false] }', 'allowed_parameters = { "bind_secret_id" = [true] }'],
+)
+async def test_null_does_not_bypass_a_parameter_constraint(node, constraint):
+    await node.ask("update", ROLE, token_bound_cidrs="10.0.0.0/8")
+    await node.policy("roles", f'path "{ROLE}" {{\ncapabilities = ["update"]\n{constraint}\n}}')
+    token = await node.token("roles")
+    await node.ask("update", ROLE, token, bind_secret_id=True)
+    assert isinstance(await node.refusal("update", ROLE, token, bind_secret_id=None), PermissionDenied)
