@@ -150,7 +150,12 @@ class PolicyStore:
         records = self._passwords.get_checked(name, _decode_password_policy)
         return None if records is None else records[0]
 
-    async def write_password_policy(self, name: str, text: str) -> None:
+    def read_entropy_source(self, name: str) -> str:
+        """Return the `entropy_source` that was written with a password policy. It has no effect."""
+        record = self._passwords.get(name)
+        return "" if record is None else str(unpack(record).get("entropy_source", ""))
+
+    async def write_password_policy(self, name: str, text: str, entropy_source: str = "") -> None:
         """Create or replace a password policy. Raises BadRequest."""
         if not name:
             raise BadRequest(format_multierror("missing policy name"))
@@ -165,7 +170,7 @@ class PolicyStore:
         except PasswordPolicyInvalid as error:
             raise BadRequest(format_multierror(str(error))) from None
         with self._passwords.transaction() as tx:
-            tx.put(name, pack({"text": text}))
+            tx.put(name, pack({"text": text, "entropy_source": entropy_source}))
         await tx.commit()
 
     async def delete_password_policy(self, name: str) -> None:

@@ -4,13 +4,16 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.sdk.errors import NotFound, format_multierror
-from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Ignored, Text, WrittenName
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Text, WrittenName
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
+
+
+_KERNEL_ONLY = "passwords always come from the kernel's generator."
 
 
 async def list_policies(engine: "SystemEngine", _request: Request) -> Response | None:
@@ -72,12 +75,15 @@ async def read_password_policy(engine: "SystemEngine", request: Request) -> Resp
     text: Any = engine.parts.policies.read_password_policy(request.get("name"))
     if text is None:
         raise NotFound(format_multierror("policy does not exist"))
-    return Response(data={"policy": text})
+    source = engine.parts.policies.read_entropy_source(request.get("name"))
+    return Response(data={"policy": text} | ({"entropy_source": source} if source else {}))
 
 
-async def write_password_policy(engine: "SystemEngine", request: Request) -> None:
+async def write_password_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Validate a password policy, then create or replace it."""
-    await engine.parts.policies.write_password_policy(request.get("name"), request.get("policy", ""))
+    source = request.get("entropy_source", "")
+    await engine.parts.policies.write_password_policy(request.get("name"), request.get("policy", ""), source)
+    return None if source in {"", "platform"} else Response(warnings=[f"entropy_source has no effect: {_KERNEL_ONLY}"])
 
 
 async def delete_password_policy(engine: "SystemEngine", request: Request) -> None:
@@ -132,7 +138,7 @@ PATHS = allow_in_namespaces(
         fields={
             **_NAME,
             "policy": Text("The password policy, in HCL."),
-            "entropy_source": Ignored("passwords always come from the kernel's generator.", default="platform"),
+            "entropy_source": Text(f"Stored, but without effect: {_KERNEL_ONLY}", max_length=64),
         },
         read=read_password_policy,
         update=write_password_policy,
