@@ -1,12 +1,23 @@
 """Constraints on the parameters of a request."""
 
 from collections.abc import Collection, Mapping
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.policy.rules import ParameterValues
 from strongroom_node.sdk.fields import Field, FieldInvalid
 
 Fields = Mapping[str, Field]
+
+COMPARISONS_MAX: Final = 1_000_000
+"""A request is denied if its parameters need more comparisons than this, which take about 0.2 s.
+
+A policy can list 100,000 patterns and a request 10,000 items, and the check cannot yield to the event loop.
+"""
+
+_COMPARISONS_PER_PATTERN: Final = 15
+_CHARACTERS_PER_COMPARISON: Final = 100
+"""Parsing a pattern takes as long as 15 comparisons, and searching 100 characters as long as one."""
 
 _INVALID: Final = object()
 """Sentinel for a value that does not parse as its field's type, so that the request will fail."""
@@ -37,75 +48,73 @@ def find_violation(
     for name in required:
         if name.lower() not in data:
             return Violation("required_parameters", name)
-    if denied and (parameter := _find_denied(data, denied, fields)) is not None:
-        return Violation("denied_parameters", parameter)
-    if allowed and (parameter := _find_not_allowed(data, allowed, fields)) is not None:
-        return Violation("allowed_parameters", parameter)
+    comparisons = 0
+    for constraint, values_by_name in (("denied_parameters", denied), ("allowed_parameters", allowed)):
+        is_denial = constraint == "denied_parameters"
+        for name, value in data.items() if values_by_name else ():
+            patterns = () if is_denial and "*" in denied else values_by_name.get(name.lower())
+            if patterns:
+                parameter = _Parameter(value, fields.get(name), is_null_empty=is_denial)
+                comparisons += len(patterns) * parameter.count_comparisons()
+                if comparisons > COMPARISONS_MAX:
+                    return Violation("comparison_limit", name)
+                is_listed = any(map(parameter.is_denied if is_denial else parameter.is_allowed, patterns))
+            else:
+                is_listed = patterns is not None or "*" in values_by_name
+            if is_listed == is_denial:
+                return Violation(constraint, name)
     return None
 
 
-def _find_denied(data: Mapping[str, Any], denied: ParameterValues, fields: Fields) -> str | None:
-    for name, value in data.items():
-        values = () if "*" in denied else denied.get(name.lower())
-        if values is not None and (not values or any(_is_denied(value, one, fields.get(name)) for one in values)):
-            return name
-    return None
+class _Parameter:
+    """A value of a request, parsed once for the comparison with any number of a policy's values."""
 
+    __slots__ = ("_field", "_parsed", "_texts", "_value")
 
-def _find_not_allowed(data: Mapping[str, Any], allowed: ParameterValues, fields: Fields) -> str | None:
-    allows_others = "*" in allowed
-    for name, value in data.items():
-        values = allowed.get(name.lower())
-        if values is None:
-            if not allows_others:
-                return name
-        elif values and not any(_is_allowed(value, one, fields.get(name)) for one in values):
-            return name
-    return None
+    def __init__(self, value: Any, field: Field | None, *, is_null_empty: bool) -> None:
+        self._value = value
+        self._field = field
+        self._parsed: Any = _INVALID
+        if field is not None:
+            self._parsed = _parse_value(field, field.coerce_null() if value is None and is_null_empty else value)
+        if isinstance(self._parsed, list):
+            self._texts = sorted(map(_fold_case, self._parsed))
+        else:
+            self._texts = (
+                [] if self._parsed is _INVALID or isinstance(self._parsed, dict) else [_fold_case(self._parsed)]
+            )
 
+    def count_comparisons(self) -> int:
+        """Estimate the work of comparing the value with one pattern, in comparisons of short strings."""
+        characters = sum(map(len, self._texts)) + (len(self._value) if isinstance(self._value, str) else 0)
+        return _COMPARISONS_PER_PATTERN + len(self._texts) + characters // _CHARACTERS_PER_COMPARISON
 
-def _is_denied(value: Any, pattern: Any, field: Field | None) -> bool:
-    """Return whether a value matches or may be equivalent to a denied one, ignoring case and list order."""
-    if _is_match(value, pattern):
-        return True
-    if value is None and field is not None:
-        value = field.coerce_null()
-    parsed = _INVALID if field is None else _parse_value(field, value)
-    if field is None or parsed is _INVALID:
-        return False
-    parsed_pattern = _parse_value(field, pattern)
-    if isinstance(parsed, list):
-        texts = [_fold_case(item) for item in parsed]
-        if isinstance(pattern, str) and any(_is_glob_match(_fold_case(pattern), text) for text in texts):
+    def is_denied(self, pattern: Any) -> bool:
+        """Return whether the value matches or may be equivalent to a denied one, ignoring case and list order."""
+        if _is_match(self._value, pattern):
             return True
-        return (
-            isinstance(parsed_pattern, list)
-            and bool(texts)
-            and sorted(texts) == sorted(map(_fold_case, parsed_pattern))
-        )
-    if (
-        isinstance(pattern, str)
-        and not isinstance(parsed, dict)
-        and _is_glob_match(_fold_case(pattern), _fold_case(parsed))
-    ):
-        return True
-    return _is_match(parsed, parsed_pattern)
+        if self._field is None or self._parsed is _INVALID:
+            return False
+        if isinstance(pattern, str) and any(map(partial(_is_glob_match, _fold_case(pattern)), self._texts)):
+            return True
+        parsed_pattern = _parse_value(self._field, pattern)
+        if not isinstance(self._parsed, list):
+            return _is_match(self._parsed, parsed_pattern)
+        is_list = isinstance(parsed_pattern, list) and bool(self._texts)
+        return is_list and self._texts == sorted(map(_fold_case, parsed_pattern))
 
+    def is_allowed(self, pattern: Any) -> bool:
+        """Return whether the value strictly matches an allowed one.
 
-def _is_allowed(value: Any, pattern: Any, field: Field | None) -> bool:
-    """Return whether a value strictly matches an allowed one.
-
-    Every item of a list must match: `dev*` allows `dev-a,dev-b` but not `dev-a,root`, although that would match as a
-    single string.
-    """
-    if field is None:
-        return _is_match(value, pattern)
-    parsed = _parse_value(field, value)
-    if parsed is not _INVALID and _is_match(parsed, _parse_value(field, pattern)):
-        return True
-    if isinstance(parsed, list) and isinstance(pattern, str) and "," not in pattern:
-        return bool(parsed) and all(isinstance(item, str) and _is_glob_match(pattern, item) for item in parsed)
-    return _is_match(value, pattern)
+        Every item of a list must match: `dev*` allows `dev-a,dev-b` but not `dev-a,root`, although that would match as
+        a single string.
+        """
+        parsed = self._parsed
+        if self._field is not None and parsed is not _INVALID and _is_match(parsed, _parse_value(self._field, pattern)):
+            return True
+        if isinstance(parsed, list) and isinstance(pattern, str) and "," not in pattern:
+            return bool(parsed) and all(isinstance(item, str) and _is_glob_match(pattern, item) for item in parsed)
+        return _is_match(self._value, pattern)
 
 
 def _parse_value(field: Field, value: Any) -> Any:

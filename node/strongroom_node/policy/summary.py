@@ -24,6 +24,7 @@ _VIOLATIONS: Final = {
     "required_parameters": 'required_parameters needs "{}"',
     "denied_parameters": 'denied_parameters forbids "{}" or its value',
     "allowed_parameters": 'allowed_parameters does not allow "{}" or its value',
+    "comparison_limit": '"{}" is too large to compare with so many allowed or denied values',
     "min_wrapping_ttl": "the response must be wrapped, with a TTL of at least min_wrapping_ttl",
     "max_wrapping_ttl": "the response must be wrapped, with a TTL of at most max_wrapping_ttl",
     "pagination_limit": '"{}" must be between 1 and pagination_limit',

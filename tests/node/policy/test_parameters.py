@@ -96,3 +96,11 @@ def test_values_that_read_the_same_are_treated_the_same(name, value, pattern):
     assert passes(name, value, denied=[pattern]) <= passes(name, read, denied=[pattern])
     if isinstance(value, str) == isinstance(read, str):
         assert passes(name, value, allowed=[pattern]) == passes(name, read, allowed=[pattern])
+
+
+@pytest.mark.parametrize("kind", ["allowed", "denied"])
+def test_request_that_needs_too_many_comparisons_is_denied(kind):
+    patterns = ["dev*" if kind == "allowed" else "ops*", *(f"*{number}x" for number in range(1000))]
+    assert passes("policies", ["dev"] * 50, **{kind: patterns})
+    assert not passes("policies", ["dev"] * 1000, **{kind: patterns})
+    assert not passes("role", "dev" * 40_000, **{kind: patterns})
