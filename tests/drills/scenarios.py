@@ -12,6 +12,7 @@ from drills import (
     processes,
     sites,
     snapshots,
+    stalls,
     upgrades,
 )
 from drills.stage import Plan
@@ -23,6 +24,8 @@ DRILLS = {
     "kill-follower": Plan(processes.kill_follower, 20, 2),
     "kill-all": Plan(processes.kill_all, 20, 2),
     "pause-leader": Plan(processes.pause_leader, 10, 1),
+    "stall-loops": Plan(stalls.stall_loops, 20, 1, stalls.prepare),
+    "hang-leader": Plan(stalls.hang_leader, 2, 0, stalls.prepare),
     "step-down": Plan(processes.step_down, 20, 3),
     "rolling-restart": Plan(processes.rolling_restart, 5, 1),
     "upgrade": Plan(upgrades.upgrade, 3, 1, upgrades.prepare),

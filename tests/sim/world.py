@@ -27,6 +27,7 @@ from strongroom_cluster.raft.replication.log_matching import Corrections
 from strongroom_cluster.raft.restore.quorum_recovery import QuorumRecovery
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.record import KIND_COMMAND, KIND_RESTORE
+from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS, STALL_SECONDS_MAX, is_tolerated_stall
 
 TIMINGS = RaftTimings(tick_seconds=0.025)
 NEVER = 1e9
@@ -69,6 +70,7 @@ class Plan:
     stage_fails: float = 0.0  # the share of parts that a disk does not take
     forgets: float = 0.0  # the share of its deaths after which the disk of one node lacks confirmed records
     empty_every: float = 1e9  # mean seconds until a node gets an empty disk, and has to be let in again
+    stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
     corrections: Corrections = field(default_factory=Corrections)
 
 
@@ -95,6 +97,7 @@ def plan_for(seed: int) -> Plan:
         restore_every=rng.choice([0.15, 0.5, NEVER]),
         stage_fails=rng.choice([0, 0, 0.02]),
         **rng.choice([{}, {}, {"forgets": 0.5}, {"empty_every": 0.5}]),
+        stall_every=rng.choice([0.4, 1.5, NEVER]),
     )
 
 
@@ -134,6 +137,7 @@ class SimNode:
         self._is_woken = False
         self._work: Any = None
         self.committed = 0
+        self._backlog: list[Callable[[], Any]] | None = None  # the steps that wait for a stall to end
         self.peers: dict[str, str] = {}  # the members it wants to be connected with
 
     def _begin_empty(self) -> None:
@@ -203,6 +207,7 @@ class SimNode:
     def crash(self, *, is_power_cut: bool) -> None:
         self.life += 1
         core, self.core = self.core, None
+        self._backlog = None
         if core is None:
             return
         self.world.log(f"{self.name} dies{' without power' if is_power_cut else ''}")
@@ -225,6 +230,9 @@ class SimNode:
         """Run a step of this node; it may die in it."""
         if self.core is None:
             return
+        if self._backlog is not None:
+            self._backlog.append(step)
+            return
         try:
             step()
         except Died:
@@ -239,6 +247,38 @@ class SimNode:
         """Run a step of this life of the node, if it lasts so long."""
         life = self.life
         self.world.at(seconds, lambda: self.guard(step) if life == self.life else None)
+
+    @property
+    def is_running(self) -> bool:
+        return self.core is not None and self._backlog is None
+
+    def stall(self, seconds: float, *, is_paused: bool = False) -> None:
+        """Block the event loop. The stall reporter keeps running, unless the whole process is paused."""
+        if not self.is_running:
+            return
+        self.world.log(f"{self.name} {'is paused' if is_paused else 'stalls'} for {seconds:.2f} s")
+        self.world.counts["stalls"] += 1
+        backlog = self._backlog = []
+        began, term = self.world.clock, self.core.stalls.term
+
+        def report() -> None:
+            if self._backlog is backlog:
+                if term and is_tolerated_stall(self.world.clock - began):
+                    for peer in self.peers:
+                        self.world.post_notice(self.name, peer, term)
+                self.world.at(BEAT_INTERVAL_SECONDS, report)
+
+        if not is_paused:
+            report()
+        self.world.at(seconds, lambda: self.resume() if self._backlog is backlog else None)
+
+    def resume(self) -> None:
+        """End a stall, and run the steps that have waited."""
+        backlog, self._backlog = self._backlog or [], None
+        life = self.life
+        for step in backlog:
+            if life == self.life:
+                self.guard(step)
 
     def revive_later(self, seconds: float) -> None:
         """Start again, unless that happens otherwise before."""
@@ -328,7 +368,7 @@ class World:
         self.counts = {"acknowledged": 0, "reads": 0, "terms": 0, "crashes": 0, "snapshots": 0, "changes": 0}
         self.counts |= {"refused by the disk": 0, "refused as no member": 0, "excluded": 0}
         self.counts |= {"restores": 0, "restores given up": 0, "records forgotten": 0, "no whole majority": 0}
-        self.counts |= {"emptied": 0, "let in again": 0}
+        self.counts |= {"emptied": 0, "let in again": 0, "stalls": 0}
         self.is_stuck = False  # no majority is whole: an operator would have to decide
         self.restored: dict[int, bytes] = {}  # acknowledged restores: what stage
         self._archives: dict[bytes, dict[str, int]] = {}
@@ -378,27 +418,35 @@ class World:
         return (source, target) not in self._cut
 
     def post(self, source: str, target: str, message: wire.Message) -> None:
+        body = wire.encode(message)
+        self._transmit(source, target, lambda core: self._receive(core, source, wire.decode(body)))
+
+    def post_notice(self, source: str, target: str, term: int) -> None:
+        self._transmit(source, target, lambda core: core.stalls.on_notice(source, term))
+
+    def _transmit(self, source: str, target: str, handle: Callable[[RaftCore], None]) -> None:
         plan, rng = self.plan, self.rng
         if target not in self.nodes:
             return
         if self.is_hostile and (not self.is_linked(source, target) or rng.random() < plan.drop):
             return
-        body = wire.encode(message)
         copies = 2 if self.is_hostile and rng.random() < plan.duplicate else 1
         for _ in range(copies):
             delay = rng.expovariate(1 / plan.delay_mean)
             if self.is_hostile and rng.random() < plan.delay_long:
                 delay = rng.uniform(0, plan.delay_seconds_max)
-            self.at(delay, lambda: self._deliver(source, target, body))
+            self.at(delay, lambda: self._deliver(source, target, handle))
 
-    def _deliver(self, source: str, target: str, body: bytes) -> None:
+    def _deliver(self, source: str, target: str, handle: Callable[[RaftCore], None]) -> None:
         node = self.nodes.get(target)
         if node is None or node.core is None or (self.is_hostile and not self.is_linked(source, target)):
             return
-        message = wire.decode(body)
+        node.guard(lambda: handle(node.core))
+
+    def _receive(self, core: RaftCore, source: str, message: wire.Message) -> None:
         if isinstance(message, wire.SnapshotPart) and message.is_last:
             self.counts["snapshots"] += 1
-        node.guard(lambda: node.core is not None and node.core.receive(source, message))
+        core.receive(source, message)
 
     # What is known to all
 
@@ -500,6 +548,11 @@ class World:
             node.crash(is_power_cut=is_power_cut)
             node.revive_later(rng.uniform(0.005, 1.0))
 
+    def stall(self) -> None:
+        rng = self.rng
+        seconds = rng.uniform(0.05, rng.choice([0.3, 1.0, 1.0, 2 * STALL_SECONDS_MAX]))
+        rng.choice(list(self.nodes.values())).stall(seconds, is_paused=rng.random() < 0.3)
+
     def forget(self, node: SimNode) -> None:
         """The last node has a disk that says it synced and did not."""
         rng = self.rng
@@ -587,7 +640,7 @@ class World:
 
     def restore(self) -> None:
         """Somebody restores a snapshot: another value in each register, all from one entry on."""
-        leaders = [node for node in self.nodes.values() if node.core is not None and node.core.raft.is_leader]
+        leaders = [node for node in self.nodes.values() if node.is_running and node.core.raft.is_leader]
         if not leaders:
             return
         node = self.rng.choice(leaders)
@@ -650,6 +703,8 @@ class World:
             self._every(plan.empty_every, Replacement(self).empty)
         if plan.restore_every < NEVER:
             self._every(plan.restore_every, self.restore)
+        if plan.stall_every < NEVER:
+            self._every(plan.stall_every, self.stall)
         self.run_for(plan.seconds)
         self.heal()
         self.check()
@@ -658,6 +713,8 @@ class World:
         """Everything works again: a leader must come, and all members must have all that is committed."""
         self.is_hostile = False
         self._cut.clear()
+        for node in list(self.nodes.values()):  # a step that has waited may add a node
+            node.resume()
         for node in self.nodes.values():
             node.full.clear()
             if node.core is None and node.former is None:

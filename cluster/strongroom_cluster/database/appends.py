@@ -1,6 +1,7 @@
 """Append the active node's proposals. One statement is in flight at a time, and the next batches those waiting."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
@@ -49,6 +50,7 @@ class AppendQueue:
         self._in_flight: list[_Proposal] = []
         self._woken = asyncio.Event()
         self._is_stopping = False
+        self._renewed_at = 0.0  # when the last append or renewal was sent
         self.seconds = ObservationRing()
         """The latency from sending commands to their acknowledgment."""
 
@@ -85,6 +87,7 @@ class AppendQueue:
 
         Errors from applying an entry propagate. The entry is then in the log, but not in the local copy.
         """
+        self._renewed_at = time.monotonic()
         try:
             while self._lead.term and not (self._is_stopping and not self._waiting):
                 if self._waiting:
@@ -98,14 +101,18 @@ class AppendQueue:
             _fail_proposals(waiting, ProposalRejected("this node is not active any more"))
 
     async def _wait_for_proposal_or_renew_lease(self) -> None:
-        """Wait for a proposal, and renew the lease if none arrives in time."""
-        await sleep_unless_woken(self._woken, RENEW_INTERVAL_SECONDS)
+        """Wait for a proposal, and renew the lease if none arrives in time.
+
+        The interval starts when a statement is sent: if a stall delayed its response, the lease may have expired.
+        """
+        await sleep_unless_woken(self._woken, max(0.0, self._renewed_at + RENEW_INTERVAL_SECONDS - time.monotonic()))
         if not self._waiting and not self._is_stopping:
+            self._renewed_at = time.monotonic()
             await self._lead.renew()
 
     async def _append_batch(self) -> None:
         batch = self._in_flight = self._dequeue_batch()
-        began = asyncio.get_running_loop().time()
+        began = self._renewed_at = time.monotonic()
         first = self._copy.machine.applied_index + 1
         if batch[0].state is not None:
             await self._restore_snapshot(batch[0], batch[0].state, first)
@@ -121,7 +128,7 @@ class AppendQueue:
         else:
             if term:
                 await self._acknowledge_batch(batch, first, term)
-                self.seconds.observe(asyncio.get_running_loop().time() - began)
+                self.seconds.observe(time.monotonic() - began)
             else:
                 _fail_proposals(batch, ProposalRejected("another node has become active"))
         self._in_flight = []

@@ -1,6 +1,6 @@
 """Decide whether leadership is available, and whether a local copy matches the database's log. Pure."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from strongroom_cluster.formats import OLDEST_FORMAT
@@ -9,6 +9,9 @@ LEASE_SECONDS: Final = 3.0
 """The leader's lease duration, by the database's clock. If its process dies, its session closes much sooner."""
 
 RECONNECT_GRACE_SECONDS: Final = 0.1
+
+NOTICE_TTL_SECONDS: Final = 0.5
+"""How long a leader's stall notice extends its lease: ten notices, and time to renew the lease after the stall."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +25,22 @@ class LeaderRow:
     is_connected: bool  # the holder's session exists
     last_index: int
     format: int = OLDEST_FORMAT  # the latest that all nodes read
+
+
+@dataclass(frozen=True, slots=True)
+class StallNotice:
+    """A node's notice that its event loop is stalled, with the monotonic time of its arrival."""
+
+    sender: str = ""
+    term: int = 0
+    received_at: float = 0.0
+
+
+def excuse_stall(seen: LeaderRow, notice: StallNotice, now: float) -> LeaderRow:
+    """Return the leader row, with a renewed lease if its holder has just reported a stall."""
+    is_from_holder = (notice.sender, notice.term) == (seen.holder, seen.term)
+    is_fresh = now - notice.received_at <= NOTICE_TTL_SECONDS
+    return replace(seen, silence_seconds=0.0) if is_from_holder and is_fresh else seen
 
 
 def is_leadership_free(seen: LeaderRow, missing_seconds: float) -> bool:

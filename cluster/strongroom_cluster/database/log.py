@@ -1,6 +1,7 @@
 """The ordered log of a cluster whose entries are stored in a database: following, leader election and appends."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from typing import Final
@@ -10,7 +11,7 @@ import structlog
 from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.compaction import LogCompactor
 from strongroom_cluster.database.connector import RETRY_SECONDS, DatabaseConnector
-from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, is_leadership_free
+from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, StallNotice, excuse_stall, is_leadership_free
 from strongroom_cluster.database.follower import DatabaseFollower, resolve_readers
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
@@ -45,6 +46,7 @@ class DatabaseLog:
 
     is_full = False  # detected only by attempting a write
     lacks_acknowledged = False
+    has_stalled_peer = False  # a read index never waits for another node
 
     def __init__(
         self,
@@ -65,6 +67,8 @@ class DatabaseLog:
         """The last seen term of another node's leadership; 0 if no leader is known."""
         self.addresses: Mapping[str, str] = {}
         """The members and their addresses, as last set by the layer that can decrypt the store."""
+        self.peer_addresses: Collection[str] = ()
+        """The addresses of all nodes that could take over, as last set by that layer. They get stall notices."""
         self.may_try: Callable[[], bool] = lambda: True
         """Whether this node may compete for leadership. It does not affect a leadership that is already held."""
         self.reads_refused = 0
@@ -81,6 +85,8 @@ class DatabaseLog:
         self._may_lead = False
         self._yields_until = 0.0
         self._missed = (0, 0.0)  # the term whose session is missing, and since when
+        self._notice = StallNotice()
+        self._holder = ""  # of the leader row, even if its lease has expired
         self._outage_reasons: set[str] = set()  # already logged for the current outage
         self._running: asyncio.Task[None] | None = None
         self._leading: asyncio.Task[None] | None = None
@@ -214,6 +220,18 @@ class DatabaseLog:
             await self._watchers.wait_for_index(index, seconds)
         return self.applied_index >= index
 
+    # The StallParticipant interface
+
+    @property
+    def stall_term(self) -> int:
+        """Return the term in which this node leads, or 0. A standby has no role that a stall could cost."""
+        return self._lead.term
+
+    def on_peer_stalled(self, peer: str, term: int) -> None:
+        """Record a stall notice, unless it is from another node than the leader of the row that was read last."""
+        if peer == self._holder:
+            self._notice = StallNotice(peer, term, time.monotonic())
+
     # Lifecycle
 
     async def start(self) -> None:
@@ -306,6 +324,7 @@ class DatabaseLog:
         if seen is None or seen.last_index > self.applied_index:
             seen = await self._follower.apply_new_entries()
         resolve_readers(readers, self.applied_index)
+        seen = excuse_stall(seen, self._notice, time.monotonic())
         self._record_leader_row(seen)
         if is_leadership_free(seen, self._measure_leader_absence(seen)) and self._may_campaign():
             await self._take_leadership(seen)
@@ -376,6 +395,7 @@ class DatabaseLog:
 
     def _record_leader_row(self, seen: LeaderRow) -> None:
         self.leader_address = seen.address
+        self._holder = seen.holder
         is_led = seen.is_connected and abs(seen.silence_seconds) <= LEASE_SECONDS
         self.traceable_term = seen.term if is_led else 0
         self._set_leader(seen.holder if is_led and seen.holder else None)

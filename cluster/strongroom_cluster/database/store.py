@@ -74,7 +74,7 @@ class DatabaseStore:
         self.log = log
         self.group = GroupCommit(log, shortage=lambda: "the database has no space left")
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= database.format)
-        self.peering = PeerConnections(settings.host, settings.port, None, answer, lambda _node: True)
+        self.peering = PeerConnections(settings.host, settings.port, None, answer, lambda _node: True, log)
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces
         self._reader = DatabaseReader(database)
@@ -90,6 +90,7 @@ class DatabaseStore:
         log.watch_leader(self._connect_to_leader)
 
     def _connect_to_leader(self, leader: str | None) -> None:
+        self.peering.publish_role()
         if leader is not None:
             self.peering.connect_to_leader("" if leader == self.settings.node_id else leader, self.log.leader_address)
 

@@ -15,6 +15,7 @@ from strongroom_cluster.database.port import (
     DatabaseRejected,
     DatabaseUnreachable,
 )
+from strongroom_cluster.database.statement_timer import StatementTimer
 from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.schema import quote_text
 from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off
@@ -111,7 +112,7 @@ class MySQLConnection:
         A statement that times out is not killed, and may still commit; only its connection is closed.
         """
         self._is_idle = False
-        timer = asyncio.get_running_loop().call_later(seconds, self.terminate)
+        timer = StatementTimer(seconds, self.terminate)
         try:
             return int(await self._driver.query(statement))
         except Error as error:

@@ -1,4 +1,4 @@
-"""This node's connections to its peers: the cluster port, consensus and request forwarding."""
+"""This node's connections to its peers: the cluster port, consensus, request forwarding and stall notices."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -17,6 +17,9 @@ from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.network.listener import ClusterListener, LinkFactory
 from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
 from strongroom_cluster.raft.transport import MTLSTransport, TransportReceiver
+from strongroom_cluster.stalls.notices import PROTOCOL as STALL_NOTICES
+from strongroom_cluster.stalls.receiver import NoticeReceiver
+from strongroom_cluster.stalls.supervisor import ReporterSupervisor, StallParticipant
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.tls.rejections import RejectionLog
 
@@ -31,7 +34,8 @@ class PeerConnections:
     """The peer connections, which are opened and closed each time the node is unsealed and sealed.
 
     `transport` carries consensus messages, and is None if a database orders the log. `handler` handles forwarded
-    requests, and `is_member` decides which peers may send them.
+    requests, and `is_member` decides which peers may send them. `participant` is the log, which sends and receives
+    stall notices.
     """
 
     def __init__(
@@ -41,9 +45,13 @@ class PeerConnections:
         transport: MTLSTransport | None,
         handler: ForwardHandler,
         is_member: Callable[[str], bool],
+        participant: StallParticipant,
     ) -> None:
         self.port = port
         self.refusals = RejectionLog()
+        self.notices = NoticeReceiver(self._handle_notice, self.refusals)
+        self.reporter: ReporterSupervisor | None = None
+        self._participant = participant
         self._host = host
         self._transport = transport
         self._handler = handler
@@ -75,7 +83,9 @@ class PeerConnections:
         """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.refusals)
-        protocols: dict[str, LinkFactory] = dict.fromkeys(FORWARDING, self._incoming.create_link)
+        # The server's order decides, and a stall reporter also offers forwarding, for older nodes.
+        protocols: dict[str, LinkFactory] = {STALL_NOTICES: self.notices.create_link}
+        protocols |= dict.fromkeys(FORWARDING, self._incoming.create_link)
         if self._transport is not None:
             protocols |= dict.fromkeys(CONSENSUS, self._transport.create_link)
         listener = ClusterListener(self._host, self.port, protocols, credentials, self.refusals)
@@ -83,6 +93,8 @@ class PeerConnections:
         self.port = listener.port
         self._listener = listener
         self._outgoing = ForwardSender(credentials)
+        self.reporter = ReporterSupervisor(self._participant, credentials)
+        self.reporter.start()
         if self._transport is not None and receiver is not None:
             self._transport.refusals = self.refusals
             self._transport.start(receiver, credentials)
@@ -90,9 +102,18 @@ class PeerConnections:
     def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs. Connections under a CA that is no longer trusted are closed soon after."""
         self._credentials = credentials
-        for part in (self._listener, self._incoming, self._outgoing, self._transport):
+        for part in (self._listener, self._incoming, self._outgoing, self._transport, self.notices, self.reporter):
             if part is not None:
                 part.renew(credentials)
+
+    def publish_role(self) -> None:
+        """Pass a change of leader to the stall reporter at once: a new active node has work to do, and may stall."""
+        if self.reporter is not None:
+            self.reporter.beat()
+
+    def _handle_notice(self, peer: str, term: int) -> None:
+        if self._audible.is_set():
+            self._participant.on_peer_stalled(peer, term)
 
     def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""
@@ -148,6 +169,8 @@ class PeerConnections:
         """
         if self._transport is not None:
             self._transport.is_silent = is_silent
+        if self.reporter is not None:
+            self.reporter.is_silent = is_silent
         if is_silent:
             self._audible.clear()
         else:
@@ -167,8 +190,12 @@ class PeerConnections:
         """Stop accepting requests, let running ones finish within the grace period, then disconnect. Idempotent."""
         listener, incoming, outgoing = self._listener, self._incoming, self._outgoing
         self._listener = self._incoming = self._outgoing = self._credentials = None
+        if self.reporter is not None:
+            self.reporter.close()
+            self.reporter = None
         if listener is not None:
             await listener.close()
+        self.notices.close()
         if incoming is not None:
             await incoming.close(grace_seconds)
         if outgoing is not None:

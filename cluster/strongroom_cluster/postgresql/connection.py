@@ -14,6 +14,7 @@ from strongroom_cluster.database.port import (
     DatabaseUnreachable,
     DatabaseUnsupported,
 )
+from strongroom_cluster.database.statement_timer import StatementTimer
 from strongroom_cluster.postgresql.address import DatabaseAddress
 
 # The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
@@ -78,7 +79,7 @@ class PostgresqlConnection:
         A query is never canceled, because the server would then report a commit that its standby may not have. The
         connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
         """
-        timer = asyncio.get_running_loop().call_later(seconds, self.terminate)
+        timer = StatementTimer(seconds, self.terminate)
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
         except asyncpg.PostgresError as error:

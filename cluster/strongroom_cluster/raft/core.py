@@ -29,6 +29,7 @@ from strongroom_cluster.raft.replication.leader import LeaderReplication
 from strongroom_cluster.raft.replication.log_matching import DeferredAck
 from strongroom_cluster.raft.restore.catchup import SnapshotCatchup
 from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
+from strongroom_cluster.raft.stalls import StallTolerance
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS
 
@@ -52,6 +53,7 @@ class RaftCore:
         self.disks = DiskMonitor(place, raft, members)
         self.handover = LeadershipTransfer(place, raft, members)
         self.elections = Elections(place, raft, members, self.handover, owed)
+        self.stalls = StallTolerance(place, raft, self.elections)
         self.catchup = SnapshotCatchup(place, raft, members, self)
         self.restoration = RestoreCoordinator(place, raft, members, self)
         self.followers = LeaderReplication(
@@ -227,6 +229,7 @@ class RaftCore:
         if self.failure is not None:
             return
         with FailStop(self.fail):
+            self.stalls.excuse_own_stall()
             self.elections.campaign_if_due()
             current_time = now()
             if self.configuration.leaving:

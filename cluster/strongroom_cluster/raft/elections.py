@@ -68,6 +68,20 @@ class Elections:
         pause = self._context.timings.compute_lost_leader_delay(self._context.random())
         self._raft.election_deadline = min(self._raft.election_deadline, now() + pause)
 
+    def on_leader_stalled(self, peer: str) -> bool:
+        """Count a stall notice as a heartbeat if `peer` is the leader and connected. Return whether it counted."""
+        if peer != self._raft.leader or self._is_leader_lost:
+            return False
+        self.record_leader_contact()
+        self._raft.postpone_election()
+        return True
+
+    def extend_timeout(self, seconds: float) -> None:
+        """Extend the election timeout after this node has stalled: the leader's heartbeats may still be unread."""
+        raft, timings = self._raft, self._context.timings
+        if not self._is_leader_lost and not raft.is_successor and not self._is_pre_elected and raft.leader is not None:
+            raft.election_deadline = min(raft.election_deadline + seconds, now() + timings.election_seconds_max)
+
     @property
     def is_following(self) -> bool:
         """Return whether this node has recently heard from another node that is leader."""

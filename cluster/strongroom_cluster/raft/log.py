@@ -310,6 +310,28 @@ class RaftLog:
         """Report an unreachable peer to the core."""
         self.core.on_unreachable(peer, address, reason)
 
+    # The `StallParticipant` interface
+
+    @property
+    def stall_term(self) -> int:
+        """Return the term in which this node leads or follows a leader, or 0."""
+        return self.core.stalls.term if self._is_running and self.core.failure is None else 0
+
+    @property
+    def peer_addresses(self) -> list[str]:
+        """Return the cluster addresses of the other members."""
+        return [address for name, address in self.members.addresses.items() if name != self.core.name]
+
+    def on_peer_stalled(self, peer: str, term: int) -> None:
+        """Pass a stall notice to the core."""
+        if self._is_running:
+            self.core.stalls.on_notice(peer, term)
+
+    @property
+    def has_stalled_peer(self) -> bool:
+        """Return whether a read index may be waiting for a node that is alive but stalled."""
+        return self.core.stalls.has_stalled_peer
+
     # Driving
 
     def _wake(self) -> None:

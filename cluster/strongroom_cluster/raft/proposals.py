@@ -34,8 +34,12 @@ class InFlightProposals:
         return len(self._proposals) >= IN_FLIGHT_MAX
 
     def add(self, index: int, acknowledged: asyncio.Future[int]) -> None:
-        """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first."""
-        self._proposals.append(_Proposal(now() + self._context.timings.commit_seconds_max, index, acknowledged))
+        """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first.
+
+        This node's own stalls do not count, because a leader steps down when a proposal times out.
+        """
+        deadline = now() - self._core.stalls.excused_seconds + self._context.timings.commit_seconds_max
+        self._proposals.append(_Proposal(deadline, index, acknowledged))
 
     def drop_resolved(self) -> None:
         """Drop resolved proposals up to the first unresolved one."""
@@ -44,6 +48,7 @@ class InFlightProposals:
 
     def expire(self, current_time: float, *, is_full: bool) -> None:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
+        current_time -= self._core.stalls.excused_seconds
         if is_full:
             current_time += self._context.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
         flight = self._proposals

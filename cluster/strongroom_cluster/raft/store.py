@@ -117,7 +117,7 @@ class RaftStore:
         self.group = GroupCommit(log, shortage=self._describe_shortage)
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
         self.peering = PeerConnections(
-            settings.host, settings.port, transport, answer, lambda node: node in log.members
+            settings.host, settings.port, transport, answer, lambda node: node in log.members, log
         )
         self.stages = copies.stages
         self.history = copies.history
@@ -222,6 +222,7 @@ class RaftStore:
         self.peering.set_silent(is_silent=is_silent)
 
     def _on_leader_change(self, leader: str | None) -> None:
+        self.peering.publish_role()
         if leader is not None:
             is_own = leader == self.settings.node_id
             self.peering.connect_to_leader("" if is_own else leader, self.log.members.addresses.get(leader, ""))

@@ -178,6 +178,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._journal = place.journal
         self._timings = timings = place.timings
         self._nodes: dict[str, Node] = {}
+        self._responded_at: dict[str, float] = {}  # pysyncobj's own times also count stall notices
         conf = SyncObjConf(
             autoTick=False,
             journalFile=place.journal,
@@ -237,9 +238,11 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             # A node may return with an empty log, so its old match index must not count.
             del self._SyncObj__raftMatchIndex[gone]
             self._SyncObj__lastResponseTime.pop(gone, None)
+            self._responded_at.pop(gone.id, None)
         for node in present:
             self._SyncObj__raftMatchIndex.setdefault(node, 0)
             self._SyncObj__lastResponseTime.setdefault(node, current_time)
+            self._responded_at.setdefault(node.id, current_time)
 
     def reset_match_index(self, peer: str) -> None:
         """Reset a peer's match index, because it may return without the entries that it acknowledged."""
@@ -256,12 +259,22 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def record_response(self, peer: str) -> None:
         """Record a response from a follower. A leader steps down if a majority stops responding."""
-        self._SyncObj__lastResponseTime[self._node(peer)] = now()
+        self._SyncObj__lastResponseTime[self._node(peer)] = self._responded_at[peer] = now()
+
+    def record_alive(self, peer: str) -> None:
+        """Count a stalled member toward CheckQuorum, although it does not respond."""
+        if peer in self._responded_at:
+            self._SyncObj__lastResponseTime[self._node(peer)] = now()
+
+    def extend_quorum_timeout(self, seconds: float) -> None:
+        """Give the followers more time to respond before this leader steps down."""
+        times, current_time = self._SyncObj__lastResponseTime, now()
+        for node, moment in times.items():
+            times[node] = min(moment + seconds, current_time)
 
     def get_last_response_time(self, peer: str, otherwise: float) -> float:
         """Return when a follower last responded to this leader, or `otherwise` if it never has."""
-        moment: float = self._SyncObj__lastResponseTime.get(self._node(peer), otherwise)
-        return moment
+        return self._responded_at.get(peer, otherwise)
 
     def advance_commit_index(self, index: int) -> None:
         """Advance the commit index from a message that bypasses pysyncobj. The log must contain `index`."""
@@ -369,6 +382,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
         self._duties.on_elected_leader()
+        self._responded_at = dict.fromkeys(self._responded_at, now())
         super()._SyncObj__onBecomeLeader()
 
     def _SyncObj__onSetCodeVersion(self, newVersion: int) -> None:  # noqa: N802, N803

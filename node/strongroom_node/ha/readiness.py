@@ -10,6 +10,7 @@ from typing import Final, Protocol
 import structlog
 
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 _log = structlog.get_logger("core.ha")
 
@@ -33,6 +34,11 @@ class ProbedLog(Protocol):
     @property
     def lacks_acknowledged(self) -> bool:
         """Return whether this node has lost entries that it had acknowledged."""
+        ...
+
+    @property
+    def has_stalled_peer(self) -> bool:
+        """Return whether a read index may be waiting for a node that is alive but stalled."""
         ...
 
     async def read_index(self) -> int:
@@ -65,6 +71,9 @@ class ReadinessProbe:
                 # If both are due, as after a stall of the event loop, the probe completes before this timeout fires. A
                 # stall is therefore not reported as a failure.
                 done, _ = await asyncio.wait([reading], timeout=PROBE_TIMEOUT_SECONDS)
+                if not done and self._log.has_stalled_peer:
+                    # Otherwise a load balancer would remove all nodes while the leader is stalled.
+                    done, _ = await asyncio.wait([reading], timeout=STALL_SECONDS_MAX)
                 if not done:
                     self._is_silent = True
                     _log.warning("reads cannot be answered, health says so", leader=self._log.leader or "")

@@ -12,13 +12,12 @@ from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import DISK_FULL_TIMEOUT_SECONDS, RaftTimings
 
 
-def flight_of(count: int) -> tuple[InFlightProposals, list[asyncio.Future[int]], list[int], RaftStats]:
+def flight_of(count: int, stalls=None) -> tuple[InFlightProposals, list[asyncio.Future[int]], list[int], RaftStats]:
     """So many proposals, their answers, and the indexes that the core is asked to give up."""
     given_up: list[int] = []
     stats, loop = RaftStats(), asyncio.get_running_loop()
-    flight = InFlightProposals(
-        SimpleNamespace(timings=RaftTimings(), stats=stats), SimpleNamespace(abandon_proposal=given_up.append)
-    )
+    core = SimpleNamespace(abandon_proposal=given_up.append, stalls=stalls or SimpleNamespace(excused_seconds=0.0))
+    flight = InFlightProposals(SimpleNamespace(timings=RaftTimings(), stats=stats), core)
     answers = [loop.create_future() for _ in range(count)]
     for index, answer in enumerate(answers, 1):
         flight.add(index, answer)
@@ -35,6 +34,16 @@ async def test_what_waits_too_long_is_given_up_and_said_to_be_undecided() -> Non
     assert settled.result() == 1
     assert isinstance(waiting.exception(), ProposalTimedOut)
     assert (given_up, stats.undecided) == ([2], 1)
+
+
+async def test_own_stalls_do_not_count_toward_the_commit_timeout() -> None:
+    stalls = SimpleNamespace(excused_seconds=100.0)
+    flight, (waiting,), _, _ = flight_of(1, stalls)
+    stalls.excused_seconds += 12
+    flight.expire(now() + RaftTimings().commit_seconds_max + 11, is_full=False)
+    assert not waiting.done()
+    flight.expire(now() + RaftTimings().commit_seconds_max + 13, is_full=False)
+    assert isinstance(waiting.exception(), ProposalTimedOut)
 
 
 async def test_without_space_the_answer_comes_sooner() -> None:

@@ -17,6 +17,7 @@ class Log:
 
     leader = "n1"
     lacks_acknowledged = False
+    has_stalled_peer = False
 
     def __init__(self) -> None:
         self.may_answer = asyncio.Event()
@@ -84,6 +85,23 @@ async def test_a_short_silence_is_a_failover(watched, monkeypatch):
         log.may_answer.set()
         await until(lambda before=before: log.asked > before + 1)
         assert not made.is_failing
+
+
+async def test_node_stays_ready_while_its_leader_is_stalled(watched, monkeypatch):
+    monkeypatch.setattr(readiness, "STALL_SECONDS_MAX", 60)
+    probe, log = watched
+    log.has_stalled_peer = True
+    log.may_answer.clear()
+    await asyncio.sleep(3 * readiness.PROBE_TIMEOUT_SECONDS)
+    assert not probe.is_failing
+
+
+async def test_stalled_peer_delays_the_failure_of_the_probe_only_once(watched, monkeypatch):
+    monkeypatch.setattr(readiness, "STALL_SECONDS_MAX", 0.01)
+    probe, log = watched
+    log.has_stalled_peer = True
+    log.may_answer.clear()
+    await until(lambda: probe.is_failing)
 
 
 async def test_a_loop_that_was_held_up_is_no_failure(watched):

@@ -201,6 +201,7 @@ class DatabaseBackend(ClusterComponents):
             try:
                 self._certificate.renew()
                 self.log.addresses = self._list_addresses()
+                self.log.peer_addresses = self.list_standbys().addresses.values()
                 echo = self.authority.add_trust_report(self._own)
                 if self.log.is_active:
                     await self.roster.store_record(self.node_id, echo)

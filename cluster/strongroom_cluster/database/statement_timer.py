@@ -1,0 +1,30 @@
+"""The timeout of a database statement."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+STEP_SECONDS: Final = 0.5
+
+
+class StatementTimer:
+    """Calls `on_timeout` after `seconds`, of which a stall of the event loop uses up at most one step.
+
+    A plain timer would fire after a stall before the response is read. Closing the leader's session for that could
+    cause a failover.
+    """
+
+    def __init__(self, seconds: float, on_timeout: Callable[[], None]) -> None:
+        self._remaining_seconds = seconds
+        self._on_timeout = on_timeout
+        self._start_step()
+
+    def cancel(self) -> None:
+        """Cancel the timeout."""
+        self._handle.cancel()
+
+    def _start_step(self) -> None:
+        step = min(self._remaining_seconds, STEP_SECONDS)
+        self._remaining_seconds -= step
+        callback = self._start_step if self._remaining_seconds > 0 else self._on_timeout
+        self._handle: asyncio.TimerHandle = asyncio.get_running_loop().call_later(step, callback)

@@ -1,0 +1,61 @@
+"""Keep a stalled event loop, on this node or on a peer, from counting as a failure (ADR 0049). No I/O.
+
+Only timeouts are affected. Commits and read indexes still need responses from the event loops of a quorum.
+"""
+
+from strongroom_cluster.raft.clock import now
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.elections import Elections
+from strongroom_cluster.raft.syncobj import SyncObjRaft
+from strongroom_cluster.stalls.notices import is_tolerated_stall
+
+
+class StallTolerance:
+    """Extends the election timeout and CheckQuorum for stalls. `excused_seconds` sums up this node's own stalls."""
+
+    def __init__(self, context: RaftContext, raft: SyncObjRaft, elections: Elections) -> None:
+        self.excused_seconds = 0.0
+        self._timings = context.timings
+        self._raft = raft
+        self._elections = elections
+        self._pumped_at = now()
+        self._notice_at = float("-inf")
+
+    @property
+    def term(self) -> int:
+        """Return the term for this node's notices, or 0 if it knows no leader.
+
+        A former leader must send none: its followers would wait for it, and deny every pre-vote meanwhile.
+        """
+        return 0 if self._raft.leader is None else self._raft.term
+
+    @property
+    def has_stalled_peer(self) -> bool:
+        """Return whether this node's leader, or one of its followers, is stalled."""
+        return now() - self._notice_at < self._timings.election_seconds_min
+
+    def on_notice(self, peer: str, term: int) -> None:
+        """Count a peer's notice as a heartbeat from the leader, or as a follower's response for CheckQuorum."""
+        if term != self._raft.term:
+            return
+        if self._raft.is_leader:
+            self._raft.record_alive(peer)
+        elif not self._elections.on_leader_stalled(peer):
+            return
+        self._notice_at = now()
+
+    def excuse_own_stall(self) -> None:
+        """Extend the timeouts by the time in which this node could neither send nor read. Call before each tick.
+
+        One heartbeat interval of each stall still counts, so that a node that stalls repeatedly still detects failures.
+        """
+        current_time = now()
+        silence = current_time - self._pumped_at
+        self._pumped_at = current_time
+        if is_tolerated_stall(silence) and silence > self._timings.heartbeat_seconds:
+            excused = silence - self._timings.heartbeat_seconds
+            self.excused_seconds += excused
+            if self._raft.is_leader:
+                self._raft.extend_quorum_timeout(excused)
+            else:
+                self._elections.extend_timeout(excused)

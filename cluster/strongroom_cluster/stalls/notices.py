@@ -1,0 +1,33 @@
+"""The stall notice, and the rule for sending one. Pure.
+
+A notice says: "my process is running, my event loop is busy, and in this term I am the leader or follow it". It only
+delays timeouts. It confirms no read and acknowledges no entry, so safety never depends on it.
+"""
+
+import struct
+from typing import Final
+
+PROTOCOL: Final = "strongroom-stalls/1"
+"""The ALPN name on the cluster port. The dialer sends notices, and the other side sends nothing."""
+
+NOTICE: Final = struct.Struct(">Q")
+"""A notice on the wire: the sender's term."""
+
+STALL_SECONDS_MAX: Final = 5.0
+"""The longest stall through which a node keeps its role. Requests wait this long for an active node anyway."""
+
+BEAT_INTERVAL_SECONDS: Final = 0.05
+"""How often the event loop shows that it runs, and how often a notice is repeated: Raft's heartbeat interval."""
+
+STALL_SECONDS_MIN: Final = 2 * BEAT_INTERVAL_SECONDS
+"""The age of the last beat at which notices start: a third of the shortest election timeout."""
+
+
+def is_tolerated_stall(silence_seconds: float) -> bool:
+    """Return whether an event loop that last ran its timers this long ago is stalled, but not yet for too long."""
+    return STALL_SECONDS_MIN <= silence_seconds <= STALL_SECONDS_MAX + STALL_SECONDS_MIN
+
+
+def compute_check_delay(silence_seconds: float) -> float:
+    """Return how long the reporter may sleep before the next notice can be due."""
+    return STALL_SECONDS_MIN - silence_seconds if silence_seconds < STALL_SECONDS_MIN else BEAT_INTERVAL_SECONDS

@@ -1,0 +1,51 @@
+"""The memory in which a node's event loop shows its stall reporter that it runs."""
+
+import mmap
+import os
+import time
+from typing import Final, Self
+
+_SIZE_BYTES: Final = 16  # two aligned words, each read and written in one instruction
+_TIME: Final = 0
+_TERM: Final = 1
+
+
+class Pulse:
+    """The time and the term of the last beat, shared between two processes through `descriptor`."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.descriptor = descriptor
+        self._memory = mmap.mmap(descriptor, _SIZE_BYTES)
+        self._words = memoryview(self._memory).cast("q")
+
+    @classmethod
+    def create(cls) -> Self:
+        """Create a pulse without a beat. Raises OSError."""
+        descriptor = os.memfd_create("strongroom-pulse")
+        try:
+            os.ftruncate(descriptor, _SIZE_BYTES)
+            return cls(descriptor)
+        except OSError:
+            os.close(descriptor)
+            raise
+
+    @property
+    def term(self) -> int:
+        """Return the term of the last beat, or 0 if the node had no role to keep."""
+        return self._words[_TERM]
+
+    @property
+    def silence_seconds(self) -> float:
+        """Return the time since the last beat. All processes of a machine share the monotonic clock."""
+        return (time.monotonic_ns() - self._words[_TIME]) / 1e9
+
+    def beat(self, term: int) -> None:
+        """Record that the event loop is running now."""
+        self._words[_TIME] = time.monotonic_ns()
+        self._words[_TERM] = term
+
+    def close(self) -> None:
+        """Release the memory."""
+        self._words.release()
+        self._memory.close()
+        os.close(self.descriptor)

@@ -1,0 +1,119 @@
+"""The stall reporter: a process that sends notices to a node's peers while the node's event loop is busy.
+
+It is a process because a thread could not run while a long call into C holds the interpreter lock. Its arguments are
+two inherited file descriptors: the node's `Pulse`, and the node's `/proc/self/stat`. It reads one line of settings from
+standard input, and exits when that is closed. A node may start a reporter of a newer version after a package upgrade,
+so this interface must stay compatible.
+
+Import little here: every node of a cluster has this process.
+"""
+
+import json
+import os
+import select
+import signal
+import socket
+import ssl
+import sys
+import threading
+import time
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Final
+
+from strongroom_cluster.stalls.notices import NOTICE, PROTOCOL, compute_check_delay, is_tolerated_stall
+from strongroom_cluster.stalls.pulse import Pulse
+from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
+from strongroom_storage import process_memory
+from strongroom_storage.crypto.secret import SecretBytes
+
+SOCKET_TIMEOUT_SECONDS: Final = 2.0
+RECONNECT_SECONDS: Final = 0.5
+OLDER_PEER_RECONNECT_SECONDS: Final = 5.0
+_UNACKNOWLEDGED_MILLISECONDS_MAX: Final = 5000
+
+# Every release accepts this protocol. An older node would log a rejection if it knew none of those offered.
+_FALLBACK_PROTOCOL: Final = "strongroom-forward/1"
+
+
+def encode_settings(credentials: NodeCredentials, addresses: Collection[str]) -> bytes:
+    """Encode the line that a reporter reads. It contains the node's key."""
+    settings = {
+        "certificate": credentials.certificate.decode(),
+        "key": credentials.key.reveal().decode(),
+        "trusted": credentials.trusted.decode(),
+        "addresses": list(addresses),
+    }
+    return json.dumps(settings).encode() + b"\n"
+
+
+def is_paused(status: int) -> bool:
+    """Return whether a signal or a debugger has stopped the process whose `stat` file is open as `status`."""
+    state = os.pread(status, 512, 0).rpartition(b") ")[2][:1]  # the command name before it may contain anything
+    return state in {b"T", b"t"}
+
+
+class StallReporter:
+    """Sends notices to peers, on one thread for each, so that an unreachable peer delays no other."""
+
+    def __init__(self, pulse: Pulse, status: int, credentials: NodeCredentials) -> None:
+        self._pulse = pulse
+        self._status = status
+        self._context = create_tls_context(credentials, is_server=False, protocols=(PROTOCOL, _FALLBACK_PROTOCOL))
+
+    def report_to(self, address: str) -> None:
+        """Stay connected to the peer at `address` (host:port), and send it notices. Never returns."""
+        while True:
+            delay = RECONNECT_SECONDS
+            # The node's own connections to this peer log why it is unreachable.
+            with suppress(OSError, ValueError), self._connect(address) as connection:
+                if connection.selected_alpn_protocol() == PROTOCOL:
+                    self._send_notices(connection)
+                else:
+                    delay = OLDER_PEER_RECONNECT_SECONDS
+            time.sleep(delay)
+
+    def _connect(self, address: str) -> ssl.SSLSocket:
+        """Connect to a node of this cluster. Which one it is does not matter, because a notice is no secret."""
+        host, _, port = address.rpartition(":")
+        with socket.create_connection((host.strip("[]"), int(port)), SOCKET_TIMEOUT_SECONDS) as plain:
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            # The connection is idle between stalls, so only keepalives show in time that it is broken.
+            plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _UNACKNOWLEDGED_MILLISECONDS_MAX)
+            return self._context.wrap_socket(plain, server_hostname="strongroom")
+
+    def _send_notices(self, connection: ssl.SSLSocket) -> None:
+        """Send notices whenever they are due, until the peer closes the connection."""
+        closed = select.poll()
+        closed.register(connection, select.POLLIN)
+        while True:
+            silence = self._pulse.silence_seconds
+            term = self._pulse.term
+            if term and is_tolerated_stall(silence) and not is_paused(self._status):
+                connection.sendall(NOTICE.pack(term))
+            if closed.poll(compute_check_delay(silence) * 1000):
+                return
+
+
+def main(pulse: int, status: int) -> None:
+    """Run a reporter until its node closes standard input or exits."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)  # signals often reach all processes of a service at once
+    process_memory.disable_core_dumps()
+    with suppress(process_memory.MemoryLockFailed):  # it succeeds wherever it does for the node
+        process_memory.lock_memory()
+    settings = json.loads(sys.stdin.buffer.readline())
+    key = SecretBytes(settings["key"].encode())
+    credentials = NodeCredentials(settings["certificate"].encode(), key, settings["trusted"].encode())
+    reporter = StallReporter(Pulse(pulse), status, credentials)
+    for address in settings["addresses"]:
+        threading.Thread(target=reporter.report_to, args=(address,), daemon=True).start()
+    sys.stdin.buffer.read()
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), int(sys.argv[2]))

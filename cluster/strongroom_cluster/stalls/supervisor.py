@@ -1,0 +1,131 @@
+"""The event loop's side of stall reporting: beat the pulse, and keep a reporter running while there are peers."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from collections.abc import Collection
+from contextlib import ExitStack
+from typing import Final, Protocol
+
+import structlog
+
+from strongroom_cluster.stalls import reporter
+from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS
+from strongroom_cluster.stalls.pulse import Pulse
+from strongroom_cluster.tls.credentials import NodeCredentials
+
+_log = structlog.get_logger("strongroom.stalls")
+
+CHECK_INTERVAL_SECONDS: Final = 0.5
+"""How often the peers and the reporter are checked. Changes within one interval cause one restart."""
+
+RESTART_DELAY_SECONDS: Final = 5.0
+
+
+class StallParticipant(Protocol):
+    """A node's log, as it takes part in the exchange of stall notices."""
+
+    @property
+    def stall_term(self) -> int:
+        """Return the term in which this node has a role to keep through a stall, or 0."""
+        ...
+
+    @property
+    def peer_addresses(self) -> Collection[str]:
+        """Return the cluster addresses of the other nodes."""
+        ...
+
+    def on_peer_stalled(self, peer: str, term: int) -> None:
+        """Handle a notice from an authenticated peer."""
+        ...
+
+
+class ReporterSupervisor:
+    """Runs the stall reporter between `start` and `close`. A change of peers or credentials restarts it."""
+
+    def __init__(self, participant: StallParticipant, credentials: NodeCredentials) -> None:
+        self.is_silent = False
+        """Whether a drill suppresses the notices."""
+        self._participant = participant
+        self._credentials = credentials
+        self._settings: tuple[NodeCredentials, frozenset[str]] | None = None  # of the running reporter
+        self._process: subprocess.Popen[bytes] | None = None
+        self._pulse: Pulse | None = None
+        self._beating: asyncio.TimerHandle | None = None
+        self._checking: asyncio.TimerHandle | None = None
+
+    @property
+    def pid(self) -> int | None:
+        """Return the reporter's process ID, or None if there is no reporter."""
+        return None if self._process is None else self._process.pid
+
+    def start(self) -> None:
+        """Start supervising."""
+        self._check()
+
+    def renew(self, credentials: NodeCredentials) -> None:
+        """Use a new certificate and CAs, from the next check on."""
+        self._credentials = credentials
+
+    def beat(self) -> None:
+        """Show the reporter that the event loop runs. Call it when the role changes, since a stall may follow."""
+        if self._pulse is not None:
+            self._pulse.beat(0 if self.is_silent else self._participant.stall_term)
+
+    def close(self) -> None:
+        """Stop the reporter. Idempotent."""
+        if self._checking is not None:
+            self._checking.cancel()
+        self._stop_reporter()
+
+    def _check(self) -> None:
+        delay = CHECK_INTERVAL_SECONDS
+        try:
+            self._update_reporter()
+        except OSError as error:
+            self._stop_reporter()
+            delay = RESTART_DELAY_SECONDS
+            _log.warning("stall reporter failed; a stall can cause an election until it restarts", reason=str(error))
+        self._checking = asyncio.get_running_loop().call_later(delay, self._check)
+
+    def _update_reporter(self) -> None:
+        if self._process is not None and self._process.poll() is not None:
+            raise ChildProcessError(f"it exited with status {self._process.returncode}")
+        addresses = frozenset(self._participant.peer_addresses)
+        if (self._credentials, addresses) != self._settings:
+            self._stop_reporter()
+            if addresses:
+                self._start_reporter(addresses)
+            self._settings = (self._credentials, addresses)
+
+    def _start_reporter(self, addresses: frozenset[str]) -> None:
+        self._pulse = Pulse.create()
+        with ExitStack() as stack:
+            # Opened here, because `hidepid` hides a process without core dumps from its own children too.
+            status = os.open("/proc/self/stat", os.O_RDONLY)
+            stack.callback(os.close, status)
+            inherited = (self._pulse.descriptor, status)
+            self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, a constant and numbers
+                (sys.executable, "-P", "-m", reporter.__name__, *map(str, inherited)),
+                bufsize=0,
+                stdin=subprocess.PIPE,
+                pass_fds=inherited,
+            )
+        if self._process.stdin is not None:
+            self._process.stdin.write(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
+        self._beat_periodically()
+
+    def _beat_periodically(self) -> None:
+        self.beat()
+        self._beating = asyncio.get_running_loop().call_later(BEAT_INTERVAL_SECONDS, self._beat_periodically)
+
+    def _stop_reporter(self) -> None:
+        if self._beating is not None:
+            self._beating.cancel()
+        if self._process is not None:
+            with self._process:  # closes its input and waits
+                self._process.kill()
+        if self._pulse is not None:
+            self._pulse.close()
+        self._settings = self._process = self._pulse = None

@@ -1,0 +1,70 @@
+"""A leader whose event loop stalls keeps its session and its role."""
+
+import asyncio
+import time
+
+import pytest
+
+from strongroom_cluster.database import statement_timer
+from strongroom_cluster.database.decision import NOTICE_TTL_SECONDS, LeaderRow, StallNotice, excuse_stall
+from strongroom_cluster.database.statement_timer import StatementTimer
+
+EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_connected=True, last_index=1)
+
+
+@pytest.mark.parametrize(
+    ("notice", "silence_seconds"),
+    [
+        (StallNotice("a", 7, 100.0), 0.0),
+        (StallNotice("a", 7, 99.9 - NOTICE_TTL_SECONDS), 4.0),
+        (StallNotice("a", 6, 100.0), 4.0),
+        (StallNotice("b", 7, 100.0), 4.0),
+        (StallNotice(), 4.0),
+    ],
+)
+def test_only_a_fresh_notice_of_the_holder_extends_the_lease(notice, silence_seconds):
+    assert excuse_stall(EXPIRED, notice, 100.0).silence_seconds == silence_seconds
+
+
+async def test_statement_timeout_fires_unless_it_is_cancelled(monkeypatch):
+    monkeypatch.setattr(statement_timer, "STEP_SECONDS", 0.002)
+    cancelled, fired = asyncio.Event(), asyncio.Event()
+    StatementTimer(0.001, cancelled.set).cancel()
+    began = time.monotonic()
+    StatementTimer(0.01, fired.set)
+    await fired.wait()
+    assert time.monotonic() - began > 0.005
+    assert not cancelled.is_set()
+
+
+async def test_stall_uses_up_one_step_of_a_statement_timeout(monkeypatch):
+    monkeypatch.setattr(statement_timer, "STEP_SECONDS", 0.001)
+    fired = asyncio.Event()
+    timer = StatementTimer(0.02, fired.set)
+    time.sleep(0.03)
+    for _ in range(5):
+        await asyncio.sleep(0)
+    timer.cancel()
+    assert not fired.is_set()
+
+
+@pytest.mark.integration
+async def test_standby_takes_over_an_expired_lease_only_when_notices_stop(harness, monkeypatch):
+    monkeypatch.setattr("strongroom_cluster.database.decision.NOTICE_TTL_SECONDS", 3600)
+    await harness.start("a")
+    leader = await harness.leader()
+    standby = await harness.start("b")
+    leader.set_silent(is_silent=True)
+    try:
+        standby.log.on_peer_stalled("a", leader.log.stall_term)
+        standby.log.on_peer_stalled("removed", leader.log.stall_term)
+        await harness.sql("UPDATE {lead} SET renewed = '2020-01-01 00:00:00'")
+        for _ in range(2):  # a read makes the standby poll
+            await standby.log.read_index()
+        assert standby.log.leader == "a"
+        monkeypatch.setattr("strongroom_cluster.database.decision.NOTICE_TTL_SECONDS", 0)
+        async with asyncio.timeout(60):
+            while not standby.log.is_active:
+                await standby.log.wait_for_change(1)
+    finally:
+        leader.set_silent(is_silent=False)

@@ -1,0 +1,190 @@
+"""A real reporter process, connected to the cluster port of a peer in this process."""
+
+import asyncio
+import ctypes
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from structlog.testing import capture_logs
+
+from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
+from strongroom_cluster.forwarding.outcome import reject_request
+from strongroom_cluster.network.listener import ClusterListener
+from strongroom_cluster.network.peer_connections import PeerConnections
+from strongroom_cluster.stalls import supervisor
+from strongroom_cluster.stalls.notices import NOTICE, PROTOCOL
+from strongroom_cluster.stalls.reporter import StallReporter, is_paused
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
+from strongroom_cluster.tls.credentials import create_tls_context
+from strongroom_cluster.tls.rejections import RejectionLog
+
+pytestmark = pytest.mark.integration
+
+CA = generate_ca(time.time())
+
+
+def issue(name, ca=CA):
+    return issue_node_certificate(ca, name, time.time())
+
+
+async def until(condition):
+    async with asyncio.timeout(60):
+        while not condition():
+            await asyncio.sleep(0.005)
+
+
+class Node:
+    def __init__(self, name):
+        self.stall_term = 7
+        self.peer_addresses = []
+        self.notices = []
+        self.connections = PeerConnections("127.0.0.1", 0, None, reject_request, lambda _node: True, self)
+        self.connections.open(None, issue(name))
+        self.address = f"127.0.0.1:{self.connections.port}"
+
+    def on_peer_stalled(self, peer, term):
+        self.notices.append((peer, term))
+
+    @property
+    def connected(self):
+        return self.connections.notices.connected_peers
+
+
+@pytest.fixture
+async def pair(monkeypatch):
+    monkeypatch.setattr(supervisor, "CHECK_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr(supervisor, "RESTART_DELAY_SECONDS", 0.01)
+    sender, receiver = Node("a"), Node("b")
+    yield sender, receiver
+    await sender.connections.close(0)
+    await receiver.connections.close(0)
+
+
+async def connect(sender, receiver):
+    sender.peer_addresses = [receiver.address]
+    await until(lambda: receiver.connected == {"a"})
+
+
+async def stall():
+    """Block the loop with the interpreter lock held, then let it read what has arrived."""
+    ctypes.PyDLL(None).usleep(200_000)
+    await asyncio.sleep(0.02)
+
+
+async def test_stall_that_holds_the_interpreter_lock_is_reported(pair):
+    sender, receiver = pair
+    await connect(sender, receiver)
+    async with asyncio.timeout(60):
+        while not receiver.notices:
+            await stall()
+    assert set(receiver.notices) == {("a", 7)}
+
+
+@pytest.mark.parametrize("reason", ["no role", "silent sender", "silent receiver"])
+async def test_no_notice_arrives_without_a_role_or_in_a_silence_drill(pair, reason):
+    sender, receiver = pair
+    if reason == "no role":
+        sender.stall_term = 0
+    else:
+        (sender if reason == "silent sender" else receiver).connections.set_silent(is_silent=True)
+    await connect(sender, receiver)
+    await stall()
+    assert not receiver.notices
+
+
+async def test_reporter_runs_only_while_there_are_peers(pair):
+    sender, receiver = pair
+    reporter = sender.connections.reporter
+    assert reporter.pid is None
+    await connect(sender, receiver)
+    process = Path(f"/proc/{reporter.pid}")
+    assert b"PRIVATE" not in (process / "cmdline").read_bytes()
+    assert "Max core file size        0                    0" in (process / "limits").read_text()
+    sender.peer_addresses = []
+    await until(lambda: not receiver.connected)
+    assert not process.exists()
+
+
+async def test_killed_reporter_is_restarted_with_a_warning(pair):
+    sender, receiver = pair
+    await connect(sender, receiver)
+    reporter = sender.connections.reporter
+    first = reporter.pid
+    with capture_logs() as logs:
+        os.kill(first, signal.SIGKILL)
+        await until(lambda: reporter.pid not in {first, None})
+    assert [entry["reason"] for entry in logs if "reporter" in entry["event"]] == ["it exited with status -9"]
+
+
+async def test_connection_under_a_retired_ca_is_closed_until_the_sender_renews(pair):
+    sender, receiver = pair
+    await connect(sender, receiver)
+    new_ca = generate_ca(time.time())
+    receiver.connections.renew(issue("b", new_ca))
+    await until(lambda: not receiver.connected)
+    sender.connections.renew(issue("a", new_ca))
+    await until(lambda: receiver.connected == {"a"})
+
+
+async def test_notice_that_arrives_in_parts_is_reassembled(pair):
+    _, receiver = pair
+    context = create_tls_context(issue("c"), is_server=False, protocols=[PROTOCOL])
+    _, writer = await asyncio.open_connection("127.0.0.1", receiver.connections.port, ssl=context)
+    data = NOTICE.pack(1) + NOTICE.pack(2)
+    writer.write(data[:11])
+    await until(lambda: receiver.notices == [("c", 1)])
+    writer.write(data[11:])
+    await until(lambda: receiver.notices == [("c", 1), ("c", 2)])
+    writer.transport.abort()
+
+
+async def test_older_node_logs_no_rejection_of_a_reporter(pair):
+    sender, _ = pair
+    links = []
+
+    def create_link():
+        links.append(asyncio.Protocol())
+        return links[-1]
+
+    older = ClusterListener("127.0.0.1", 0, dict.fromkeys(FORWARDING, create_link), issue("old"), RejectionLog())
+    older.start()
+    sender.peer_addresses = [f"127.0.0.1:{older.port}"]
+    await until(lambda: links and not older._open)
+    await older.close()
+    assert older.refusals.count == 0
+
+
+async def test_paused_process_is_not_reported(pair):
+    _, receiver = pair
+
+    class StalledPulse:
+        silence_seconds = 1.0
+        term = 7
+
+    with subprocess.Popen([sys.executable, "-S", "-c", "input()"], stdin=subprocess.PIPE) as process:
+        status = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
+        process.send_signal(signal.SIGSTOP)
+        await until(lambda: is_paused(status))
+        reporter = StallReporter(StalledPulse(), status, issue("c"))
+
+        def report():
+            with reporter._connect(receiver.address) as connection:
+                reporter._send_notices(connection)
+
+        reporting = asyncio.ensure_future(asyncio.to_thread(report))
+        try:
+            await until(lambda: receiver.connected == {"c"})
+            await asyncio.sleep(0.15)
+            assert not receiver.notices
+            process.send_signal(signal.SIGCONT)
+            await until(lambda: receiver.notices)
+        finally:
+            receiver.connections.notices.close()
+            await asyncio.gather(reporting, return_exceptions=True)
+            process.kill()
+            os.close(status)

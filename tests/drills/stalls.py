@@ -1,0 +1,78 @@
+"""Drills of stalls: a node's event loop is blocked under load, by a call into C that holds the interpreter lock."""
+
+import asyncio
+import re
+import time
+
+from drills.history import Fate
+from drills.load import loaded
+from drills.stage import REST_SECONDS, Drill
+from support.cluster import Node
+from support.stalls import enable_stalls, stall
+
+SHORT_STALL_SECONDS = 3
+LONG_STALL_SECONDS = 30
+SETTLE_SECONDS = 3.0  # on a database, nodes learn each other's addresses every two seconds
+
+
+def prepare(drill: Drill) -> None:
+    for node in drill.cluster:
+        enable_stalls(node)
+
+
+def count_leaderships(drill: Drill) -> int:
+    """Return how often a node has become active, according to the logs."""
+    return sum(len(re.findall(r"(?m)(?:raft: elected|database: leads): ", node.log)) for node in drill.cluster)
+
+
+async def stall_loops(drill: Drill) -> None:
+    """The leader stalls for three seconds, then a standby, then all nodes. No request fails, and no node is elected."""
+    async with loaded(drill.cluster) as load:
+        await asyncio.sleep(SETTLE_SECONDS)
+        leader = await drill.leader()
+        standbys = await asyncio.to_thread(drill.cluster.standbys)
+        before = count_leaderships(drill)
+        assert before, "the log event of a new leader has changed"
+        for number in range(drill.times):
+            await _stall_and_wait(leader)
+            await _stall_and_wait(standbys[number % len(standbys)])
+            drill.say(f"{number + 1}/{drill.times}")
+        await _stall_and_wait(*drill.cluster)
+    elections = count_leaderships(drill) - before
+    failed = [operation for operation in load.history.operations if operation.fate is not Fate.DONE]
+    slowest = max(operation.ended - operation.began for operation in load.history.operations)
+    drill.report.figures |= {"elections": elections, "requests failed": len(failed), "times": drill.times}
+    drill.report.figures["slowest request ms"] = round(slowest * 1000)
+    drill.report.clients(load)
+    if elections or failed:
+        raise AssertionError(f"{elections} elections, and these requests failed: {[str(o) for o in failed[:5]]}")
+    if slowest < SHORT_STALL_SECONDS / 2:
+        raise AssertionError("no request was delayed, so no event loop has stalled")
+
+
+async def _stall_and_wait(*nodes: Node) -> None:
+    for node in nodes:
+        stall(node, SHORT_STALL_SECONDS)
+    await asyncio.sleep(SHORT_STALL_SECONDS + REST_SECONDS)
+
+
+async def hang_leader(drill: Drill) -> None:
+    """The leader stalls for 30 seconds. One other node takes over, and stays active when the stall ends."""
+    gaps = []
+    async with loaded(drill.cluster) as load:
+        for number in range(drill.times):
+            await asyncio.sleep(SETTLE_SECONDS)
+            leader = await drill.leader()
+            before = count_leaderships(drill)
+            began = time.monotonic()
+            stall(leader, LONG_STALL_SECONDS)
+            await drill.wait(lambda before=before: count_leaderships(drill) > before, "another node is active")
+            gaps.append(time.monotonic() - began)
+            await drill.first_write(load, time.monotonic(), leader)
+            await asyncio.sleep(LONG_STALL_SECONDS - (time.monotonic() - began))
+            await drill.wait(lambda leader=leader: drill.cluster.health(leader) == 429, f"{leader.name} follows")
+            if (failovers := count_leaderships(drill) - before) != 1:
+                raise AssertionError(f"the stall caused {failovers} failovers")
+            drill.say(f"{number + 1}/{drill.times}: {leader.name}, {gaps[-1] * 1000:.0f} ms")
+    drill.report.gaps("stall to new leader", gaps)
+    drill.report.clients(load)
