@@ -1,7 +1,6 @@
-"""A cluster to play with: three nodes that unseal themselves, and a load balancer stand-in, on 127.0.0.1.
+"""A local cluster: three nodes with auto-unseal, and a minimal load balancer, on 127.0.0.1.
 
-`make cluster` starts it, again with the data it had if there is any (`ARGS=--fresh` begins anew); `make stop-cluster`
-ends it.
+`make cluster` starts it, with the data of an earlier run unless `ARGS=--fresh` is set. `make stop-cluster` stops it.
 """
 
 import argparse
@@ -65,7 +64,7 @@ def tell(nodes: Nodes) -> None:
     where = nodes.run.relative_to(PROJECT)
     print(f"{'node':<10}{'address':<26}{'process':<10}state")
     for node in nodes.nodes:
-        state = {200: "active", 429: "standby"}.get(node.health() or 0, "does not serve")
+        state = {200: "active", 429: "standby"}.get(node.health() or 0, "unavailable")
         print(f"{node.name:<10}{node.address:<26}{nodes.pid(node.name) or '':<10}{state}")
     print(f"""
 load balancer  {nodes.front}
@@ -80,7 +79,7 @@ stop           make stop-cluster""")
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--fresh", action="store_true", help="forget the data of an earlier run")
+    parser.add_argument("--fresh", action="store_true", help="delete the data of an earlier run")
     parser.add_argument("--stop", action="store_true", help="stop it")
     options = parser.parse_args()
     if options.stop:

@@ -1,7 +1,7 @@
-"""The main job, from nothing: three nodes become a cluster, lose their leader under load, and serve an agent.
+"""A guided demo: three nodes form a cluster, lose their leader under load, and serve an agent.
 
-`make demo` runs it; with `make demo-postgresql` a database keeps everything. Each leaves the servers running, and
-`make stop-demo` ends them. What it leaves is in run/demo/.
+`make demo` runs it on Raft storage, and `make demo-postgresql` on PostgreSQL. Both leave the servers running, and
+`make stop-demo` stops them. Their files are in run/demo/.
 """
 
 import argparse
@@ -75,7 +75,7 @@ def command(address: str, token: str, *arguments: str, shown: str = "") -> str:
     )
     if answer.returncode != 0:
         raise DemoFailed(
-            f"`strongroom {shown or arguments[0]}` ended with {answer.returncode}: {answer.stderr.strip()}"
+            f"`strongroom {shown or arguments[0]}` exited with {answer.returncode}: {answer.stderr.strip()}"
         )
     return answer.stdout
 
@@ -87,16 +87,16 @@ def start_first(nodes: Nodes) -> None:
     first = nodes.nodes[0]
     detail((first.folder / "server.hcl").read_text())
     nodes.start(first)
-    detail(f"\nit answers at {first.address}, process {nodes.pid(first.name)}, not initialised yet")
+    detail(f"\nlistening at {first.address}, process {nodes.pid(first.name)}, not initialized yet")
 
 
-def initialise(nodes: Nodes) -> tuple[list[str], str]:
+def initialize(nodes: Nodes) -> tuple[list[str], str]:
     made = hvac.Client(url=nodes.nodes[0].address).sys.initialize(secret_shares=SHARES, secret_threshold=THRESHOLD)
     shares, token = made["keys_base64"], made["root_token"]
     nodes.write_private("unseal-shares", "\n".join(shares))
     nodes.write_private("token", token)
-    detail(f"The root key now exists only as {SHARES} shares, any {THRESHOLD} of which open a node.")
-    detail("In production each goes to another person; here they are in run/demo/unseal-shares.")
+    detail(f"The root key now exists only as {SHARES} shares, any {THRESHOLD} of which unseal a node.")
+    detail("In production each goes to a different key holder; here they are in run/demo/unseal-shares.")
     return shares, token
 
 
@@ -108,11 +108,11 @@ def unseal(node: Node, shares: list[str]) -> None:
 
 
 def start_the_others(nodes: Nodes, shares: list[str], token: str) -> None:
-    """On a database: who reaches it and opens the seal takes part."""
+    """Start the other nodes on a database storage, where every unsealed node is a member."""
     for node in nodes.nodes[1:]:
         nodes.start(node)
         say("")
-        detail(f"{node.name} found the cluster in the database, and opens the seal by the same shares:")
+        detail(f"{node.name} found the cluster in the database, and is unsealed with the same shares:")
         unseal(node, shares)
         nodes.wait(lambda node=node: node.health() in SERVES, f"{node.name} serves")
     say("")
@@ -127,7 +127,7 @@ def join_the_others(nodes: Nodes, shares: list[str], token: str) -> None:
         nodes.start(node)
         nodes.wait(lambda node=node: node.health() == 503, f"{node.name} found the cluster")
         say("")
-        detail(f"{node.name} was started with `retry_join`, and proves by the same shares that it may join:")
+        detail(f"{node.name} was started with `retry_join`, and joins once it is unsealed with the same shares:")
         unseal(node, shares)
         nodes.wait(lambda node=node: node.health() in SERVES, f"{node.name} serves")
     nodes.wait_for_voters(token)
@@ -145,7 +145,7 @@ def write_and_read_with_hvac(nodes: Nodes, token: str, password: str) -> None:
         found = reading.secrets.kv.v2.read_secret_version("team/db", version=version, raise_on_deleted_version=True)
         detail(f"read version {version} through node-3, a standby too: {found['data']['data']}")
     if found["data"]["data"]["password"] != password:
-        raise DemoFailed("hvac read something else than was written")
+        raise DemoFailed("hvac read a value other than the one that was written")
 
 
 def use_a_limited_token(nodes: Nodes, token: str) -> None:
@@ -160,7 +160,7 @@ def use_a_limited_token(nodes: Nodes, token: str) -> None:
     try:
         limited.secrets.kv.v2.delete_latest_version_of_secret("team/db")
     except hvac.exceptions.Forbidden:
-        detail("and may not delete: permission denied, as it should be")
+        detail("and may not delete: permission denied")
     else:
         raise DemoFailed("a token without the capability could delete")
 
@@ -169,7 +169,7 @@ def read_with_command_line(address: str, token: str, password: str) -> None:
     detail(command(address, token, "kv", "get", "-mount=secret", "team/db"))
     say("")
     if command(address, token, "kv", "get", "-mount=secret", "-field=password", "team/db").strip() != password:
-        raise DemoFailed("the command line read something else than was written")
+        raise DemoFailed("the CLI read a value other than the one that was written")
     detail(password)
 
 
@@ -192,11 +192,11 @@ def kill_the_leader(nodes: Nodes, shares: list[str], token: str) -> None:
     if not after:
         raise DemoFailed("no write was acknowledged after the leader was killed")
     detail(f"{active.name} took over: the longest time without an acknowledged write was {gap:.0f} ms")
-    detail(f"{after} writes acknowledged since; {load.repeated} were not answered, and made again elsewhere")
+    detail(f"{after} writes acknowledged since; {load.repeated} got no response, and were retried on another node")
     say("")
     nodes.start(leader)
     nodes.wait(lambda: leader.health() == 503, f"{leader.name} is back, sealed")
-    detail(f"{leader.name} is started again:")
+    detail(f"{leader.name} is restarted:")
     unseal(leader, shares)
     nodes.wait(lambda: leader.health() in SERVES, f"{leader.name} serves again")
     for node in nodes.nodes:
@@ -204,14 +204,14 @@ def kill_the_leader(nodes: Nodes, shares: list[str], token: str) -> None:
         if gone:
             raise DemoFailed(f"{len(gone)} acknowledged writes are missing on {node.name}: {gone[:3]}")
     detail(
-        f"all {len(load.acknowledged)} acknowledged writes are there, read through each of the {len(nodes.nodes)} nodes"
+        f"all {len(load.acknowledged)} acknowledged writes are readable through each of the {len(nodes.nodes)} nodes"
     )
 
 
-def ask_for_a_database_user(address: str, token: str) -> None:
+def generate_database_credentials(address: str, token: str) -> None:
     folder = programs()
     if folder is None:
-        detail("left out: no PostgreSQL is installed here (Debian: apt install postgresql)")
+        detail("skipped: PostgreSQL is not installed (Debian: apt install postgresql)")
         return
     with running_postgres(folder) as port:
         client = hvac.Client(url=address, token=token)
@@ -229,18 +229,19 @@ def ask_for_a_database_user(address: str, token: str) -> None:
         client.write_data("database/roles/app", data={"db_name": "demo", "creation_statements": CREATION})
         made = client.read("database/creds/app")
         user = {"user": made["data"]["username"], "password": made["data"]["password"]}
-        detail(f"a program reads database/creds/app and is {asyncio.run(who_is(port, **user))} in PostgreSQL")
+        username = asyncio.run(query_current_user(port, **user))
+        detail(f"a client reads database/creds/app, and logs in to PostgreSQL as {username}")
         client.sys.revoke_lease(made["lease_id"])
         try:
-            asyncio.run(who_is(port, **user))
+            asyncio.run(query_current_user(port, **user))
         except asyncpg.InvalidPasswordError:
-            detail("it gives its lease back, and the user is gone")
+            detail("revoking the lease drops that user")
         else:
             raise DemoFailed("a user could log in after its lease was revoked")
         client.sys.disable_secrets_engine("database")
 
 
-async def who_is(port: int, **user: str) -> str:
+async def query_current_user(port: int, **user: str) -> str:
     """Log in, and return the name that PostgreSQL has for the user."""
     session = await asyncpg.connect(host="127.0.0.1", port=port, database="postgres", **user)
     try:
@@ -249,15 +250,15 @@ async def who_is(port: int, **user: str) -> str:
         await session.close()
 
 
-def look_at_the_disks(nodes: Nodes, password: str, token: str, database: Postgres | None) -> None:
+def check_storage(nodes: Nodes, password: str, token: str, database: Postgres | None) -> None:
     folders = [node.folder / "data" for node in nodes.nodes] + ([database.home / "data"] if database else [])
     content = []
     for path in (Path(parent, name) for folder in folders for parent, _, names in os.walk(folder) for name in names):
-        with suppress(FileNotFoundError):  # the servers go on, and delete some too
+        with suppress(FileNotFoundError):  # the running servers delete files
             if path.is_file():
                 content.append(path.read_bytes())
     if any(secret.encode() in part for part in content for secret in (password, token)):
-        raise DemoFailed("a secret stands readable on a disk")
+        raise DemoFailed("a secret is stored in plaintext")
     size = sum(len(part) for part in content)
     detail(f"{size:,} bytes in {len(content)} files; neither the password nor the root token is in them")
 
@@ -282,7 +283,7 @@ def render_with_the_agent(nodes: Nodes, token: str, password: str) -> None:
 
 
 def run(folder: Path | None = None) -> None:
-    """`folder` has the programs of a PostgreSQL that is to keep everything."""
+    """`folder` has the PostgreSQL programs, if that is the storage."""
     if stop_left_over(RUN):
         say("Stopped the servers of an earlier demo.")
     database = Postgres(folder) if folder else None
@@ -294,45 +295,45 @@ def run(folder: Path | None = None) -> None:
     step(1, "Start a server with this configuration file")
     start_first(nodes)
 
-    step(2, f"Initialise it: {SHARES} shares, threshold {THRESHOLD}")
-    shares, token = initialise(nodes)
+    step(2, f"Initialize it: {SHARES} shares, threshold {THRESHOLD}")
+    shares, token = initialize(nodes)
 
-    step(3, "Unseal it with the command line")
+    step(3, "Unseal it with the CLI")
     unseal(nodes.nodes[0], shares)
 
-    step(4, "Let two more nodes join")
+    step(4, "Join two more nodes")
     (start_the_others if database else join_the_others)(nodes, shares, token)
 
     step(5, "Write through one node and read through another, with hvac")
     write_and_read_with_hvac(nodes, token, password)
 
-    step(6, "Give somebody less than everything")
+    step(6, "Restrict a token with a policy")
     use_a_limited_token(nodes, token)
 
-    step(7, "Read the same secret with the command line, through the load balancer")
+    step(7, "Read the same secret with the CLI, through the load balancer")
     nodes.start_front()
     read_with_command_line(nodes.front, token, password)
 
     step(8, "Kill the leader while clients write through all nodes")
     kill_the_leader(nodes, shares, token)
 
-    step(9, "Ask for a database user that ends by itself")
-    ask_for_a_database_user(nodes.front, token)
+    step(9, "Generate dynamic database credentials, and revoke their lease")
+    generate_database_credentials(nodes.front, token)
 
-    step(10, "Look at the disks")
-    look_at_the_disks(nodes, password, token, database)
+    step(10, "Check that the storage has no plaintext")
+    check_storage(nodes, password, token, database)
 
-    step(11, "Let an agent keep the secret in a file, and change the secret")
+    step(11, "Render the secret to a file with the agent, and update the secret")
     render_with_the_agent(nodes, token, password)
-    goodbye(nodes)
+    print_next_steps(nodes)
 
 
-def goodbye(nodes: Nodes) -> None:
+def print_next_steps(nodes: Nodes) -> None:
     where = RUN.relative_to(PROJECT)
     addresses = ", ".join(node.address for node in nodes.nodes)
     say(f"""
 The servers and the agent keep running.
-  address     {nodes.front}   (a load balancer before {addresses})
+  address     {nodes.front}   (a load balancer in front of {addresses})
   web UI      {nodes.front}/ui/
   root token  in {where}/token, readable by you only
   logs        {where}/node-1.log and so on
@@ -347,7 +348,7 @@ The servers and the agent keep running.
 def fail(error: Exception) -> NoReturn:
     nodes = Nodes.found(RUN)
     if nodes is not None:
-        say("\nThe ends of the servers' logs:")
+        say("\nThe last lines of the servers' logs:")
         detail(nodes.logs())
         nodes.stop()
     raise SystemExit(f"\nThe demo failed: {error}")
@@ -356,16 +357,14 @@ def fail(error: Exception) -> NoReturn:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--stop", action="store_true", help="stop the servers that an earlier run left")
-    parser.add_argument(
-        "--postgresql", action="store_true", help="keep everything in a PostgreSQL, if one is installed"
-    )
+    parser.add_argument("--postgresql", action="store_true", help="use PostgreSQL storage, if it is installed")
     options = parser.parse_args()
     if options.stop:
         say("The demo's servers are stopped." if stop_left_over(RUN) else "No demo server is running.")
         return
     folder = programs() if options.postgresql else None
     if options.postgresql and folder is None:
-        say("No PostgreSQL is installed here (Debian: apt install postgresql).")
+        say("PostgreSQL is not installed (Debian: apt install postgresql).")
         return
     try:
         run(folder)

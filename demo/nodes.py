@@ -165,20 +165,20 @@ class Nodes:
     def start(self, node: Node) -> None:
         """Start a server and wait until it answers."""
         self._spawn(node.name, [BINARY, "server", f"-config={node.folder}/server.hcl"])
-        self.wait(lambda: self._answers(node), f"{node.name} answers")
+        self.wait(lambda: self._answers(node), f"{node.name} responds")
 
     def start_front(self) -> None:
-        """Start the load balancer and wait until it takes connections."""
+        """Start the load balancer and wait until it accepts connections."""
         port = self.front.rpartition(":")[2]
         program = Path(__file__).with_name("balancer.py")
         self._spawn("balancer", [sys.executable, program, "--listen", port, *(str(node.port) for node in self.nodes)])
-        self.wait(lambda: self._front_listens(int(port)), "the load balancer takes connections")
+        self.wait(lambda: self._front_listens(int(port)), "the load balancer accepts connections")
 
     def start_database(self, server: "Postgres") -> None:
-        """Start the database that keeps everything, and wait until it takes connections."""
+        """Start the database that keeps everything, and wait until it accepts connections."""
         self.write_private("postgres.home", str(server.home))
         self._spawn("postgres", server.command, **server.options)
-        self.wait(server.is_ready, "PostgreSQL takes connections")
+        self.wait(server.is_ready, "PostgreSQL accepts connections")
 
     def start_agent(self, config: Path) -> None:
         """Start an agent. The caller's Vault variables would override its configuration, so it does not get them."""
@@ -199,12 +199,12 @@ class Nodes:
 
     def _answers(self, node: Node) -> bool:
         if self.pid(node.name) is None:
-            raise DemoFailed(f"{node.name} ended")
+            raise DemoFailed(f"{node.name} exited")
         return node.health() is not None
 
     def _front_listens(self, port: int) -> bool:
         if self.pid("balancer") is None:
-            raise DemoFailed("the load balancer ended")
+            raise DemoFailed("the load balancer exited")
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=2):
             return True
         return False
@@ -226,9 +226,9 @@ class Nodes:
         """As a power switch would."""
         pid = self.pid(node.name)
         if pid is None:
-            raise DemoFailed(f"{node.name} does not run")
+            raise DemoFailed(f"{node.name} is not running")
         os.kill(pid, signal.SIGKILL)
-        self.wait(lambda: self.pid(node.name) is None, f"{node.name} is gone")
+        self.wait(lambda: self.pid(node.name) is None, f"{node.name} has exited")
 
     def stop(self) -> bool:
         """End everything; whether something ran."""
@@ -259,7 +259,7 @@ class Nodes:
                 return sum(server["voter"] for server in servers) == len(self.nodes)
             return False
 
-        self.wait(all_vote, "every node votes")
+        self.wait(all_vote, "every node is a voter")
 
     def active(self) -> Node:
         """Wait for the active node and return it."""
@@ -277,7 +277,7 @@ class Nodes:
         deadline = time.monotonic() + SECONDS_MAX
         while not condition():
             if time.monotonic() > deadline:
-                raise DemoFailed(f"not within {SECONDS_MAX:.0f} s: {what}")
+                raise DemoFailed(f"timed out after {SECONDS_MAX:.0f} s waiting until {what}")
             time.sleep(PAUSE_SECONDS)
 
     def logs(self, lines: int = 10) -> str:
