@@ -4,6 +4,8 @@ import pytest
 from support.conda import find_program
 from support.import_suite import MARKED, Importer, ImportSuite, list_paths, running_api
 
+from strongroom_node.cli.importer import catalog
+
 pytestmark = pytest.mark.interop
 
 
@@ -55,3 +57,13 @@ class TestVault(ImportSuite):
     def test_a_source_that_ignores_the_namespace_is_not_imported(self, source, target, tmp_path):
         code, _, err = Importer(source, target, tmp_path).run_text("-yes", "-from-namespace=team")
         assert (code, "does not have the namespace team" in err) == (1, True)
+
+    def test_mounts_that_were_never_configured_are_imported(self, source, target, tmp_path):
+        cloud_types = {"aws", "azure", "gcp"}  # these may probe a metadata address
+        for engine in {*catalog.ENGINE_SETTINGS, "openldap"} - cloud_types:
+            source.post(f"sys/mounts/{engine}", type=engine)
+        for method in catalog.AUTH_SETTINGS.keys() - cloud_types - {"token"}:
+            source.post(f"sys/auth/{method}", type=method)
+        report = Importer(source, target, tmp_path).run("-yes")
+        assert source.get("sys/auth").keys() == target.get("sys/auth").keys()
+        assert {"consul/", "openldap/"} <= target.get("sys/mounts").keys() - list_paths(report, "omitted").keys()

@@ -284,6 +284,47 @@ async def test_a_wrong_flag_is_named_before_any_request(strongroom, source, targ
     assert (code, message in text, source.requests + target.requests) == (1, True, [])
 
 
+@pytest.mark.parametrize(
+    ("status", "message", "code"),
+    [
+        (400, "access credentials for the backend itself haven't been configured; please configure them", 0),
+        (400, "something else", 1),
+        (403, "haven't been configured", 1),
+    ],
+)
+async def test_an_unconfigured_consul_mount_has_no_configuration_to_copy(
+    strongroom, source, target, status, message, code
+):
+    for server in (source, target):
+        server.script("sys/mounts", data({"consul/": {"type": "consul", "accessor": "consul_1"}}))
+    source.script("consul/config/access", respond(status, {"errors": [message]}))
+    assert (await strongroom("-yes"))[0] == code
+
+
+async def test_spaces_around_the_sources_address_are_ignored(strongroom, source):
+    assert (await strongroom(f"-from= {source.address} "))[0] == 2
+
+
+async def test_the_address_of_a_ui_page_is_rejected_with_the_address_to_use(strongroom, source):
+    source.script("sys/health", respond(200, b"<!doctype html>"))
+    code, text = await strongroom(f"-from={source.address}/ui/vault/dashboard")
+    assert (code, text.endswith(f"must have no path, as in {source.address}\n")) == (1, True)
+
+
+async def test_the_hint_for_a_source_without_tls_names_its_flag(strongroom, monkeypatch):
+    monkeypatch.setattr("strongroom_node.cli.importer.servers.RETRIES", 0)
+
+    async def reject(reader, writer):
+        await reader.read(1)
+        writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        writer.close()
+
+    async with await asyncio.start_server(reject, "127.0.0.1", 0) as server:
+        port = server.sockets[0].getsockname()[1]
+        code, text = await strongroom(f"-from=https://127.0.0.1:{port}")
+    assert (code, f"-from=http://127.0.0.1:{port}" in text, "VAULT_ADDR" in text) == (1, True, False)
+
+
 @pytest.mark.integration
 async def test_the_source_has_its_own_tls_settings(strongroom, tmp_path):
     ca = Authority(now=time.time() - 60)
@@ -299,5 +340,5 @@ async def test_the_source_has_its_own_tls_settings(strongroom, tmp_path):
         flags = [f"-from={server.address.replace('http', 'https')}", "-from-tls-server-name=old.example"]
         flags += [f"-from-client-cert={tmp_path}/cert", f"-from-client-key={tmp_path}/key"]
         code, text = await strongroom(*flags, VAULT_SKIP_VERIFY="true", VAULT_CACERT=f"{tmp_path}/ca")
-        assert (code, "certificate" in text, server.requests) == (1, True, [])
+        assert (code, "to trust one: -from-ca-cert=FILE" in text, server.requests) == (1, True, [])
         assert (await strongroom(*flags, f"-from-ca-cert={tmp_path}/ca"))[0] == 2

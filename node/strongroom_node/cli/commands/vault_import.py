@@ -108,7 +108,7 @@ def _build_source_settings(context: Context, target: Settings) -> Settings:
     """Build the settings from the flags alone: the target's headers and client certificate are its credentials."""
     flags = context.flags
     return Settings(
-        address=flags.get_string("from"),
+        address=flags.get_string("from").strip(),
         namespace=flags.get_string("from-namespace"),
         ca_cert=flags.get_string("from-ca-cert"),
         ca_path=flags.get_string("from-ca-path"),

@@ -8,7 +8,8 @@ class SettingSpec(NamedTuple):
 
     `secret` names a field that the source does not return. It is needed if the field `secret_if` is set, or always if
     that is empty. With `is_manual`, the target needs it in every write, so the setting is then left to the operator.
-    `absent_means` has fields that the source omits when they have these values.
+    `absent_means` has fields that the source omits when they have these values. `absent_error` is part of the
+    message of the 400 that a server returns instead of a 404 for a configuration that was never written.
     """
 
     path: str
@@ -18,6 +19,7 @@ class SettingSpec(NamedTuple):
     is_manual: bool = False
     list_path: str = ""
     absent_means: tuple[tuple[str, object], ...] = ()
+    absent_error: str = ""
 
 
 def _config(path: str, secret: str = "", secret_if: str = "", *, is_manual: bool = False) -> SettingSpec:
@@ -28,6 +30,9 @@ _ROLE: Final = SettingSpec("role/")
 _ROLES: Final = SettingSpec("roles/")
 _KUBERNETES_CONFIG: Final = _config("config", "token_reviewer_jwt", "token_reviewer_jwt_set", is_manual=True)._replace(
     absent_means=(("token_reviewer_jwt_set", True),)  # older servers do not say whether they have one
+)
+_CONSUL_CONFIG: Final = _config("config/access", "token", is_manual=True)._replace(
+    absent_error="haven't been configured"
 )
 
 AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
@@ -57,7 +62,7 @@ AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
 ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "aws": (_config("config/root", "secret_key", "access_key", is_manual=True), _config("config/lease"), _ROLES),
     "azure": (_config("config", "client_secret", "client_id", is_manual=True), _ROLES),
-    "consul": (_config("config/access", "token", is_manual=True), _ROLES),
+    "consul": (_CONSUL_CONFIG, _ROLES),
     "database": (_config("config/", "password"), _ROLES),
     "gcp": (_config("config", "credentials", is_manual=True),),
     "kubernetes": (_config("config", "service_account_jwt", is_manual=True), _ROLES),

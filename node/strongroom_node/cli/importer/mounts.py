@@ -47,7 +47,7 @@ def identify_type(entry: Body) -> str:
     name = str(entry["type"]).removeprefix("ns_")
     if name in {"kv", "generic"}:
         return "kv-v2" if (entry.get("options") or {}).get("version") == "2" else "kv-v1"
-    return "jwt" if name == "oidc" else name
+    return {"oidc": "jwt", "openldap": "ldap"}.get(name, name)
 
 
 class Mounts(Collection):

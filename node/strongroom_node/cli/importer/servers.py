@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from strongroom_client.errors import ClientError, NotFound, RequestFailed, ResponseInvalid
 from strongroom_client.request import Query
@@ -16,6 +17,11 @@ RETRIES: Final = 6
 """The delays add up to between 8 and 16 seconds, which outlasts a failover."""
 
 _NOT_VAULT: Final = "but not with Vault's JSON; check the proxy or load balancer"
+_SOURCE_HINTS: Final = {
+    "for a development server: export VAULT_ADDR=": "if the source has no TLS: -from=",
+    "VAULT_CACERT=FILE or -ca-cert=FILE": "-from-ca-cert=FILE",
+}
+"""The client's hints name the target's settings. Following the first would make the source the target."""
 
 
 class ImportFailed(Exception):
@@ -26,10 +32,15 @@ class ItemFailed(Exception):
     """One item cannot be read or written. The import continues with the others."""
 
     @property
+    def status(self) -> int:
+        """The status with which the server itself responded, or 0."""
+        cause = self.__cause__
+        return cause.status if isinstance(cause, RequestFailed) and not cause.is_raw else 0
+
+    @property
     def is_unsupported(self) -> bool:
         """Whether the server itself responded that it does not have the path."""
-        cause = self.__cause__
-        return isinstance(cause, RequestFailed) and cause.status in {404, 405} and not cause.is_raw
+        return self.status in {404, 405}
 
 
 class ReadOnlyServer:
@@ -54,9 +65,15 @@ class ReadOnlyServer:
         try:
             health = (await self._session.forward("GET", "/v1/sys/health", [])).json()
         except ClientError as error:
-            raise ImportFailed(f"cannot reach the {self.role}: {error}") from error
+            if not isinstance(error, ResponseInvalid):
+                raise ImportFailed(f"cannot reach the {self.role}: {self._adapt_hints(str(error))}") from error
+            health = {}
         if "sealed" not in health:
-            raise ImportFailed(f"the {self.role} {self.address} does not respond to sys/health like a Vault server")
+            problem = f"the {self.role} {self.address} does not respond to sys/health like a Vault server"
+            parts = urlsplit(self.address)
+            if parts.netloc and parts.path.strip("/"):
+                problem += f"; the address must have no path, as in {parts.scheme}://{parts.netloc}"
+            raise ImportFailed(problem)
         if health["sealed"]:
             raise ImportFailed(f"the {self.role} {self.address} is sealed")
         return str(health.get("cluster_id") or self.address)
@@ -108,6 +125,12 @@ class ReadOnlyServer:
                         else:  # an empty segment, as in `a//b`: a request would address another path
                             names.append(folder + "/")
         return sorted(set(names))
+
+    def _adapt_hints(self, message: str) -> str:
+        if self.role == "source":
+            for hint, replacement in _SOURCE_HINTS.items():
+                message = message.replace(hint, replacement)
+        return message
 
     def _translate(self, error: ClientError) -> Exception:
         """Convert a client error to one that ends the import if the server is down, or else only the item."""

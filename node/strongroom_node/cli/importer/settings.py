@@ -81,7 +81,12 @@ class Settings(Collection):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read a setting, and report the secret that the source withholds."""
-        document = await self._read_document(server, name)
+        try:
+            document = await self._read_document(server, name)
+        except ItemFailed as error:
+            if self._spec.absent_error and error.status == 400 and self._spec.absent_error in str(error):
+                return None
+            raise
         if document is None:
             return None
         if server is self.migration.source and self._needs_secret(document) and not self._spec.is_manual:
