@@ -17,6 +17,7 @@ UNKNOWN_COMMAND = 127
 INTERRUPTED = 130
 PROGRAMS = frozenset({"bao", "strongroom", "vault"})
 NO_ACTIVE_NODE = ("cannot reach a majority", "no active Vault instance found", "no node is active")
+ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
 HELP_WORDS = frozenset({"-h", "-help", "--help"})
 VERSION_WORDS = frozenset({"-v", "-version", "--version"})
 INSTALL_WORDS = frozenset({"-autocomplete-install", "-autocomplete-uninstall"})
@@ -65,6 +66,8 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
         return print_candidates(words, environment, streams)
     if words and words[0].startswith("-"):
         return _run_global_flags(words, environment, streams, program)
+    if words and words[0] == "help":
+        return run([*words[1:], "-h"], environment, streams, program)
     match = find_command(words)
     if match.node is None:
         return _report_unknown_command(match, streams, program)
@@ -164,7 +167,7 @@ def _run_command(match: CommandMatch, command: Command, setting: Invocation) -> 
             streams.print_stderr(str(error))
         if error.status == 403:
             _explain_permission_denied(match.name, command, context, error)
-        elif way_out := _suggest_remedy(str(error), program, match.rest):
+        elif way_out := _suggest_remedy(str(error), program, match, command):
             streams.print_stderr(way_out)
         return error.code
     except ClientError as error:
@@ -188,8 +191,10 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         note(f'To check whether the token has expired: "{program} token lookup"')
 
 
-def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
+def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Command) -> str:
     """Suggest the next step for a recognized error message, or return an empty string."""
+    if reason.startswith(ARGUMENT_COUNT_ERRORS):
+        return f"Usage: {program} {match.name} {command.usage}".rstrip()
     if "Vault is sealed" in reason:
         return f'\nTo unseal it: "{program} operator unseal". To see why auto-unseal failed: "{program} status"'
     if any(fragment in reason for fragment in NO_ACTIVE_NODE):
@@ -203,7 +208,7 @@ def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
             "\nThis cluster is a secondary; send the request to the primary. To see its address:"
             f'\n"{program} read sys/replication/dr/status"'
         )
-    if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in words):
+    if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in match.rest):
         return 'Many names, as of users and roles, have ASCII letters, digits, ".", "-", "_" and "@" only.'
     return ""
 

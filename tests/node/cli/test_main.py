@@ -105,6 +105,12 @@ def test_version(strongroom, word: str) -> None:
     assert outcome.out.count("\n") == 1
 
 
+@pytest.mark.parametrize("words", [[], ["kv"], ["kv", "get"]])
+def test_help_as_a_command_prints_the_usage(strongroom, words: list[str]) -> None:
+    outcome = strongroom("help", *words)
+    assert (outcome.code, outcome.out) == (0, strongroom(*words, "-h").out)
+
+
 def test_flags_before_the_command(strongroom) -> None:
     assert strongroom("-address=x", "status").code == 1
 
@@ -112,10 +118,14 @@ def test_flags_before_the_command(strongroom) -> None:
 @pytest.mark.parametrize(
     ("words", "text"),
     [
-        (["read"], "Not enough arguments (expected 1, got 0)"),
-        (["kv", "put"], "Not enough arguments (expected >1, got 0)"),
-        (["status", "x"], "Too many arguments (expected 0, got 1)"),
-        (["token", "capabilities", "a", "b", "c"], "Too many arguments (expected 1-2, got 3)"),
+        (["read"], "Not enough arguments (expected 1, got 0)\nUsage: vault read [options] PATH [K=V...]"),
+        (["operator", "drill"], "Not enough arguments (expected 1, got 0)\nUsage: vault operator drill [options] KIND"),
+        (["kv", "put"], "Not enough arguments (expected >1, got 0)\nUsage: vault kv put [options] KEY [DATA]"),
+        (["status", "x"], "Too many arguments (expected 0, got 1)\nUsage: vault status [options]"),
+        (
+            ["token", "capabilities", "a", "b", "c"],
+            "Too many arguments (expected 1-2, got 3)\nUsage: vault token capabilities [options] [TOKEN | ACCESSOR] PATH",
+        ),
         (["read", "-nope", "x"], "flag provided but not defined: -nope"),
         (["read", "-format=xml", "x"], "Invalid output format: xml (valid formats: table, json, yaml, pretty, raw)"),
         (["write", "x"], "Must supply data or use -force"),

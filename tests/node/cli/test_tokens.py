@@ -62,7 +62,8 @@ def test_requests(strongroom, vault: FakeVault, words: list[str], asked: str, bo
 )
 def test_revoke_mistakes(strongroom, vault: FakeVault, words: list[str], text: str) -> None:
     outcome = strongroom("token", "revoke", *words)
-    assert (outcome.code, outcome.err) == (1, text + "\n")
+    usage = "Usage: vault token revoke [options] [TOKEN | ACCESSOR]\n" if "arguments" in text else ""
+    assert (outcome.code, outcome.err) == (1, f"{text}\n{usage}")
     assert vault.asked == []
 
 
