@@ -283,6 +283,20 @@ def test_members(strongroom, vault: FakeVault) -> None:
     )
 
 
+def test_members_fit_a_terminal(strongroom, vault: FakeVault) -> None:
+    node = {"node_id": "node-1", "hostname": "vm", "api_address": "https://10.0.0.1:8200", "active_node": True}
+    node |= {"version": "1.21.0+strongroom.0.2.20261226143648.g64e7ff18.ent", "disk_status": "ok"}
+    node |= {"disk_free_bytes": 12_300_000_000, "lag_entries": 0, "lag_seconds": 0}
+    standby = {**node, "node_id": "node-2", "active_node": False, "last_echo": "2999-01-01T00:00:00.123456789Z"}
+    vault.answer("GET", "sys/ha-status", {"nodes": [node, standby]})
+    assert strongroom("operator", "members", is_terminal=True).out.splitlines() == [
+        "Node      State      API Address      Version         Disk       Lag    Seen",
+        "----      -----      -----------      -------         ----       ---    ----",
+        "node-1    active     10.0.0.1:8200    0.2 g64e7ff1    12.3 GB    0s     n/a",
+        "node-2    standby    10.0.0.1:8200    0.2 g64e7ff1    12.3 GB    0s     1s",
+    ]
+
+
 def test_raft(strongroom, vault: FakeVault) -> None:
     server = {"node_id": "n1", "address": "127.0.0.1:8201", "leader": True, "voter": True}
     vault.answer("GET", "sys/storage/raft/configuration", {"data": {"config": {"servers": [server]}}})
@@ -299,7 +313,7 @@ def test_raft(strongroom, vault: FakeVault) -> None:
     vault.answers["PUT", "sys/storage/raft/remove-peer"].pop(0)
     outcome = strongroom("operator", "raft", "remove-peer", "n9")
     assert (outcome.code, outcome.out, outcome.err) == (0, "", "no node was removed\n")
-    assert strongroom("operator", "raft", "promote").err == "Incorrect arguments (expected 1, got 0)\n"
+    assert strongroom("operator", "raft", "promote").err.startswith("Incorrect arguments (expected 1, got 0)\nUsage: ")
     vault.answer("POST", "sys/storage/raft/join", {"joined": True})
     assert strongroom("operator", "raft", "join", "http://a").out.endswith("Joined    true\n")
     vault.answer("POST", "sys/storage/raft/join", {"joined": True}, X_Strongroom_Warning="it stays where it is")

@@ -1,5 +1,7 @@
 """`operator members`."""
 
+import re
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
@@ -8,7 +10,7 @@ from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import format_bytes
+from strongroom_node.cli.progress import format_bytes, format_seconds
 
 COLUMNS: Final = {
     "Host Name": "hostname",
@@ -20,6 +22,10 @@ COLUMNS: Final = {
     "Redundancy Zone": "redundancy_zone",
     "Last Echo": "last_echo",
 }
+"""Vault's columns, which scripts get."""
+
+TERMINAL_COLUMNS: Final = ("Node", "State", "API Address", "Version", "Disk", "Lag", "Seen")
+_BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.(g[0-9a-f]{7})[0-9a-f]*(.*?)(?:\.ent)?$")
 
 
 def _run(context: Context) -> int:
@@ -28,6 +34,9 @@ def _run(context: Context) -> int:
         return print_value(context, body)
     nodes = body.get("nodes")
     members = [node for node in nodes if isinstance(node, dict)] if isinstance(nodes, list) else []
+    if context.streams.stdout.isatty():
+        context.streams.print_table(TERMINAL_COLUMNS, [_format_terminal_row(node) for node in members])
+        return OK
     has_zones = any(node.get("redundancy_zone") for node in members)
     shown = {title: key for title, key in COLUMNS.items() if has_zones or key != "redundancy_zone"}
     rows = [["" if node.get(key) is None else format_go_value(node[key]) for key in shown.values()] for node in members]
@@ -36,6 +45,25 @@ def _run(context: Context) -> int:
         rows = [[*row, _format_disk(node), _format_lag(node)] for row, node in zip(rows, members, strict=True)]
     context.streams.print_table(list(shown), rows)
     return OK
+
+
+def _format_terminal_row(node: dict[str, Any]) -> list[str]:
+    version = str(node.get("version") or "")
+    build = _BUILD_VERSION.search(version)
+    free_bytes, lag_seconds = node.get("disk_free_bytes"), node.get("lag_seconds")
+    return [
+        str(node.get("node_id") or node.get("hostname") or ""),
+        "active" if node.get("active_node") else "standby",
+        str(node.get("api_address") or "").rpartition("//")[2],
+        f"{build[1]} {build[2]}{build[3]}" if build else version,
+        format_bytes(free_bytes) if node.get("disk_status") == "ok" and free_bytes else _format_disk(node),
+        "" if lag_seconds is None else f"{lag_seconds:g}s",
+        _format_age(node["last_echo"]) if node.get("last_echo") else "",
+    ]
+
+
+def _format_age(timestamp: str) -> str:
+    return format_seconds((datetime.now(UTC) - datetime.fromisoformat(timestamp)).total_seconds())
 
 
 def _format_disk(node: dict[str, Any]) -> str:
@@ -48,4 +76,11 @@ def _format_lag(node: dict[str, Any]) -> str:
     return "" if entries is None else f"{entries} entries, {node.get('lag_seconds') or 0:g}s"
 
 
-MEMBERS: Final = Command("[options]", "Lists the nodes of the cluster, and which one is active.", _run, flags=(FORMAT,))
+MEMBERS: Final = Command(
+    "[options]",
+    """Lists the nodes of the cluster, and which one is active. A terminal gets a
+compact table, in which Disk is the free space and Seen the age of the last
+echo. A pipe or file gets Vault's columns.""",
+    _run,
+    flags=(FORMAT,),
+)
