@@ -72,8 +72,11 @@ class Context(NamedTuple):
 
     def attempt(self, doing: str, action: Callable[[], Response]) -> Response:
         """Run a client call; a failure becomes "<doing>: <error>" with exit code 2."""
+        from strongroom_node.cli.progress import show_long_wait  # help and completion need no threads
+
         try:
-            return action()
+            with show_long_wait(self.streams.stderr, "Waiting for the server"):
+                return action()
         except DryRun:
             raise
         except ContentInvalid as error:

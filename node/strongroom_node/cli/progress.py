@@ -8,7 +8,8 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from typing import BinaryIO, Final, NamedTuple, Self, TextIO
 
 REDRAW_INTERVAL_SECONDS: Final = 0.2
@@ -16,6 +17,10 @@ LOG_INTERVAL_SECONDS: Final = 10.0
 ESTIMATE_AFTER_SECONDS: Final = 1.0
 """A rate from a shorter period is mostly noise."""
 
+WAIT_DELAY_SECONDS: Final = 2.0
+"""How long an ordinary request may take before a terminal shows that the command is waiting."""
+
+_is_showing: Final = ContextVar("is_showing", default=False)
 _BYTES: Final = "bytes"
 _BAR_WIDTH: Final = 12
 _COLUMNS_DEFAULT: Final = 80
@@ -43,11 +48,13 @@ class ProgressLine:
     remaining time are measured from the first update of the current phase.
     """
 
-    def __init__(self, stderr: TextIO, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, stderr: TextIO, clock: Callable[[], float] = time.monotonic, delay_seconds: float = 0) -> None:
+        """Create a line that a terminal shows only after `delay_seconds`."""
         self._stderr = stderr
         self._clock = clock
         self._is_terminal = stderr.isatty()
-        self._due_time = clock() + (0 if self._is_terminal else LOG_INTERVAL_SECONDS)
+        self._first_time = clock() + (delay_seconds if self._is_terminal else LOG_INTERVAL_SECONDS)
+        self._due_time = self._first_time
         self._step = ""
         self._sample: _Sample | None = None
         self._drawn_columns = 0
@@ -57,18 +64,20 @@ class ProgressLine:
 
     def __enter__(self) -> Self:
         """Start repeating the latest update."""
+        self._outer_state = _is_showing.set(True)
         self._ticker.start()
         return self
 
     def __exit__(self, *_error: object) -> None:
         """Stop, and clear the line."""
+        _is_showing.reset(self._outer_state)
         self._stopped.set()
         self._ticker.join()
         self.clear()
 
     def start_step(self, number: int, steps: int) -> None:
         """Label the following updates as step `number` of `steps`."""
-        self._step = f"Step {number} of {steps}: "
+        self._step = f"Step {number} of {steps}: " if steps > 1 else ""
 
     def show_count(self, phase: str, count: int, unit: str, total: int = 0) -> None:
         """Show the number of items so far. With their `total`, also show a bar and the remaining time."""
@@ -118,7 +127,7 @@ class ProgressLine:
         else:
             self._sample = _Sample(label, done, total, unit, now, done)
             if self._is_terminal:
-                self._due_time = now
+                self._due_time = self._first_time
         if now >= self._due_time:
             self.refresh()
 
@@ -137,6 +146,17 @@ class ProgressLine:
             self._stderr.flush()
 
 
+@contextlib.contextmanager
+def show_long_wait(stderr: TextIO, phase: str) -> Iterator[None]:
+    """Show the elapsed time if the block is slow, unless the command already shows its progress."""
+    if _is_showing.get():
+        yield
+        return
+    with ProgressLine(stderr, delay_seconds=WAIT_DELAY_SECONDS) as progress:
+        progress.show_wait(phase)
+        yield
+
+
 def _format_sample(sample: _Sample, now: float) -> str:
     """Format an update, such as `Copying: 25%, 50 of 200 secrets, 5.0/s, 30s left`."""
     elapsed = now - sample.start_time
@@ -151,13 +171,14 @@ def _format_sample(sample: _Sample, now: float) -> str:
     if rate and sample.unit:
         details.append(f"{format_bytes(int(rate)) if sample.unit == _BYTES else f'{rate:,.{int(rate < 10)}f}'}/s")
     if rate and sample.done < sample.total:
-        details.append(f"{_format_seconds((sample.total - sample.done) / rate)} left")
+        details.append(f"{format_seconds((sample.total - sample.done) / rate)} left")
     elif elapsed >= ESTIMATE_AFTER_SECONDS:
-        details.append(f"{_format_seconds(elapsed)} elapsed")
+        details.append(f"{format_seconds(elapsed)} elapsed")
     return f"{sample.label}: {', '.join(details)}" if details else sample.label
 
 
-def _format_seconds(seconds: float) -> str:
+def format_seconds(seconds: float) -> str:
+    """Format a duration of at least a second in its two largest units, such as `2m05s`."""
     minutes, seconds = divmod(max(round(seconds), 1), 60)
     hours, minutes = divmod(minutes, 60)
     return f"{hours}h{minutes:02}m" if hours else f"{minutes}m{seconds:02}s" if minutes else f"{seconds}s"

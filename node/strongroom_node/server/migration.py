@@ -1,11 +1,12 @@
 """`operator migrate`: copies everything from one storage to another, while no server runs."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 import structlog
 
+from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_node.config import values
 from strongroom_node.config.decode import iter_stanzas
 from strongroom_node.config.environment import apply_environment
@@ -25,12 +26,41 @@ _log = structlog.get_logger("strongroom.server")
 _LISTENER: Final = ListenerConfig(address="127.0.0.1:8200", cluster_address="127.0.0.1:8201")
 """HA storage backends require a listener in the configuration; nothing binds it."""
 
+ReportProgress = Callable[[int, int], None]
+"""Receives the number of records read so far, and their total, which is 0 while they are still being counted."""
+
+_REPORT_RECORDS: Final = 1000
+
 
 class MigrationFailed(Exception):
     """Nothing was copied; the message says why."""
 
 
-def migrate(paths: Sequence[str], environ: Mapping[str, str]) -> str:
+class _CountingView:
+    """A view that reports the progress of each pass over its records. The first complete pass finds their total."""
+
+    def __init__(self, view: ReadView, on_progress: ReportProgress) -> None:
+        self._view = view
+        self._on_progress = on_progress
+        self._total = 0
+
+    def items(self) -> Iterator[tuple[bytes, bytes]]:
+        count = 0
+        for item in self._view.items():
+            if count % _REPORT_RECORDS == 0:
+                self._on_progress(count, self._total)
+            count += 1
+            yield item
+        self._on_progress(count, self._total)
+        self._total = count
+
+    def close(self) -> None:
+        self._view.close()
+
+
+def migrate(
+    paths: Sequence[str], environ: Mapping[str, str], on_progress: ReportProgress = lambda _count, _total: None
+) -> str:
     """Copy `storage_source` to `storage_destination`, and return a summary. Raises MigrationFailed.
 
     Warnings go to standard error.
@@ -41,16 +71,20 @@ def migrate(paths: Sequence[str], environ: Mapping[str, str]) -> str:
         source, destination = (
             read_storage_stanza(paths, environ, f"storage_{name}") for name in ("source", "destination")
         )
-        return asyncio.run(_copy_storage(source, destination))
+        return asyncio.run(_copy_storage(source, destination, on_progress))
     except (ConfigInvalid, StorageError, OSError) as error:
         raise MigrationFailed(str(error)) from error
     finally:
         log.uninstall()
 
 
-async def _copy_storage(source: tuple[str, ServerConfig], destination: tuple[str, ServerConfig]) -> str:
-    async with TRANSFERS[source[0]].state(source[1]) as state:
-        if next(state.records(), None) is None:  # the index of an empty database counts the start of our own term
+async def _copy_storage(
+    source: tuple[str, ServerConfig], destination: tuple[str, ServerConfig], on_progress: ReportProgress
+) -> str:
+    on_progress(0, 0)
+    async with TRANSFERS[source[0]].state(source[1]) as exported:
+        state = exported._replace(moment=_CountingView(exported.moment, on_progress))
+        if not sum(1 for _ in state.records()):  # the index of an empty database counts the start of our own term
             raise ConfigInvalid("the source is empty")
         await TRANSFERS[destination[0]].fill(destination[1], state)
         return f'Everything up to entry {state.at} of storage "{source[0]}" is in storage "{destination[0]}" now.'

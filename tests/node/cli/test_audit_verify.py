@@ -34,6 +34,12 @@ def test_a_whole_log(strongroom, log):
     assert f"Not in these files: chain {OTHER}" in outcome.err
 
 
+def test_a_terminal_shows_the_progress_of_each_file(strongroom, log):
+    progress = strongroom("audit", "verify", *map(str, log), is_terminal=True).err
+    assert "\rStep 1 of 2: Verifying: 33%" in progress
+    assert "\rStep 2 of 2: Verifying: 50%" in progress
+
+
 def test_a_changed_log(strongroom, log):
     log[1].write_bytes(log[1].read_bytes().replace(b"now", b"old", 1))
     outcome = strongroom("audit", "verify", *map(str, log))

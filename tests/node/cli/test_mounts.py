@@ -247,6 +247,12 @@ def test_a_log_that_breaks_off(strongroom, vault: FakeVault, tmp_path: Path) -> 
     assert (folder / "vault.log").read_text() == "one\nthe server's response is truncated\n"
 
 
+def test_debug_shows_its_progress_on_a_terminal(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+    vault.answer("GET", "sys/health", {"sealed": False})
+    flags = ("-duration=20ms", f"-output={tmp_path}/bundle", "-target=server-status")
+    assert "\rCollecting: " in strongroom("debug", *flags, is_terminal=True).err
+
+
 def test_debug(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     vault.answer("GET", "sys/health", {"sealed": False})
     folder = tmp_path / "bundle"

@@ -5,7 +5,9 @@ import threading
 
 import pytest
 
+from strongroom_node.cli.context import Context
 from strongroom_node.cli.progress import ProgressLine, track_upload
+from strongroom_node.cli.streams import Streams
 
 
 class Terminal(io.StringIO):
@@ -116,3 +118,23 @@ def test_a_broken_pipe_does_not_abort_the_command():
     with ProgressLine(terminal) as progress:
         progress.show_wait("Reading")
     assert terminal.list_lines() == ["Reading", ""]
+
+
+def test_a_slow_request_shows_a_wait_unless_the_command_shows_its_progress(monkeypatch):
+    monkeypatch.setattr("strongroom_node.cli.progress.WAIT_DELAY_SECONDS", 0)
+    terminal = Terminal()
+    context = Context("vault", [], None, Streams(io.BytesIO(), io.StringIO(), terminal), {})
+    with ProgressLine(terminal):
+        context.attempt("", lambda: None)
+    assert terminal.getvalue() == ""
+    context.attempt("", lambda: None)
+    assert terminal.list_lines()[0] == "Waiting for the server"
+
+
+def test_a_terminal_shows_nothing_before_the_delay():
+    terminal, clock = Terminal(), Clock()
+    progress = ProgressLine(terminal, clock, delay_seconds=2)
+    progress.show_wait("Waiting")
+    clock.now = 2
+    progress.refresh()
+    assert terminal.list_lines() == ["Waiting: 2s elapsed"]

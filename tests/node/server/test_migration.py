@@ -2,8 +2,11 @@
 
 import asyncio
 import hashlib
+import io
+import re
 import subprocess
 from itertools import pairwise
+from types import SimpleNamespace
 from uuid import uuid4
 
 import pytest
@@ -13,6 +16,9 @@ from support.server import BINARY, clean_environment
 
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import hold_leadership
+from strongroom_cluster.transfer import ExportedState, import_state_into_directory
+from strongroom_node.cli.main import run
+from strongroom_node.cli.streams import Streams
 from strongroom_node.server.migration import MigrationFailed, migrate, read_storage_stanza
 from strongroom_node.storages.database import build_dialect
 from strongroom_node.storages.transfers import TRANSFERS
@@ -104,6 +110,20 @@ def test_what_cannot_be_copied_is_named(tmp_path, text, reason):
     file.write_text(text.replace("PLACE", str(tmp_path)))
     with pytest.raises(MigrationFailed, match=reason):
         migrate([str(file)], {})
+
+
+def test_a_terminal_shows_the_steps_and_the_number_of_records(tmp_path):
+    records = SimpleNamespace(items=lambda: ((b"logical/%04d" % number, b"x") for number in range(1500)))
+    import_state_into_directory(tmp_path / "a", ExportedState(records, 7, 1))
+    file, terminal = tmp_path / "migrate.hcl", io.StringIO()
+    file.write_text(
+        f'storage_source "file" {{ path = "{tmp_path}/a" }}\nstorage_destination "file" {{ path = "{tmp_path}/b" }}'
+    )
+    terminal.isatty = lambda: True
+    assert run(["operator", "migrate", f"-config={file}"], {}, Streams(io.BytesIO(), io.StringIO(), terminal)) == 0
+    assert re.search(
+        r"1 of 3: Reading.*2 of 3: Copying: 0%, 0 of 1,50\d records.*3 of 3: Committing", terminal.getvalue()
+    )
 
 
 def test_a_database_without_data_is_no_source(tmp_path, database_server, capsys):

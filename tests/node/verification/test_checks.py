@@ -239,7 +239,8 @@ def test_only_boot_notices_a_record_that_its_owner_cannot_decode(verify, sample,
 
 def test_a_terminal_gets_a_progress_bar_and_a_summary(verify, sample):
     outcome = verify(sample.archive, output="table", stderr=Terminal())
-    assert "Reading: 100%" in outcome.err
+    assert "Step 1 of 3: Reading: 100%" in outcome.err
+    assert "Step 2 of 3: Decrypting" in outcome.err
     assert "Secrets:   4 with 7 versions, 0 without data\n" in outcome.out
     assert outcome.out.endswith("Success! The snapshot is good.\n")
     assert verify(b"", output="table").out == "The snapshot is bad (corrupt): the snapshot is truncated\n"

@@ -1,5 +1,6 @@
 """`audit verify`: check an audit log against its own hash chain and the chain links stored in the cluster."""
 
+import os
 import time
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -12,6 +13,7 @@ from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import ProgressLine
 
 _ERROR_PREFIX: Final = "Error verifying the audit log"
 _WRITE_GRACE_SECONDS: Final = 0.5
@@ -26,19 +28,24 @@ def _wait_for_line_end(start: bytes, file: IO[bytes]) -> bytes:
 class _Lines:
     """The concatenated lines of several files, with a mapping back to file and line number."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, progress: ProgressLine) -> None:
+        self._progress = progress
         self._stdin = context.streams.stdin
         self._paths = context.arguments
         self._begins: list[tuple[int, str]] = []
 
     def __iter__(self) -> Iterator[bytes]:
         count = 0
-        for path in self._paths:
+        for number, path in enumerate(self._paths, 1):
+            self._progress.start_step(number, len(self._paths))
             self._begins.append((count, path))
             try:
                 with nullcontext(self._stdin) if path == "-" else open(path, "rb") as file:  # noqa: PTH123
+                    done, size = 0, 0 if path == "-" else os.fstat(file.fileno()).st_size
                     for line in file:
                         count += 1
+                        done += len(line)
+                        self._progress.show_bytes("Verifying", done, size)
                         yield line if line.endswith(b"\n") else _wait_for_line_end(line, file)
             except OSError as error:
                 raise CommandFailed(f"{_ERROR_PREFIX}: {path}: {error.strerror}") from error
@@ -60,9 +67,10 @@ def _verify_log(context: Context) -> int:
         links[chain] = known[-1] if known else {"node": "", "device": ""}
         return {link["number"]: link["hash"] for link in known}
 
-    lines = _Lines(context)
     prefix = context.flags.get_string("prefix").encode()
-    report = verify_lines(lines, known_of, prefix, is_archive=context.flags.get_bool("archive"))
+    with ProgressLine(context.streams.stderr) as progress:
+        lines = _Lines(context, progress)
+        report = verify_lines(lines, known_of, prefix, is_archive=context.flags.get_bool("archive"))
     faults = [lines.format_location(fault.line) + fault.what for fault in report.faults]
     rows = [
         {

@@ -19,6 +19,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.formats.go_format import wrap_text
+from strongroom_node.cli.progress import ProgressLine
 
 POLLED_PATHS: Final = {
     "config": "sys/config/state/sanitized",
@@ -32,6 +33,7 @@ POLLED_PATHS: Final = {
 
 TARGETS: Final = (*POLLED_PATHS, "log", "pprof")
 _ANY_STATE: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "removedcode"), "200")
+_PROGRESS_SECONDS: Final = 0.5
 _PROFILE_SECONDS_MAX: Final = 30.0
 
 
@@ -63,7 +65,8 @@ def _run_debug(context: Context) -> int:
     profiling = _start_thread(_save_profiles, client, directory, duration, refused) if "pprof" in targets else None
     records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in POLLED_PATHS}
     try:
-        _poll_targets(client, records, intervals, duration)
+        with ProgressLine(context.streams.stderr) as progress:
+            _poll_targets(client, records, intervals, duration, progress)
     except KeyboardInterrupt:
         context.streams.print_stderr("Interrupted: writing the data collected so far to the bundle.")
     for name, samples in records.items():
@@ -94,7 +97,11 @@ def _join_errors(errors: Iterable[str]) -> str:
 
 
 def _poll_targets(
-    client: SyncClient, records: dict[str, list[dict[str, Any]]], intervals: dict[str, float], duration_seconds: float
+    client: SyncClient,
+    records: dict[str, list[dict[str, Any]]],
+    intervals: dict[str, float],
+    duration_seconds: float,
+    progress: ProgressLine,
 ) -> None:
     """Poll each target at its interval in seconds, and once more at the end.
 
@@ -110,7 +117,8 @@ def _poll_targets(
                 due_times[name] = now + max(intervals[name], 1.0)
         if now >= end:
             return
-        time.sleep(max(min([end, *due_times.values()]) - time.monotonic(), 0))
+        progress.show_bar("Collecting", 1 - (end - now) / duration_seconds)
+        time.sleep(max(min([end, now + _PROGRESS_SECONDS, *due_times.values()]) - time.monotonic(), 0))
 
 
 def _query_target(client: SyncClient, path: str, *, is_first: bool) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import show_long_wait
 
 FAILURES: Final = 1
 WARNINGS: Final = 2
@@ -30,7 +31,8 @@ def _run_diagnose(context: Context) -> int:
             context.streams.print_stderr(
                 f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}'
             )
-    findings: list[Any] = diagnosis.diagnose(paths, os.environ, left_out)
+    with show_long_wait(context.streams.stderr, "Running the checks"):
+        findings: list[Any] = diagnosis.diagnose(paths, os.environ, left_out)
     if context.format != "table":
         print_value(context, [{name: getattr(each, name) for name in each.__slots__} for each in findings])
     else:

@@ -179,9 +179,11 @@ def _measure_failover(context: Context, clients: Sequence[SyncClient], drill: Bo
     """Keep the cluster under load until the drill is over, verify the writes, and build the report."""
     load = LoadGenerator(clients, drill["mount"])
     with ProgressLine(context.streams.stderr) as progress:
+        progress.start_step(1, 2)
         with load.run():
             drill = _wait_for_outcome(clients, drill, load, progress)
-        verification = load.verify(lambda done, total: progress.show_bar("Verifying writes", done / total))
+        progress.start_step(2, 2)
+        verification = load.verify(lambda done, total: progress.show_count("Verifying", done, "writes", total))
     return build_report(drill, load, verification, max_gap_seconds)
 
 

@@ -1,6 +1,7 @@
 """`operator migrate`: copy a cluster's data to another storage backend."""
 
 import os
+from functools import partial
 from importlib import import_module
 from typing import Final
 
@@ -8,6 +9,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.progress import ProgressLine
 
 
 def _run_migrate(context: Context) -> int:
@@ -27,10 +29,25 @@ def _run_migrate(context: Context) -> int:
     except ImportError as error:
         raise CommandFailed(f"The server's parts are not installed here: {error.name} is missing.", 2) from error
     try:
-        context.streams.print_line(module.migrate(paths, os.environ))
+        with ProgressLine(context.streams.stderr) as progress:
+            summary = module.migrate(paths, os.environ, partial(_show_records, progress))
     except module.MigrationFailed as error:
         raise CommandFailed(f"Error migrating: {error}", 2) from error
+    context.streams.print_line(summary)
     return OK
+
+
+def _show_records(progress: ProgressLine, count: int, total: int) -> None:
+    """Show the step that a migration's counts imply. It counts the records before it knows their total."""
+    if not total:
+        progress.start_step(1, 3)
+        progress.show_count("Reading the source", count, "records")
+    elif count < total:
+        progress.start_step(2, 3)
+        progress.show_count("Copying", count, "records", total)
+    else:
+        progress.start_step(3, 3)
+        progress.show_wait("Committing")
 
 
 MIGRATE: Final = Command(

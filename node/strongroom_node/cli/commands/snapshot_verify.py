@@ -18,6 +18,9 @@ from strongroom_node.cli.progress import ProgressLine, track_upload
 
 BAD: Final = 1
 NOT_VERIFIED: Final = 2
+_LOCAL_STEPS: Final = 3
+"""Reading, decrypting and checking versions. `-boot` adds one."""
+
 _API_PATH: Final = "sys/storage/raft/snapshot-verify"
 
 
@@ -72,13 +75,21 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
         progress.clear()
         return context.streams.prompt_hidden(f"Unseal Key {number} of {threshold} (will be hidden): ").strip()
 
+    phases: list[str] = []
+
+    def show_phase(phase: str, fraction: float) -> None:
+        if phase not in phases:
+            phases.append(phase)
+            progress.start_step(len(phases), _LOCAL_STEPS + context.flags.get_bool("boot"))
+        progress.show_bar(phase, fraction)
+
     try:
         verdict: dict[str, Any] = offline.verify_file(
             file,
             config_paths=context.flags.get_list("config"),
             environ=context.environment,
             read_share=read_share,
-            on_progress=progress.show_bar,
+            on_progress=show_phase,
             boot=context.flags.get_bool("boot"),
         )
     except ValueError as error:
