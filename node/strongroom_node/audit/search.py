@@ -26,6 +26,9 @@ BLOCK_BYTES: Final = 256 << 10
 DISORDER_SECONDS: Final = 300.0
 """Nodes that share a file deliver their records independently, so a search continues this far beyond its start time."""
 
+NAMESPACE_DEPTH_MAX: Final = 8
+"""The leading segments of a path that may name namespaces, as in `namespaces/names.py`."""
+
 _NO_FILE: Final = frozenset({"", "discard", "/dev/null", "stdout", "/dev/stdout"})
 
 
@@ -42,7 +45,7 @@ class SearchQuery(msgspec.Struct, frozen=True):
 
 
 class Access(msgspec.Struct, frozen=True):
-    """One audited request."""
+    """One audited request. `path` starts at the root namespace; `namespace` is empty there, or ends with a slash."""
 
     time: str
     request_id: str
@@ -55,6 +58,7 @@ class Access(msgspec.Struct, frozen=True):
     entity_id: str
     role: str
     policies: tuple[str, ...]
+    namespace: str = ""
 
 
 class SearchResult(msgspec.Struct, frozen=True):
@@ -64,6 +68,8 @@ class SearchResult(msgspec.Struct, frozen=True):
     searched_from: str = ""
     position: tuple[int, int] | None = None
     error: str = ""
+    has_namespaces: bool = False
+    """False from an older node, which reports the requests of every namespace as those of the root namespace."""
 
 
 class _PolicyResults(msgspec.Struct):
@@ -78,11 +84,20 @@ class _Auth(msgspec.Struct):
     policy_results: _PolicyResults | None = None
 
 
+class _Namespace(msgspec.Struct, frozen=True):
+    path: str = ""
+
+
 class _Request(msgspec.Struct):
     id: str = ""
     operation: str = ""
     path: str = ""
     remote_address: str = ""
+    namespace: _Namespace = _Namespace()
+
+    @property
+    def full_path(self) -> str:
+        return self.namespace.path + self.path
 
 
 class _Record(msgspec.Struct):
@@ -130,7 +145,7 @@ def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
         return SearchResult(error="the file is not a regular file")
     if inode != status.st_ino or not 0 <= end <= status.st_size:
         return SearchResult(error="the file was rotated during the search")
-    needles = [_build_needle(path) for path in query.paths]
+    needles = {needle for path in query.paths for needle in _build_needles(path)}
     accesses: list[Access] = []
     searched_from = ""
     for offset, block in _read_blocks_backwards(file, end):
@@ -150,9 +165,15 @@ def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
     return SearchResult(tuple(accesses), searched_from)
 
 
-def _build_needle(path: str) -> bytes:
-    """Return bytes that occur in every record for a path, with or without a trailing slash."""
-    return b'"path":' + msgspec.json.encode(path.removesuffix("*").removesuffix("/"))[:-1]
+def _build_needles(path: str) -> Iterator[bytes]:
+    """Yield byte strings of which one occurs in every record for a path, with or without a trailing slash.
+
+    A record holds the path of its namespace and the rest separately. That namespace may have been deleted since.
+    """
+    yield b'"path":' + msgspec.json.encode(path.removesuffix("*").removesuffix("/"))[:-1]
+    segments = path.split("/", NAMESPACE_DEPTH_MAX)
+    for depth in range(1, len(segments)):
+        yield b'"path":' + msgspec.json.encode("/".join(segments[:depth]) + "/")
 
 
 def _read_blocks_backwards(file: int, end: int) -> Iterator[tuple[int, bytes]]:
@@ -172,7 +193,7 @@ def _read_blocks_backwards(file: int, end: int) -> Iterator[tuple[int, bytes]]:
         yield end, block[first_line:]
 
 
-def _select_lines(block: bytes, needles: list[bytes]) -> list[tuple[int, bytes]]:
+def _select_lines(block: bytes, needles: set[bytes]) -> list[tuple[int, bytes]]:
     """Return the lines that contain a needle, with their offsets in the block, last line first."""
     lines: dict[int, bytes] = {}
     for needle in needles:
@@ -195,12 +216,17 @@ def _decode_record(line: bytes, prefix: bytes) -> _Record | None:
 
 def _is_match(record: _Record, query: SearchQuery) -> bool:
     """Match response records only: each repeats its request, and adds the outcome."""
-    time, path = record.time.timestamp(), record.request.path
+    time = record.time.timestamp()
     if record.type != "response" or time < query.start_time or 0 < query.end_time < time:
         return False
+    return matches_any(record.request.full_path, query.paths)
+
+
+def matches_any(path: str, patterns: tuple[str, ...]) -> bool:
+    """Return whether a path equals one of the patterns, or starts with one that ends with `*`."""
     return any(
         path.startswith(pattern[:-1]) if pattern.endswith("*") else path.rstrip("/") == pattern.rstrip("/")
-        for pattern in query.paths
+        for pattern in patterns
     )
 
 
@@ -210,7 +236,7 @@ def _build_access(record: _Record) -> Access:
         time=_format_time(record.time),
         request_id=request.id,
         operation=request.operation,
-        path=request.path,
+        path=request.full_path,
         allowed=not record.error if auth.policy_results is None else auth.policy_results.allowed,  # a login has none
         error=record.error,
         remote_address=request.remote_address,
@@ -218,6 +244,7 @@ def _build_access(record: _Record) -> Access:
         entity_id=auth.entity_id,
         role=_get_login_role(auth),
         policies=auth.policies,
+        namespace=request.namespace.path,
     )
 
 

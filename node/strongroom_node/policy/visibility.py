@@ -1,4 +1,4 @@
-"""Decide which names of KV secrets an ACL may see. No I/O."""
+"""Decide which names a tool may show to an ACL. No I/O. See ADR 0051."""
 
 from enum import IntEnum
 from typing import Final
@@ -27,42 +27,68 @@ class SecretFilter:
         self._list_prefix = mount_path + "metadata/" if is_versioned else mount_path
         self._read_prefixes = (mount_path + "data/", self._list_prefix) if is_versioned else (mount_path,)
         self._folder: str | None = None
-        self._may_list_folder = False
         self._folder_visibility: Visibility | None = None
         """The visibility of every secret in the current folder; None if rules distinguish between them."""
 
     def check(self, name: str) -> Visibility:
-        """Return the visibility of a secret.
+        """Return the visibility of a secret that a scan has found.
 
-        Reading its data or its metadata shows the metadata, and listing its folder shows the name. A `deny` on the data
-        or the metadata hides the secret in any case.
+        Only `list` on the folder shows the name: `read` without `list` is meant for names that the caller was given.
         """
-        folder = name[: name.rfind("/") + 1]
+        folder = get_folder(name)
         if folder != self._folder:  # names arrive sorted, so one cached folder is enough
             self._folder = folder
-            self._may_list_folder = self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
-            is_uniform = all(self._acl.is_uniform(prefix + folder) for prefix in self._read_prefixes)
-            self._folder_visibility = self._check_name(name) if is_uniform else None
-        return self._check_name(name) if self._folder_visibility is None else self._folder_visibility
+            if not self._may_list(folder):
+                self._folder_visibility = Visibility.HIDDEN
+            elif all(self._acl.is_uniform(prefix + folder) for prefix in self._read_prefixes):
+                self._folder_visibility = self._check_read(name)
+            else:
+                self._folder_visibility = None
+        return self._check_read(name) if self._folder_visibility is None else self._folder_visibility
 
-    def _check_name(self, name: str) -> Visibility:
+    def check_named(self, name: str) -> Visibility:
+        """Return the visibility of a secret that the caller has named, for which `read` is enough."""
+        visibility = self._check_read(name)
+        is_unlisted = visibility is Visibility.NAME and not self._may_list(get_folder(name))
+        return Visibility.HIDDEN if is_unlisted else visibility
+
+    def is_denied(self, name: str) -> bool:
+        """Return whether a `deny` applies to a secret's data or metadata, or to the listing of its folder."""
+        return self._check_read(name) is Visibility.HIDDEN or is_explicitly_denied(
+            self._acl, self._list_prefix + get_folder(name)
+        )
+
+    def _may_list(self, folder: str) -> bool:
+        return self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
+
+    def _check_read(self, name: str) -> Visibility:
+        """Return the visibility in a listable folder. A `deny` on the data or the metadata hides the secret."""
         may_read = False
         for prefix in self._read_prefixes:
             decision = self._acl.check(_READ, prefix + name)
             if decision.capability_bits & capability.DENY:
                 return Visibility.HIDDEN
             may_read = may_read or decision.allowed
-        if may_read:
-            return Visibility.METADATA
-        return Visibility.NAME if self._may_list_folder else Visibility.HIDDEN
+        return Visibility.METADATA if may_read else Visibility.NAME
 
     def find_hidden_folder(self, name: str) -> str | None:
         """Return the outermost folder of a name in which every secret is hidden: "" for the mount, None if none is."""
         end = 0
         while True:
             folder = name[:end]
-            if not any(self._acl.may_grant_below(prefix + folder) for prefix in self._read_prefixes):
+            if not self._acl.may_grant_below(self._list_prefix + folder):
                 return folder
             end = name.find("/", end) + 1
             if not end:
                 return None
+
+
+def get_folder(path: str) -> str:
+    """Return a path up to and including its last slash."""
+    return path[: path.rfind("/") + 1]
+
+
+def is_explicitly_denied(acl: ACL, path: str) -> bool:
+    """Return whether the deciding rule is a `deny`. A path that ends with a slash stands for its listing."""
+    operation = Operation.LIST if path.endswith("/") else _READ
+    return bool(acl.check(operation, path).capability_bits & capability.DENY)

@@ -5,6 +5,7 @@ Each node audits the requests that it handles, so the receiving node searches it
 
 import asyncio
 import base64
+from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,11 +16,12 @@ from strongroom_node.audit.search import SearchQuery, SearchResult, get_searchab
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.ha.gateway import KIND
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.system.audit_filter import AuditFilter
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
@@ -38,6 +40,8 @@ _Positions = dict[str, tuple[int, int]]
 async def find_entries(engine: "SystemEngine", request: Request) -> Response:
     """Search the audit logs of all nodes, and merge the results."""
     core, query = engine.core, _parse_query(engine, request)
+    audit_filter = AuditFilter(engine, request, query.paths)
+    query = msgspec.structs.replace(query, paths=await audit_filter.select_patterns())
     own_id, peers = core.cluster.node_id, core.cluster.list_peers()
     positions = _decode_cursor(request.get("after")) if request.get("after") else dict.fromkeys([own_id, *peers])
 
@@ -51,7 +55,11 @@ async def find_entries(engine: "SystemEngine", request: Request) -> Response:
 
     node_ids = sorted(positions)
     results = dict(zip(node_ids, await asyncio.gather(*map(search_node, node_ids)), strict=True))
-    return Response(data={"device": query.device, **_merge_results(results)})
+    data = await _merge_results(results, audit_filter)
+    warnings = [
+        f'{pattern} was not searched, because the token has "deny" on it.' for pattern in audit_filter.denied_patterns
+    ]
+    return Response(data={"device": query.device, **data}, warnings=warnings)
 
 
 async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse:
@@ -60,6 +68,7 @@ async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse
         result = await _search_locally(core, msgspec.msgpack.decode(payload, type=SearchQuery))
     except (msgspec.DecodeError, RequestError, StorageError) as error:
         result = SearchResult(error=f"the search failed: {type(error).__name__}")
+    result = msgspec.structs.replace(result, has_namespaces=True)
     return ForwardedResponse({KIND: PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
 
 
@@ -74,19 +83,22 @@ async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
     try:
         response = await peer.send({KIND: PEER_REQUEST_KIND}, msgspec.msgpack.encode(query), PEER_TIMEOUT_SECONDS)
         if response.header.get(KIND) == PEER_REQUEST_KIND:
-            return msgspec.msgpack.decode(response.payload, type=SearchResult)
+            result = msgspec.msgpack.decode(response.payload, type=SearchResult)
+            if result.has_namespaces:
+                return result
     except (ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError):
         pass
     return SearchResult(error="the node is unreachable, sealed or of an older version")
 
 
-def _merge_results(results: dict[str, SearchResult]) -> dict[str, Any]:
+async def _merge_results(results: dict[str, SearchResult], audit_filter: AuditFilter) -> dict[str, Any]:
     """Merge the nodes' entries. Nodes that share a file return the same entries, which are reported once."""
     sources = {access: node_id for node_id, result in reversed(results.items()) for access in result.accesses}
-    ordered = sorted(sources, key=lambda access: access.time, reverse=True)
+    ordered = sorted(await audit_filter.select_accesses(list(sources)), key=lambda access: access.time, reverse=True)
     positions = {node_id: result.position for node_id, result in results.items() if result.position}
     return {
         "entries": [{**msgspec.structs.asdict(access), "node_id": sources[access]} for access in ordered],
+        "hidden": audit_filter.hidden_count,
         "nodes": [
             {"node_id": node_id, "searched_from": result.searched_from or None, "error": result.error}
             for node_id, result in results.items()
@@ -139,10 +151,12 @@ def _select_device(engine: "SystemEngine", request: Request) -> str:
 
 def _expand_kv_v2_path(engine: "SystemEngine", path: str) -> tuple[str, ...]:
     """Add the API paths of a KV v2 secret that is given as the `kv` commands name it."""
-    for mount in engine.parts.mounts.all().values():
-        name = path.removeprefix(mount.path)
-        if name != path and is_versioned_mount(mount) and name.partition("/")[0] not in VERSIONED_PREFIXES:
-            return path, *(f"{mount.path}{prefix}/{name}" for prefix in VERSIONED_PREFIXES)
+    namespace_id, relative = engine.parts.descendants.locate(path)
+    with suppress(NotFound), engine.parts.descendants.keep_open(namespace_id) as parts:
+        for mount in parts.mounts.all().values():
+            name = relative.removeprefix(mount.path)
+            if name != relative and is_versioned_mount(mount) and name.partition("/")[0] not in VERSIONED_PREFIXES:
+                return path, *(f"{parts.namespace.path}{mount.path}{prefix}/{name}" for prefix in VERSIONED_PREFIXES)
     return (path,)
 
 
@@ -163,11 +177,12 @@ PATHS: Final = (
         answer={
             "device": Text("The device that was searched."),
             "entries": AnyValue("The requests, newest first: when, by whom, from where, and with what outcome."),
+            "hidden": Int("Number of entries in the searched folders that were skipped because of a `deny`."),
             "nodes": AnyValue("For each node: the time that its search reached, and its error if it failed."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
         help="Find the audited requests to a path.",
         description="Searches the current file of a file audit device on every node, backwards. Entries contain no "
-        "request or response data.",
+        "request or response data. Paths start at the root namespace.",
     ),
 )

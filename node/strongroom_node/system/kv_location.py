@@ -18,7 +18,6 @@ PATH_CHARACTERS_MAX: Final = 1024
 """Above the longest mount path plus the longest name."""
 
 _PAGE_NAMES: Final = 256
-_WRITE_BODY: Final[dict[str, object]] = {"data": {}}
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +70,28 @@ class KVCaller:
         self.acl = acl
 
     def is_allowed(self, operation: Operation, path: str) -> bool:
-        """Return whether the policies allow an operation. A write is checked as one that has only `data`."""
-        is_data_write = operation in {Operation.CREATE, Operation.UPDATE}
-        return self.acl.check(operation, path, _WRITE_BODY if is_data_write else None).allowed
+        """Return whether the policies allow a request without parameters."""
+        return self.acl.check(operation, path).allowed
+
+    def has_capability(self, operation: Operation, path: str) -> bool:
+        """Return whether the deciding rule has an operation's capability, with or without constraints."""
+        return bool(
+            self.acl.is_root or self.acl.check(operation, path).capability_bits & capability.REQUIRED[operation]
+        )
+
+    def find_denial(self, operation: Operation, path: str) -> str | None:
+        """Return why the policies forbid an operation, or None if they allow it with any parameters.
+
+        A tool sends no request that constraints could be applied to. Checking them against the stored values would
+        confirm guesses to a caller who cannot read those.
+        """
+        if not self.has_capability(operation, path):
+            return f'the token lacks "{operation}" on {path}'
+        permission = self.acl.find_permission(operation, path)
+        is_constrained = permission is not None and permission.is_constrained(operation)
+        if (is_constrained and operation is not Operation.LIST) or not self.is_allowed(operation, path):
+            return f'the token\'s "{operation}" on {path} has constraints, which this tool cannot apply'
+        return None
 
     def is_version_withheld(self, path: str, number: int) -> bool:
         """Return whether the caller may read a path, but a constraint on the `version` parameter excludes a version."""
@@ -85,8 +103,8 @@ class KVCaller:
 
     def require(self, operation: Operation, path: str) -> None:
         """Raise PermissionDenied, naming the path, unless the policies allow an operation."""
-        if not self.is_allowed(operation, path):
-            raise self.deny(f'the token lacks "{operation}" on {path}')
+        if (reason := self.find_denial(operation, path)) is not None:
+            raise self.deny(reason)
 
     def deny(self, reason: str) -> PermissionDenied:
         """Mark the request as denied for the audit log, and return the error to raise."""

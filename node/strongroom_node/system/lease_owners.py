@@ -5,18 +5,32 @@ record cache, from which it would evict the tokens in use.
 """
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
 
 from strongroom_node.core.components import Components
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
+from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.visibility import get_folder, is_explicitly_denied
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.kv_location import load_caller
+from strongroom_node.system.path_filter import PathFilter
+from strongroom_node.system.search_cursor import (
+    CURSOR_CHARACTERS_MAX,
+    KEY_PURPOSE,
+    Position,
+    decrypt_cursor,
+    encrypt_cursor,
+)
+from strongroom_storage.view import StorageView
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -25,7 +39,7 @@ DEADLINE_SECONDS: Final = 10.0
 """Well below the timeouts of clients and load balancers. It covers a few hundred thousand leases."""
 
 SLICE_LEASES: Final = 64
-"""Leases scanned without yielding: about a millisecond."""
+"""Leases that are listed, or owners that are described, at once: about a millisecond."""
 
 IDLE_FACTOR: Final = 1.0
 """A scan idles as long as it works, so that all scans together take at most half of a core."""
@@ -42,23 +56,69 @@ LEASES_MAX: Final = 5000
 
 REVOKE_BATCH_LEASES: Final = 256
 
+_LOOKUP_PREFIX: Final = "sys/leases/lookup/"
+_REVOKE_PREFIXES: Final = ("sys/leases/revoke/", "sys/leases/revoke-prefix/", "sys/revoke/", "sys/revoke-prefix/")
 
-async def _scan_leases(engine: "SystemEngine", after: str, visit: Callable[[OwnedLease], bool]) -> str:
-    """Call `visit` for each lease after a cursor until it returns False. Return the next cursor, or "" at the end."""
-    parts = engine.parts
-    leases, deadline = parts.scope.view("lease/id/"), parts.now() + DEADLINE_SECONDS
-    while True:
-        async with engine.scans.run_slice(IDLE_FACTOR):
-            lease_ids, mount_paths = leases.walk("", after, SLICE_LEASES), parts.mounts.all()
-            for lease_id in lease_ids:
-                lease = read_owned_lease(leases, parts.tokens.view, lease_id, mount_paths)
-                if lease is not None and not visit(lease):
-                    return after
-                after = lease_id
-        if len(lease_ids) < SLICE_LEASES:
-            return ""
-        if parts.now() >= deadline:
-            return after
+
+class _LeaseScan:
+    """The scan of one request. It skips and counts the leases that a `deny` of the caller covers."""
+
+    def __init__(self, engine: "SystemEngine", request: Request, acl: ACL, *, is_revocation: bool = False) -> None:
+        """Start after the request's cursor. Raises BadRequest."""
+        self._hidden_count = 0
+        self._engine, self._acl, self._paths = engine, acl, PathFilter(engine.parts, acl)
+        self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
+        self._owner_id: str = request.fields.get("owner", "")
+        self._key = engine.parts.tokens.derive_key(KEY_PURPOSE)
+        self._binding = msgspec.json.encode([request.token, "leases", self._owner_id])
+        cursor = request.get("after", "")
+        self._after = decrypt_cursor(self._key, self._binding, cursor).name if cursor else ""
+        self._is_full = False
+
+    async def run(self, visit: Callable[[OwnedLease], bool]) -> dict[str, Any]:
+        """Call `visit` for each lease of the request's owner, or of all, until it returns False.
+
+        Return the response fields `hidden` and `next`. The cursor is encrypted, because it may name a hidden lease.
+        """
+        parts = self._engine.parts
+        leases, deadline = parts.scope.view("lease/id/"), parts.now() + DEADLINE_SECONDS
+        while True:
+            lease_ids = leases.walk("", self._after, SLICE_LEASES)
+            await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), IDLE_FACTOR)
+            if len(lease_ids) < SLICE_LEASES and not self._is_full:
+                return {"hidden": self._hidden_count, "next": ""}
+            if self._is_full or parts.now() >= deadline:
+                cursor = encrypt_cursor(self._key, self._binding, Position(name=self._after))
+                return {"hidden": self._hidden_count, "next": cursor}
+
+    def _visit_leases(
+        self, leases: StorageView, lease_ids: list[str], visit: Callable[[OwnedLease], bool]
+    ) -> Iterator[None]:
+        tokens, mount_paths = self._engine.parts.tokens.view, self._engine.parts.mounts.all()
+        for lease_id in lease_ids:
+            yield
+            lease = read_owned_lease(leases, tokens, lease_id, mount_paths)
+            if lease is not None and (not self._owner_id or lease.owner.id == self._owner_id):
+                if self._is_denied(lease):
+                    self._hidden_count += 1
+                elif not visit(lease):
+                    self._is_full = True
+                    return
+            self._after = lease_id
+
+    def _is_denied(self, lease: OwnedLease) -> bool:
+        """Return whether a `deny` applies to the path that issued a lease, or to a request that names it."""
+        if self._acl.is_root:
+            return False
+        names = (lease.id, get_folder(lease.id))
+        return self._paths.is_denied(lease.path) or any(
+            is_explicitly_denied(self._acl, prefix + name) for prefix in self._prefixes for name in names
+        )
+
+
+async def _start_scan(engine: "SystemEngine", request: Request, *, is_revocation: bool = False) -> _LeaseScan:
+    caller = await load_caller(engine.parts, request)
+    return _LeaseScan(engine, request, caller.acl, is_revocation=is_revocation)
 
 
 async def list_owners(engine: "SystemEngine", request: Request) -> Response:
@@ -74,14 +134,16 @@ async def list_owners(engine: "SystemEngine", request: Request) -> Response:
         totals[lease.owner].add(lease, now)
         return True
 
-    cursor = await _scan_leases(engine, request.get("after", ""), count_lease)
+    page = await (await _start_scan(engine, request)).run(count_lease)
+    if not totals and any(page.values()):  # an empty list would become a 404, without these fields
+        totals[Owner()] = OwnerTotals()
     ordered = sorted(totals, key=lambda owner: (-totals[owner].paths.total(), owner))
     key_info: dict[str, Any] = {}
     for start in range(0, len(ordered), SLICE_LEASES):
         async with engine.scans.run_slice():
             for owner in ordered[start : start + SLICE_LEASES]:
                 key_info[owner.id] = describe_owner(engine.parts, owner) | _describe_totals(totals[owner])
-    return Response(data={"keys": list(key_info), "key_info": key_info, "next": cursor})
+    return Response(data={"keys": list(key_info), "key_info": key_info, **page})
 
 
 def describe_owner(parts: Components, owner: Owner) -> dict[str, Any]:
@@ -113,19 +175,17 @@ def _describe_totals(totals: OwnerTotals) -> dict[str, Any]:
     }
 
 
-async def _collect_leases(engine: "SystemEngine", request: Request, limit: int) -> tuple[list[OwnedLease], str]:
-    """Return up to `limit` leases of the request's owner, and the next cursor."""
-    owner_id, leases = request.get("owner"), list[OwnedLease]()
+async def _collect_leases(scan: _LeaseScan, limit: int) -> tuple[list[OwnedLease], dict[str, Any]]:
+    """Return up to `limit` leases, and the response fields of the scan."""
+    leases: list[OwnedLease] = []
 
     def collect_lease(lease: OwnedLease) -> bool:
-        if lease.owner.id != owner_id:
-            return True
         if len(leases) == limit:
             return False
         leases.append(lease)
         return True
 
-    return leases, await _scan_leases(engine, request.get("after", ""), collect_lease)
+    return leases, await scan.run(collect_lease)
 
 
 async def list_owner_leases(engine: "SystemEngine", request: Request) -> Response:
@@ -133,8 +193,8 @@ async def list_owner_leases(engine: "SystemEngine", request: Request) -> Respons
     limit: int = request.get("limit")
     if not 1 <= limit <= LEASES_MAX:
         raise BadRequest(f"limit must be between 1 and {LEASES_MAX}")
-    leases, cursor = await _collect_leases(engine, request, limit)
-    return Response(data={"leases": [_describe_lease(lease) for lease in leases], "next": cursor})
+    leases, page = await _collect_leases(await _start_scan(engine, request), limit)
+    return Response(data={"leases": [_describe_lease(lease) for lease in leases], **page})
 
 
 def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
@@ -151,7 +211,7 @@ async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Respo
     """Revoke an owner's tokens, and queue its secrets for revocation. The caller's own token is spared."""
     if request.get("owner") == UNKNOWN_ID:
         raise BadRequest("the leases without a known owner belong to different applications; revoke them by prefix")
-    leases, cursor = await _collect_leases(engine, request, LEASES_MAX)
+    leases, page = await _collect_leases(await _start_scan(engine, request, is_revocation=True), LEASES_MAX)
     own_lease_id = "" if request.auth is None else request.auth.lease_id
     tokens = [] if request.get("keep_tokens") else [lease.id for lease in leases if lease.is_token]
     warnings = ["The token of this request was not revoked."] if own_lease_id in tokens else []
@@ -160,11 +220,12 @@ async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Respo
     lease_ids = tokens + secrets  # tokens first, so that they cannot create further secrets
     for start in range(0, len(lease_ids), REVOKE_BATCH_LEASES):
         await engine.parts.leases.schedule_revocation(*lease_ids[start : start + REVOKE_BATCH_LEASES])
-    return Response(data={"tokens": len(tokens), "secrets": len(secrets), "next": cursor}, warnings=warnings)
+    return Response(data={"tokens": len(tokens), "secrets": len(secrets), **page}, warnings=warnings)
 
 
-_AFTER: Final = Text("The `next` cursor of the previous response.", query=True, max_length=500)
+_AFTER: Final = Text("The `next` cursor of the previous response.", query=True, max_length=CURSOR_CHARACTERS_MAX)
 _NEXT: Final = Text("The cursor for `after`; empty when all leases were scanned.")
+_HIDDEN: Final = Int("Number of leases that were skipped because of a `deny`.")
 _OWNER: Final = Text("The owner's ID, as listed by sys/leases/owners.")
 
 PATHS: Final = allow_in_namespaces(
@@ -186,14 +247,18 @@ PATHS: Final = allow_in_namespaces(
         },
         read=list_owner_leases,
         sudo=True,
-        answer={"leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."), "next": _NEXT},
+        answer={
+            "leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."),
+            "hidden": _HIDDEN,
+            "next": _NEXT,
+        },
         help="List the leases of an application.",
     ),
     Path(
         "leases/revoke-owner/{owner}",
         fields={
             "owner": _OWNER,
-            "after": Text("The `next` cursor of the previous response.", max_length=500),
+            "after": Text("The `next` cursor of the previous response.", max_length=CURSOR_CHARACTERS_MAX),
             "keep_tokens": Bool("Revoke only the secrets, and not the tokens.", default=False),
         },
         update=revoke_owner_leases,
@@ -202,6 +267,7 @@ PATHS: Final = allow_in_namespaces(
         answer={
             "tokens": Int("The number of tokens that were revoked, without their children."),
             "secrets": Int("The number of secrets that were queued for revocation."),
+            "hidden": _HIDDEN,
             "next": _NEXT,
         },
         help="Revoke the tokens and secrets of an application.",

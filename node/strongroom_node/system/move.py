@@ -133,7 +133,8 @@ class _Move:
         if packed is None:
             return None
         secret, target_name = record.decode_secret(packed), self.target.name + name[len(self.source.name) :]
-        self.authorizer.require(name, target_name, has_deleted=secret.has_deleted_versions(self._now))
+        has_deleted = secret.has_deleted_versions(self._now)
+        self.authorizer.require(name, target_name, has_deleted=has_deleted, has_metadata=secret.has_own_metadata())
         self.target.require_storable(target_name)
         if self.mover.is_same_mount and self.source.contains(target_name):
             mount = self.source.engine.mount.path

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
-from strongroom_node.policy.visibility import SecretFilter, Visibility
+from strongroom_node.policy.visibility import SecretFilter, Visibility, get_folder
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.kv_location import KVCaller, KVLocation
 from strongroom_node.system.replay import parse_policies, run_by_size
@@ -32,20 +32,16 @@ class _Reader:
 
     def add_secret(self, source_path: str, target_path: str) -> None:
         """Count one secret by its API paths."""
-        folder = _get_folder(source_path)
+        folder = get_folder(source_path)
         if folder != self.uniform_folder:
             self.change = self._may_read(target_path) - self._may_read(source_path)
-            is_uniform = self.acl.is_uniform(folder) and self.acl.is_uniform(_get_folder(target_path))
+            is_uniform = self.acl.is_uniform(folder) and self.acl.is_uniform(get_folder(target_path))
             self.uniform_folder = folder if is_uniform else None
         self.gains += self.change > 0
         self.losses += self.change < 0
 
     def _may_read(self, path: str) -> bool:
         return bool(self.acl.check(Operation.READ, path).capability_bits & capability.REQUIRED[Operation.READ])
-
-
-def _get_folder(path: str) -> str:
-    return path[: path.rfind("/") + 1]
 
 
 async def compare_readers(
@@ -59,7 +55,7 @@ async def compare_readers(
     if not (decision.allowed and decision.sudo):
         return None
     source_prefix, target_prefix = source.build_api_path("data", ""), target.build_api_path("data", target.name)
-    readers = await _load_readers(engine, (_get_folder(source_prefix + source.name), _get_folder(target_prefix)))
+    readers = await _load_readers(engine, (get_folder(source_prefix + source.name), get_folder(target_prefix)))
     visibility, count = SecretFilter(caller.acl, source.engine.mount.path, is_versioned=True), 0
 
     def compare() -> Iterator[None]:
@@ -68,7 +64,8 @@ async def compare_readers(
             yield
             if (count := count + len(readers)) > COMPARISONS_MAX:
                 return
-            if visibility.check(name) is Visibility.HIDDEN:  # only after a cursor; otherwise the move has failed
+            # Only after a cursor can a secret be hidden; otherwise the move has failed.
+            if source.is_folder and visibility.check(name) is Visibility.HIDDEN:
                 continue
             paths = source_prefix + name, target_prefix + name[len(source.name) :]
             for reader in readers:

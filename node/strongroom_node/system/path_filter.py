@@ -1,21 +1,30 @@
 """Decide which API paths of other callers' requests a caller may see."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_kv_mount, is_versioned_mount
-from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
-from strongroom_node.policy.visibility import SecretFilter, Visibility
+from strongroom_node.policy.visibility import SecretFilter, Visibility, get_folder, is_explicitly_denied
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.request import Operation
 
 CACHED_PATHS_MAX: Final = 50_000
 
 
+class _PathAccess(NamedTuple):
+    is_denied: bool = False
+    is_listable: bool = False
+    is_readable: bool = False
+
+
+_DENIED: Final = _PathAccess(is_denied=True)
+_ALLOWED: Final = _PathAccess(is_listable=True, is_readable=True)
+
+
 class PathFilter:
-    """A path is visible to a caller who may read it or list its folder, unless a rule denies it.
+    """A path is visible to a caller who may list its folder, or may read it by a rule that names it. A `deny` wins.
 
     KV secrets follow the rules of `sys/search`. A path that contains no name needs only some access to its mount.
     """
@@ -23,18 +32,30 @@ class PathFilter:
     def __init__(self, parts: Components, acl: ACL) -> None:
         """Set up the filter for one request."""
         self._parts, self._acl = parts, acl
-        self._cache: dict[str, bool] = {}
+        self._cache: dict[str, _PathAccess] = {}
 
     def is_visible(self, path: str) -> bool:
-        """Return whether the caller may see a full API path."""
+        """Return whether the caller may see a full API path that a tool has found."""
+        return self._get_access(path).is_listable
+
+    def is_named_visible(self, path: str) -> bool:
+        """Return whether the caller may learn about a path that it has named, for which `read` is enough."""
+        access = self._get_access(path)
+        return access.is_listable or access.is_readable
+
+    def is_denied(self, path: str) -> bool:
+        """Return whether a `deny` applies to a path, the listing of its folder, or the KV secret that it names."""
+        return self._get_access(path).is_denied
+
+    def _get_access(self, path: str) -> _PathAccess:
         if self._acl.is_root:
-            return True
-        is_visible = self._cache.get(path)
-        if is_visible is None:
+            return _ALLOWED
+        access = self._cache.get(path)
+        if access is None:
             if len(self._cache) >= CACHED_PATHS_MAX:
                 self._cache.clear()
-            is_visible = self._cache[path] = self._check_path(path)
-        return is_visible
+            access = self._cache[path] = self._check_path(path)
+        return access
 
     def is_mount_visible(self, prefix: str) -> bool:
         """Return whether the caller may see a path prefix that contains no name but that of its mount."""
@@ -49,20 +70,43 @@ class PathFilter:
         except NotFound:  # the mount's plugin is not installed
             return None
 
-    def _check_path(self, path: str) -> bool:
+    def _check_path(self, path: str) -> _PathAccess:
         route, acl = self._find_route(path), self._acl
+        if is_explicitly_denied(acl, path) or (route is None and self._is_former_secret_denied(path)):
+            return _DENIED
         if route is not None:
             mount, relative = route.mount, path[len(route.mount.path) :]
             if is_kv_mount(mount):
                 is_versioned, (prefix, _, rest) = is_versioned_mount(mount), relative.partition("/")
                 name = rest if is_versioned and prefix in VERSIONED_PREFIXES else relative
-                return SecretFilter(acl, mount.path, is_versioned=is_versioned).check(name) is not Visibility.HIDDEN
+                return _check_secret(SecretFilter(acl, mount.path, is_versioned=is_versioned), name)
             match = route.match(relative.removesuffix("/"), Operation.HELP)
             if match is not None and not match[0].captures:
-                return self.is_mount_visible(mount.path)
+                return _PathAccess(is_listable=self.is_mount_visible(mount.path))
             if match is not None and (spelling := route.find_spelling(match[0])) is not None:
                 acl, path = acl.with_spelling(spelling), spelling.one(path)
-        decision = acl.check(Operation.READ, path)
-        if decision.capability_bits & capability.DENY:
-            return False
-        return decision.allowed or acl.check(Operation.LIST, path[: path.rfind("/") + 1]).allowed
+        folder = get_folder(path)
+        if is_explicitly_denied(acl, path) or is_explicitly_denied(acl, folder):
+            return _DENIED
+        is_readable, permission = acl.check(Operation.READ, path).allowed, acl.find_permission(Operation.READ, path)
+        is_in_policy = is_readable and permission is not None and permission.pattern.endswith(path)
+        return _PathAccess(
+            is_listable=is_in_policy or acl.check(Operation.LIST, folder).allowed, is_readable=is_readable
+        )
+
+    def _is_former_secret_denied(self, path: str) -> bool:
+        """Return whether a path outside of all mounts would be denied if it belonged to a disabled KV v2 mount."""
+        for prefix in VERSIONED_PREFIXES:
+            mount, separator, name = path.partition(f"/{prefix}/")
+            if separator and SecretFilter(self._acl, mount + "/", is_versioned=True).is_denied(name):
+                return True
+        return False
+
+
+def _check_secret(secret_filter: SecretFilter, name: str) -> _PathAccess:
+    if secret_filter.is_denied(name):
+        return _DENIED
+    return _PathAccess(
+        is_listable=secret_filter.check(name) is not Visibility.HIDDEN,
+        is_readable=secret_filter.check_named(name) is Visibility.METADATA,
+    )

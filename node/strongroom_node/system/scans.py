@@ -24,10 +24,10 @@ class ScanScheduler:
             yield
             await asyncio.sleep((time.perf_counter() - start) * idle_factor)
 
-    async def run_steps(self, steps: Iterator[object]) -> None:
+    async def run_steps(self, steps: Iterator[object], idle_factor: float = 0.0) -> None:
         """Exhaust an iterator whose steps are short and synchronous, in slices of SLICE_SECONDS."""
         while True:
-            async with self.run_slice():
+            async with self.run_slice(idle_factor):
                 deadline = time.perf_counter() + SLICE_SECONDS
                 for _ in steps:
                     if time.perf_counter() >= deadline:

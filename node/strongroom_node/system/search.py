@@ -4,7 +4,7 @@ Visibility is checked before a name is compared with the query. The work for a h
 query, and response times reveal nothing about its text.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 DEADLINE_SECONDS: Final = 2.0
 SLICE_NAMES: Final = 128
-"""Names scanned without yielding: under a millisecond, or two if their records are decrypted."""
+"""Names that are listed at once. The deadline is checked, and hidden folders are skipped, after each such page."""
 
 RESULTS_DEFAULT: Final = 100
 RESULTS_MAX: Final = 1000
@@ -63,7 +63,7 @@ class _Search:
         self._engine, self._acl, self._query, self._limit = engine, acl, query, limit
         self._deadline = engine.parts.now() + DEADLINE_SECONDS
         self._last_visible: Position | None = None
-        self._has_progress = False
+        self._has_progress = self._is_full = False
 
     async def run(self, start: Position) -> Position | None:
         """Collect the results after `start`. Return the position at which to continue, or None at the end."""
@@ -89,36 +89,39 @@ class _Search:
                 # A visible position says nothing about hidden names, even if the cursor is used as an oracle.
                 return self._last_visible or Position(mount.path, after)
             self._has_progress = True
-            async with self._engine.scans.run_slice():
-                try:
-                    names = list_secret_names(view, folder, after, SLICE_NAMES)
-                except KeyTooLong:  # no secret can be below such a folder
-                    return None
-                if not self._scan_names(mount, view, secret_filter, names):
-                    return self._last_visible
+            try:
+                names = list_secret_names(view, folder, after, SLICE_NAMES)
+            except KeyTooLong:  # no secret can be below such a folder
+                return None
+            await self._engine.scans.run_steps(self._scan_names(mount, view, secret_filter, names))
+            if self._is_full:
+                return self._last_visible
             if len(names) < SLICE_NAMES:
                 return None
             hidden_folder = secret_filter.find_hidden_folder(names[-1])
             after = max(names[-1], hidden_folder + _LAST_CHARACTER) if hidden_folder else names[-1]
 
-    def _scan_names(self, mount: Mount, view: StorageView, secret_filter: SecretFilter, names: list[str]) -> bool:
-        """Collect the matches among `names`. Return False at the first match that exceeds the limit."""
+    def _scan_names(
+        self, mount: Mount, view: StorageView, secret_filter: SecretFilter, names: list[str]
+    ) -> Iterator[None]:
+        """Collect the matches among `names`, one name per step. Stop at the first match that exceeds the limit."""
         last_visible, words = "", self._query.words
         try:
             for name in names:
+                yield
                 visibility = secret_filter.check(name)
                 if visibility is Visibility.HIDDEN:
                     continue
                 folded = (mount.path + name).casefold()
                 if all(map(folded.__contains__, words)) and (result := self._describe(mount, view, name, visibility)):
                     if len(self.results) == self._limit:
-                        return False
+                        self._is_full = True
+                        return
                     self.results.append(result)
                 last_visible = name
         finally:
             if last_visible:
                 self._last_visible = Position(mount.path, last_visible)
-        return True
 
 
 def _describe_match(
@@ -197,7 +200,7 @@ PATHS: Final = (
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
         help="Find KV secrets by name or custom metadata.",
-        description="Returns the secrets that the token may read or whose folder it may list, and never their values. "
+        description="Returns the secrets whose folder the token may list, and never their values. "
         "A `deny` on this path forbids searching.",
     ),
 )

@@ -1,4 +1,4 @@
-"""The cursors of `sys/search` and `sys/move`.
+"""The cursors of the scans for secrets and leases.
 
 A scan may stop at a name that the caller must not see. A cursor is therefore encrypted with AES-SIV (RFC 5297), and the
 name is padded so that its length is hidden too. The query is the associated data: a caller who could reuse a cursor
@@ -16,20 +16,25 @@ from strongroom_node.sdk.errors import BadRequest
 
 KEY_PURPOSE: Final = b"strongroom search cursor 1"
 
+CURSOR_CHARACTERS_MAX: Final = 1024
+"""Above the length of a cursor without a mount."""
+
 _NAME_BYTES: Final = 512
 """Longer than any storage key. No key contains NUL, which is the padding."""
 
 
 class Position(NamedTuple):
-    """The last name that a scan has covered, relative to its mount."""
+    """The last name that a scan has covered, relative to its mount, and for an undo the work that follows it."""
 
     mount: str = ""
     name: str = ""
+    counts: tuple[int, ...] = ()
 
 
 def encrypt_cursor(key: bytes, query: bytes, position: Position) -> str:
     """Return the cursor that continues `query` after a position."""
     plaintext = position.name.encode().ljust(_NAME_BYTES, b"\0") + position.mount.encode()
+    plaintext += b"".join(b"\0%016d" % count for count in position.counts)
     return base64.urlsafe_b64encode(AESSIV(key).encrypt(plaintext, [query])).decode()
 
 
@@ -39,4 +44,5 @@ def decrypt_cursor(key: bytes, query: bytes, cursor: str) -> Position:
         plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [query])
     except (InvalidTag, binascii.Error, ValueError):
         raise BadRequest("after is not a cursor of this query with this token; start again without it") from None
-    return Position(plaintext[_NAME_BYTES:].decode(), plaintext[:_NAME_BYTES].rstrip(b"\0").decode())
+    mount, *counts = plaintext[_NAME_BYTES:].decode().split("\0")
+    return Position(mount, plaintext[:_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))

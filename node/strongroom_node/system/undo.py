@@ -5,10 +5,13 @@ and the request fails unless the plan is the same. See ADR 0033.
 """
 
 import heapq
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgspec
 
 from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.author import identify_author
@@ -26,6 +29,13 @@ from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVCaller, KVLocation, load_caller, resolve_location
 from strongroom_node.system.scans import ScanScheduler
+from strongroom_node.system.search_cursor import (
+    CURSOR_CHARACTERS_MAX,
+    KEY_PURPOSE,
+    Position,
+    decrypt_cursor,
+    encrypt_cursor,
+)
 from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:
@@ -47,10 +57,20 @@ _PROBLEM_TEXTS: Final = {
     Problem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
     Problem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
     Problem.HISTORY_INCOMPLETE: "it was undeleted too often since then to determine its state; a snapshot may have it",
+    Problem.OUT_OF_ORDER: "the clock has stepped back since then, so its state is unknown; use `kv rollback`",
     Problem.PATH_REUSED: "it was removed, and another secret has its path; move that one elsewhere first",
     Problem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
 }
 _NO_TRASH: Final = "secrets whose metadata was deleted can only come from a snapshot"
+
+
+class _Continuation(NamedTuple):
+    """The content of a cursor: the last secret that was changed, and what follows it."""
+
+    name: str
+    remaining: int
+    needs_trash: int
+    """Nonzero if a later name is in the trash, which has no index by path and is therefore read in full."""
 
 
 class FolderUndo:
@@ -71,17 +91,37 @@ class FolderUndo:
         self._change_descriptions: list[dict[str, Any]] = []
         self._problems: list[dict[str, str]] = []
         self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
+        self._key = parts.tokens.derive_key(KEY_PURPOSE)
+        self._binding = msgspec.json.encode([caller.request.token, "undo", location.path, time])
+        self._start = self._parse_cursor()
         if location.is_folder:
             caller.require(Operation.LIST, location.build_api_path("metadata", location.name))
-        elif self._filter.check(location.name) is not Visibility.METADATA:
+        elif self._filter.check_named(location.name) is not Visibility.METADATA:
             caller.require(Operation.UPDATE, location.build_api_path("data", location.name))
+
+    def _parse_cursor(self) -> _Continuation | None:
+        request = self._caller.request
+        if not (cursor := request.get("after", "")):
+            return None
+        if not request.get("partial") or request.get("dry_run"):
+            raise BadRequest("after needs partial, and cannot be combined with dry_run")
+        position = decrypt_cursor(self._key, self._binding, cursor)
+        return _Continuation(position.name, *position.counts)
+
+    def _build_cursor(self) -> str:
+        request = self._caller.request
+        if not self._remaining_count or request.get("dry_run"):
+            return ""
+        name = self._changes[-1].name
+        needs_trash = max(self._trash_keys, default="") > name
+        return encrypt_cursor(self._key, self._binding, Position("", name, (self._remaining_count, needs_trash)))
 
     async def run(self) -> Response:
         """Plan the undo, and carry it out unless this is a dry run."""
         request, location = self._caller.request, self._location
         await self._scans.run_steps(self._scan())
         warnings = self._list_warnings()
-        if not self._secret_count:
+        if not self._secret_count and self._start is None:
             hint = "" if location.is_folder else "; the path of a folder ends with a slash"
             raise NotFound("; ".join([f"there is no secret at {location.path}{hint}", *warnings]))
         if not request.get("dry_run"):
@@ -95,40 +135,49 @@ class FolderUndo:
             "to": format_micros(self.archive.time if self._time is None else self._time),
             "changes": self._change_descriptions,
             "remaining": self._remaining_count,
+            "next": self._build_cursor(),
             "problems": self._problems,
             "problem_count": self._problem_count,
         }
         return Response(data=data, warnings=warnings)
 
     def _scan(self) -> Iterator[None]:
-        if self._time is not None:
-            yield from self._scan_trash(self._time)
-        location, has_hidden = self._location, False
-        for name, _ in groupby(heapq.merge(location.iter_names(), sorted(self._trash_keys), self.archive.names)):
+        """Plan the secrets, one per step. After a cursor, stop at the first change that does not fit."""
+        location, start, has_hidden = self._location, self._start, False
+        after = "" if start is None else start.name
+        if self._time is not None and (start is None or start.needs_trash):
+            yield from self._scan_trash(self._time, after)
+        archived = self.archive.names[bisect_right(self.archive.names, after) :]
+        for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived)):
             yield
             if not (location.engine.view.index_of(METADATA + name) or self._may_write(name)):
                 continue  # no listing or read shows a removed secret, so only a caller who may write it learns of it
-            visibility = self._filter.check(name)
+            visibility = self._filter.check(name) if location.is_folder else self._filter.check_named(name)
             if visibility is not Visibility.HIDDEN or not location.is_folder:
                 self._secret_count += 1
                 self._plan_secret(name, visibility)
             elif location.engine.view.index_of(METADATA + name):  # no listing shows the removed ones
                 has_hidden = True
-        if has_hidden:  # whether or not they changed, which the caller must not learn
+            if start is not None and self._remaining_count:
+                self._remaining_count = max(start.remaining - len(self._changes), 1)
+                break
+        # Whether or not they changed, which the caller must not learn. After a cursor, this would show where they sort.
+        if has_hidden and start is None:
             self._secret_count += 1
             self._add_problem(location.name, Problem.DENIED, "the token may not list or read every secret below it")
 
     def _may_write(self, name: str) -> bool:
         path = self._location.build_api_path("data", name)
-        return any(self._caller.is_allowed(operation, path) for operation in (Operation.CREATE, Operation.UPDATE))
+        return any(self._caller.has_capability(operation, path) for operation in (Operation.CREATE, Operation.UPDATE))
 
-    def _scan_trash(self, time: int) -> Iterator[None]:
+    def _scan_trash(self, time: int, after: str) -> Iterator[None]:
         """Find the secret that was at each path at the time. If several qualify, the one removed first was there."""
         removal_times: dict[str, int] = {}
         for key, entry in iter_trash(self._location.engine):
             yield
             is_earliest = time < entry.removed < removal_times.get(entry.path, entry.removed + 1)
-            if is_earliest and self._location.contains(entry.path) and has_existed(entry.secret, time):
+            is_selected = entry.path > after and self._location.contains(entry.path)
+            if is_earliest and is_selected and has_existed(entry.secret, time):
                 removal_times[entry.path], self._trash_keys[entry.path] = entry.removed, key
 
     def _plan_secret(self, name: str, visibility: Visibility) -> None:
@@ -143,7 +192,7 @@ class FolderUndo:
         size = 0 if undo.plan.problem else self._undoer.measure(undo)
         if problem := undo.plan.problem or (Problem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
             self._add_problem(name, problem, _PROBLEM_TEXTS[problem])
-        elif len(self._changes) == CHANGES_MAX or self._byte_count + size > CHANGE_BYTES_MAX:
+        elif self._remaining_count or len(self._changes) == CHANGES_MAX or self._byte_count + size > CHANGE_BYTES_MAX:
             self._remaining_count += 1
         else:
             self._byte_count += size
@@ -153,23 +202,23 @@ class FolderUndo:
     def _list_accesses(self, undo: SecretUndo) -> list[tuple[Operation, str]]:
         """Return the operation and API prefix of each request that would make the same change by hand."""
         plan, secret = undo.plan, undo.secret
-        accesses = [(Operation.CREATE, "data")] if plan.restore else []
+        accesses = [(Operation.CREATE, "data"), _STEP_ACCESSES[Step.UNDELETE]] if plan.restore else []
         if plan.step is Step.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
             version = secret.get_version(plan.version)
             if version is not None and version.is_deleted(self._location.engine.now()):
                 accesses.append(_STEP_ACCESSES[Step.UNDELETE])
         if plan.step:
             accesses.append(_STEP_ACCESSES[plan.step])
-        if plan.restores_metadata:
+        if plan.restores_metadata or (plan.restore and secret is not None and secret.has_own_metadata()):
             accesses.append((Operation.UPDATE, "metadata"))
-        return accesses
+        return list(dict.fromkeys(accesses))
 
     def _add_denial(self, name: str, accesses: list[tuple[Operation, str]]) -> bool:
         """Add a problem for the first access that is denied, and return whether there was one."""
         for operation, prefix in accesses:
             path = self._location.build_api_path(prefix, name)
-            if not self._caller.is_allowed(operation, path):
-                self._add_problem(name, Problem.DENIED, f'the token lacks "{operation}" on {path}')
+            if (reason := self._caller.find_denial(operation, path)) is not None:
+                self._add_problem(name, Problem.DENIED, reason)
                 return True
         return False
 
@@ -272,6 +321,7 @@ FIELDS: Final[dict[str, Field]] = {
     "path": Text("A secret, or a folder with a slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
     "to": Text("The time to return to, in RFC 3339.", max_length=64),
     "partial": Bool("Change what can be changed, even if other secrets have problems.", default=False),
+    "after": Text("With partial: the `next` cursor of the previous response.", max_length=CURSOR_CHARACTERS_MAX),
     "dry_run": Bool("Return the plan, and change nothing.", default=False),
 }
 RESPONSE_FIELDS: Final[dict[str, Field]] = {
@@ -279,6 +329,7 @@ RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "to": Text("The time that it returns to."),
     "changes": AnyValue("Secrets, with path, restored_from, action, version, new_version, from_snapshot."),
     "remaining": Int("Number of changes that did not fit into this request. Repeat it with `partial`."),
+    "next": Text("The cursor for `after`, with which a repeated request plans only its own part."),
     "problems": AnyValue(f"The first {PROBLEMS_LISTED_MAX} secrets that cannot return, with path, reason, message."),
     "problem_count": Int("Number of all problems."),
 }

@@ -1,7 +1,7 @@
 """What the paths that query usage counters share: the period, its coverage, and the visibility of counters."""
 
+import time
 from collections.abc import AsyncIterator, Callable, Iterable
-from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from strongroom_node.policy.acl import ACL
@@ -12,6 +12,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.lease_owners import describe_owner
 from strongroom_node.system.path_filter import PathFilter
+from strongroom_node.system.scans import SLICE_SECONDS
 from strongroom_node.usage.rollup import RETENTION_SECONDS
 from strongroom_node.usage.totals import ANONYMOUS, Caller, Counter, CounterKey, PathKind, Total
 
@@ -19,9 +20,6 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 T = TypeVar("T")
-
-SLICE_ITEMS: Final = 128
-"""Counters or records evaluated without yielding: about 3 ms."""
 
 PERIOD_ANSWER: Final[dict[str, Field]] = {
     "from": Text("Start of the period that the counters cover; null if they cover none yet.")
@@ -46,12 +44,13 @@ async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:
 
 
 async def iter_in_slices(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
-    """Yield the items, and give way to other requests and scans after every `SLICE_ITEMS`."""
-    iterator = iter(items)
-    while items_of_slice := list(islice(iterator, SLICE_ITEMS)):
-        for item in items_of_slice:
-            yield item
-        await engine.scans.wait_for_turn()
+    """Yield the items, and give way to other requests and scans after every SLICE_SECONDS."""
+    deadline = time.perf_counter() + SLICE_SECONDS
+    for item in items:
+        yield item
+        if time.perf_counter() >= deadline:
+            await engine.scans.wait_for_turn()
+            deadline = time.perf_counter() + SLICE_SECONDS
 
 
 class UsageQuery:

@@ -266,7 +266,7 @@ PATHS: Final = (
             "next": Text("The cursor for `after`; empty when the scan is complete."),
         },
         help="List the KV secrets that were not read or written for some days.",
-        description="Lists only the secrets that the token may read or whose folder it may list.",
+        description="Lists only the secrets whose folder the token may list.",
     ),
     Path(
         "usage/counters",

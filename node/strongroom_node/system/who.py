@@ -144,7 +144,7 @@ async def _load_callers(usage: UsageQuery, query: Query, seconds: float) -> dict
         usage.warnings.append("Requests are not counted, because the server has disable_usage_tracking = true.")
         return None
     await usage.start(seconds)
-    if not usage.paths.is_visible(query.path):  # the requests would reveal that something exists there
+    if not usage.paths.is_named_visible(query.path):  # the requests would reveal that something exists there
         usage.warnings.append("Requests are not shown, because the token may neither read this path nor list it.")
         return None
     operations = {*query.operations, *([WATCH] if Operation.READ in query.operations else [])}

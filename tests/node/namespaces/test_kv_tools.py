@@ -51,7 +51,7 @@ async def test_the_rules_of_an_ancestor_apply_to_each_path(node):
     rules = {"a/sys/move": "update", "a/kv/metadata/team/*": "list delete", "a/kv/data/shop/*": "create read"}
     error = await node.refusal("update", "a/sys/move", await create_token(node, "", build_policy(rules)), **MOVE)
     assert isinstance(error, PermissionDenied)
-    assert "but not on kv/data/team/db" in error.messages[0]
+    assert 'lacks "read" on kv/data/team/db' in error.messages[0]
 
 
 async def test_an_idle_namespace_empties_its_trash(node):

@@ -140,7 +140,7 @@ async def test_a_tenant_explains_its_own_tokens_and_policies_only(node):
 async def test_a_search_covers_one_namespace_with_the_rules_of_all_levels(node):
     for path in ("a/kv/open", "a/kv/hidden", "b/kv/open-b", "kv/open-root", "a/c/kv/open-c"):
         await node.ask("update", path, value="v")
-    guest = await create_guest(node, {"a/kv/hidden": "deny"}, {"kv/*": "read"})
+    guest = await create_guest(node, {"a/kv/hidden": "deny"}, {"kv/*": "list"})
     for token, expected in ((await create_token(node, "a/"), ["hidden", "open", "x"]), (guest, ["open", "x"])):
         results = (await node.ask("update", "a/sys/search", token)).data["results"]
         assert [result["path"] for result in results] == [f"kv/{name}" for name in expected]

@@ -109,7 +109,7 @@ def test_the_manual_runs_as_printed(cluster, tmp_path, page):
 def test_a_move_is_audited_for_each_secret_and_a_denial_names_its_path(cluster, strongroom):
     put(cluster, "m/from/a", "m/from/b", f"m/private/{HIDDEN}")
     rules = {"sys/move": "update", "secret/metadata/m/*": "list delete", "secret/data/m/to/*": "create"}
-    token = create_token(cluster, "mover", rules | {"secret/data/m/private/*": "deny"})
+    token = create_token(cluster, "mover", rules | {"secret/data/m/from/*": "read", "secret/data/m/private/*": "deny"})
     code, text = strongroom("kv", "move", "-yes", "secret/m/from/", "secret/m/other/", token=token)
     assert (code, 'lacks "create" on secret/data/m/other/a' in text) == (2, True)
     hint = text.partition("To see why: strongroom ")[2].splitlines()[0]
@@ -133,7 +133,7 @@ def test_a_batched_copy_shows_its_progress_on_a_terminal(cluster, strongroom):
         assert strongroom("kv", "move", "-yes", f"secret/b/{number}/", f"secret/b/{number + 1}/move/")[0] == 0
     command = ("kv", "copy", "-batched", "-yes", "secret/b/9/", "secret/b/10/")
     code, text = strongroom(*command, stderr_type=Terminal)
-    assert (code, "Copied 512 secrets with 512 versions" in text, "% Copying" in text) == (0, True, True)
+    assert (code, "Copied 512 secrets with 512 versions" in text, "Copying: " in text) == (0, True, True)
     assert "Copied earlier: 512 secrets." in strongroom(*command)[1]
 
 

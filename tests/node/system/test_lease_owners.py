@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.kv_tools import create_token
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.system import lease_owners
@@ -85,6 +86,28 @@ async def test_revokes_one_owner_only(node, monkeypatch, keep_tokens):
     assert [parts.tokens.lookup(token) is not None for token in tokens["web"]] == [keep_tokens] * 3
     assert all((lease := parts.leases.get(one)) is None or lease.expire_time <= node.time for one in leases["web"])
     assert (await list_owners(node))["auth/ci/approle/ role other"]["leases"] == 6
+
+
+async def test_leases_that_a_deny_covers_are_skipped_and_counted(node):
+    login = await log_in(node, "web")
+    await create_secret(node, login)
+    owner_id = (await list_owners(node))["auth/ci/approle/ role web"]["id"]
+    rules = {f"sys/leases/{verb}/auth/*": "deny" for verb in ("lookup", "revoke", "revoke-prefix", "revoke-force")}
+    token = await create_token(node, rules | {"sys/leases/*": "read list update sudo", "sys/leases/revoke": "deny"})
+    listed = (await node.ask("read", f"sys/leases/owners/{owner_id}", token)).data
+    assert ([lease["path"] for lease in listed["leases"]], listed["hidden"]) == (["ssh/creds/r"], 1)
+    revoked = (await node.ask("update", f"sys/leases/revoke-owner/{owner_id}", token)).data
+    assert (revoked["tokens"], revoked["secrets"], revoked["hidden"]) == (0, 1, 1)
+    assert node.core.parts.tokens.lookup(login) is not None
+
+
+async def test_a_page_of_only_hidden_leases_has_its_count_and_an_opaque_cursor(node, monkeypatch):
+    monkeypatch.setattr(lease_owners, "SLICE_LEASES", 1)
+    monkeypatch.setattr(lease_owners, "DEADLINE_SECONDS", 0)
+    token = await create_token(node, {"sys/leases/*": "list sudo", "sys/leases/lookup/*": "deny"})
+    page = (await node.ask("list", "sys/leases/owners", token)).data
+    assert (page["hidden"], bool(page["next"]), "auth/" in repr(page)) == (1, True, False)
+    assert isinstance(await node.refusal("list", "sys/leases/owners", token, after="auth/m"), BadRequest)
 
 
 async def test_callers_own_token_is_spared(node):

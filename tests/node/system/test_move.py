@@ -14,7 +14,10 @@ from strongroom_node.system.move import MoveSize
 MOVER = {
     "sys/move": "update",
     "secret/metadata/team/*": "list delete",
+    "secret/data/team/*": "read",
+    "secret/undelete/team/*": "update",
     "secret/data/shop/*": "create",
+    "secret/metadata/shop/*": "create",
 }
 
 
@@ -135,13 +138,14 @@ async def test_the_plan_names_the_policies_that_gain_or_lose_access(node, team, 
 
 
 async def test_policies_are_compared_only_for_a_caller_of_sys_who_and_within_a_limit(node, team, monkeypatch):
-    for rules, expected in (({"sys/who": "update"}, None), ({"sys/who": "update sudo"}, [])):
-        assert (await move(node, token=await create_token(node, MOVER | rules), dry_run=True))["policies"] == expected
+    for rules, expected in (({"sys/who": "update"}, True), ({"sys/who": "update sudo"}, False)):
+        plan = await move(node, token=await create_token(node, MOVER | rules), dry_run=True)
+        assert (plan["policies"] is None) == expected
     monkeypatch.setattr(move_readers, "COMPARISONS_MAX", 2)
     assert (await move(node, dry_run=True))["policies"] is None
 
 
-async def test_a_move_needs_no_read_access(node, team):
+async def test_the_documented_policy_allows_a_move(node, team):
     await move(node, token=await create_token(node, MOVER))
     assert await dump_folder(node, "secret/shop/") == team
 
@@ -152,30 +156,47 @@ async def test_a_move_needs_no_read_access(node, team):
         ({"secret/metadata/team/*": "delete"}, '"list" on secret/metadata/team/'),
         ({"secret/metadata/team/empty": "list"}, '"delete" on secret/metadata/team/empty'),
         ({"secret/data/shop/sub/*": "update"}, '"create" on secret/data/shop/sub/api'),
-        ({"secret/data/shop/*": "create read"}, '"read" on secret/data/shop/db, but not on secret/data/team/db'),
-        ({"secret/data/+/empty": "read", "secret/data/shop/empty": "create read", "secret/data/team/e*": ""}, "empty"),
-        ({"secret/metadata/shop/*": "read"}, "but not on secret/metadata/team/db"),
-        ({"secret/subkeys/shop/*": "read"}, "but not on secret/subkeys/team/db"),
-        ({"secret/undelete/shop/*": "update"}, "but not on secret/undelete/team/sub/api"),
+        ({"secret/data/team/*": "list"}, 'lacks "read" on secret/data/team/db'),
+        ({"secret/data/team/*": "list", "secret/data/shop/*": "create read"}, 'lacks "read" on secret/data/team/db'),
+        ({"secret/data/team/e*": "update"}, 'lacks "read" on secret/data/team/empty'),
+        ({"secret/metadata/shop/*": "create read"}, "but not on secret/metadata/team/db"),
+        ({"secret/metadata/shop/*": "deny"}, 'lacks "create" on secret/metadata/shop/empty'),
+        ({"secret/undelete/team/*": "read"}, 'lacks "update" on secret/undelete/team/sub/api'),
     ],
 )
 async def test_one_denied_path_stops_the_whole_move(node, team, rules, message):
     assert message in await reject(node, PermissionDenied, token=await create_token(node, MOVER | rules))
 
 
-async def test_a_move_cannot_escape_the_constraints_of_a_read(node, team):
-    wrapped = 'path "secret/data/team/*" { capabilities = ["read"] min_wrapping_ttl = "1s" }'
-    token = await create_token(node, MOVER | {"secret/data/shop/*": "create read"}, wrapped)
-    assert "constraints" in await reject(node, PermissionDenied, token=token)
+@pytest.mark.parametrize(
+    ("path", "capability", "constraint"),
+    [
+        ("data/team/*", "read", 'min_wrapping_ttl = "1s"'),
+        ("data/team/*", "read", 'denied_parameters = { "version" = [] }'),
+        ("data/shop/*", "create", 'denied_parameters = { "data" = [{ "value" = 12 }] }'),
+        ("metadata/shop/*", "create", 'denied_parameters = { "custom_metadata" = [] }'),
+    ],
+)
+async def test_a_copy_cannot_escape_the_constraints_of_a_rule(node, team, path, capability, constraint):
+    token = await create_token(node, MOVER, f'path "secret/{path}" {{ capabilities = ["{capability}"] {constraint} }}')
+    assert "has constraints" in await reject(node, PermissionDenied, token=token, copy=True)
 
 
-async def test_a_copy_needs_read_access_instead_of_delete(node, team):
-    rules = MOVER | {"secret/metadata/team/*": "list"}
-    assert '"read" on secret/data/team/db' in await reject(
-        node, PermissionDenied, token=await create_token(node, rules), copy=True
-    )
-    await move(node, token=await create_token(node, rules | {"secret/data/team/*": "read"}), copy=True)
-    assert await dump_folder(node, "secret/shop/") == team
+@pytest.mark.parametrize(
+    "metadata",
+    [{"custom_metadata": {"a": "b"}}, {"max_versions": 2}, {"cas_required": True}, {"delete_version_after": 9}],
+)
+async def test_only_a_secret_with_its_own_metadata_needs_the_metadata_path_of_the_target(node, team, metadata):
+    token = await create_token(node, MOVER | {"secret/metadata/shop/*": "deny"})
+    await move(node, "secret/team/db", "secret/shop/plain", token, copy=True)
+    await node.ask("update", "secret/metadata/team/db", **metadata)
+    assert "secret/metadata/shop/db" in await reject(node, PermissionDenied, "secret/team/db", token=token, copy=True)
+
+
+async def test_a_copy_needs_no_delete_and_a_single_secret_needs_no_list(node, team):
+    token = await create_token(node, MOVER | {"secret/metadata/team/*": "read"})
+    await move(node, "secret/team/db", token=token, copy=True)
+    assert await get(node, "secret/shop/db") == 12
 
 
 @pytest.mark.parametrize("rules", [{"secret/metadata/team/sub/*": "delete"}, {"secret/data/team/sub/api": "deny"}])

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.integration
 MARKED = "marked-s3cret-value"
 POLICY = """path "secret/data/team/*" { capabilities = ["read"] }
 path "secret/data/team/db" { capabilities = ["list"] }
+path "secret/metadata/team/" { capabilities = ["list"] }
 """
 
 

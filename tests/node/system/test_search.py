@@ -7,6 +7,7 @@ import random
 
 import pytest
 from support.acl_oracle import oracle_capabilities, oracle_deciding_pattern
+from support.kv_tools import create_token, put
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.system import search as search_module
@@ -73,13 +74,24 @@ async def test_metadata_is_neither_shown_nor_matched_without_read(node):
     assert [(result["name"], result["version"]) for result in (await search(node, token))["results"]] == [("a", None)]
 
 
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        ({"secret/data/*": "read"}, []),
+        ({"secret/+/*": "read list", "secret/metadata/prod/links/": "deny"}, ["secret/prod/shop/db"]),
+        ({"secret/data/+/shop/*": "read", "secret/metadata/+/shop/*": "list"}, ["secret/prod/shop/db"]),
+    ],
+)
+async def test_only_names_in_listable_folders_are_found(node, rules, expected):
+    await put(node, "secret/prod/links/3f9a", 1)
+    await put(node, "secret/prod/shop/db", 1)
+    assert await find_paths(node, await create_token(node, rules), path="secret") == expected
+
+
 def is_visible(rules, read_paths, folder):
     """Apply the documented rule with the independent ACL model."""
-    readable = [oracle_capabilities(rules.items(), path, is_list=False) for path in read_paths]
     is_denied = any(rules.get(oracle_deciding_pattern(rules.items(), path, False)) == {"deny"} for path in read_paths)
-    return not is_denied and (
-        any("read" in names for names in readable) or "list" in oracle_capabilities(rules.items(), folder)
-    )
+    return not is_denied and "list" in oracle_capabilities(rules.items(), folder)
 
 
 @pytest.mark.integration
@@ -112,11 +124,12 @@ async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch)
 @pytest.mark.integration
 @pytest.mark.parametrize("limit", [1, 2, 3])
 async def test_pages_and_cursors_do_not_depend_on_hidden_secrets(node, limit):
-    await node.policy("app", 'path "secret/data/+/open" { capabilities = ["read"] }')
+    await node.policy("app", 'path "secret/metadata/+/open/" { capabilities = ["list"] }')
     token = await node.token("app")
-    for name in ("b/open", "d/open"):
+    for name in ("b/open/x", "d/open/x"):
         await node.ask("update", f"secret/data/{name}", data={"k": "v"})
     before = await search_pages(node, token, limit=limit)
+    assert sum(len(page["results"]) for page in before) == 2
     await write_v1_secrets(node, ["open"])
     for name in ("a/hidden", "b/open2", "c/hidden", "e/hidden"):
         await node.ask("update", f"secret/data/{name}", data={"k": "v"})
@@ -155,12 +168,12 @@ async def test_large_scan_yields_stops_at_its_deadline_and_returns_each_match_on
 @pytest.mark.usefixtures("ticks")
 @pytest.mark.integration
 async def test_cursor_at_a_hidden_name_is_opaque_and_bound_to_its_search(node):
-    await write_v1_secrets(node, [*(f"hidden{'x' * (number // 500)}{number}" for number in range(8000)), "z/open"])
-    await node.policy("app", 'path "v1/+/open" { capabilities = ["read"] }')
+    await write_v1_secrets(node, [*(f"hidden{'x' * (number // 500)}{number}" for number in range(8000)), "z/open/x"])
+    await node.policy("app", 'path "v1/+/open/" { capabilities = ["list"] }')
     token = await node.token("app")
     *empty, last = await search_pages(node, token)
     assert len(empty) > 1
-    assert [result["path"] for result in last["results"]] == ["v1/z/open"]
+    assert [result["path"] for result in last["results"]] == ["v1/z/open/x"]
     assert len({len(page["next"]) for page in empty}) == 1
     assert not any(b"hidden" in base64.urlsafe_b64decode(page["next"]) for page in empty)
     for caller, query in ((token, {"path": "v1/z"}), (await node.token("app"), {})):

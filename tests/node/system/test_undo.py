@@ -8,6 +8,7 @@ from support.kv_tools import create_token, dump_folder, get, put
 from support.node import running_node
 
 from strongroom_node.engines.kv import record
+from strongroom_node.engines.kv.undo import SecretUndoer
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system import undo as undo_module
@@ -153,12 +154,45 @@ async def test_a_time_before_the_oldest_known_gap_is_reported_instead_of_guessed
         ({"secret/data/team/changed": "read"}, '"update" on secret/data/team/changed'),
         ({"secret/data/team/same": "create"}, '"update" on secret/data/team/same'),  # even though it is unchanged
         ({"secret/undelete/team/deleted": "read"}, '"update" on secret/undelete/team/deleted'),
+        ({"secret/undelete/team/removed": "deny"}, '"update" on secret/undelete/team/removed'),
         ({"secret/undelete/team/changed": "read"}, '"update" on secret/undelete/team/changed'),
     ],
 )
 async def test_one_denied_path_stops_the_whole_undo(node, mistake, rules, message):
     await node.ask("update", "secret/delete/team/changed", versions=[2])
     assert message in await reject(node, PermissionDenied, mistake, token=await create_token(node, OPERATOR | rules))
+
+
+async def test_a_roll_back_is_denied_under_a_rule_with_constraints(node, mistake):
+    rule = 'capabilities = ["update"] denied_parameters = { "data" = [{ "value" = "changed" }] }'
+    token = await create_token(node, OPERATOR, f'path "secret/data/team/changed" {{ {rule} }}')
+    assert "has constraints" in await reject(node, PermissionDenied, mistake, token=token)
+
+
+async def test_restoring_a_secret_with_its_own_metadata_needs_the_metadata_path(node):
+    await put(node, "secret/team/db", 1)
+    await node.ask("update", "secret/metadata/team/db", max_versions=2)
+    before = mark(node)
+    await node.ask("delete", "secret/metadata/team/db")
+    message = await reject(node, PermissionDenied, before, token=await create_token(node, OPERATOR))
+    assert '"update" on secret/metadata/team/db' in message
+    await undo(node, before, token=await create_token(node, OPERATOR | {"secret/metadata/team/*": "list update"}))
+    assert await get(node, "secret/team/db") == 1
+
+
+async def test_a_secret_that_was_created_before_a_clock_step_back_is_rolled_back_and_not_deleted(node):
+    node.time += 7200
+    await put(node, "secret/team/db", 1)
+    node.time -= 7200
+    unknown = mark(node)
+    assert summarize(await undo(node, unknown, dry_run=True)) == ({}, {"db": "out_of_order"})
+    await put(node, "secret/team/db", 2)
+    noted = mark(node)
+    await put(node, "secret/team/db", 3)
+    await undo(node, noted)
+    assert await get(node, "secret/team/db") == 2
+    node.time += 86_400
+    assert summarize(await undo(node, unknown, dry_run=True)) == ({}, {"db": "out_of_order"})
 
 
 async def test_the_result_does_not_depend_on_the_names_or_changes_of_hidden_secrets(node, mistake):
@@ -193,6 +227,36 @@ async def test_more_changes_than_one_transaction_need_partial(node, mistake, mon
     assert "use -partial" in await reject(node, BadRequest, mistake)
     results = [await undo(node, mistake, partial=True) for _ in range(3)]
     assert [(len(result["changes"]), result["remaining"]) for result in results] == [(3, 1), (1, 0), (0, 0)]
+
+
+async def test_a_partial_undo_with_its_cursor_plans_each_secret_a_bounded_number_of_times(node, monkeypatch):
+    await put(node, "secret/team/05-removed", "restored")
+    before = mark(node)
+    await node.ask("delete", "secret/metadata/team/05-removed")
+    for number in range(39):
+        await put(node, f"secret/team/{number:02}", "created")
+    planned, trash_scans, plan, iter_trash = [], [], SecretUndoer.plan, undo_module.iter_trash
+    monkeypatch.setattr(undo_module, "CHANGES_MAX", 4)
+    monkeypatch.setattr(SecretUndoer, "plan", lambda *arguments: planned.append(1) or plan(*arguments))
+    monkeypatch.setattr(undo_module, "iter_trash", lambda engine: trash_scans.append(1) or iter_trash(engine))
+    results = [await undo(node, before, partial=True)]
+    while results[-1]["next"]:
+        results.append(await undo(node, before, partial=True, after=results[-1]["next"]))
+    assert [result["remaining"] for result in results] == list(range(36, -1, -4))
+    assert (len(planned) < 3 * 40, len(trash_scans)) == (True, 2)
+    assert (await undo(node, before, dry_run=True))["changes"] == []
+    assert await get(node, "secret/team/05-removed") == "restored"
+    assert "not a cursor" in await reject(node, BadRequest, before, "secret/", partial=True, after=results[0]["next"])
+    assert "needs partial" in await reject(node, BadRequest, before, after=results[0]["next"])
+
+
+async def test_a_cursor_does_not_show_where_a_hidden_secret_sorts(node, mistake, monkeypatch):
+    monkeypatch.setattr(undo_module, "CHANGES_MAX", 3)
+    await put(node, "secret/team/private", 1)
+    token = await create_token(node, OPERATOR | {"secret/data/team/private": "deny"})
+    first = await undo(node, mistake, token=token, partial=True)
+    second = await undo(node, mistake, token=token, partial=True, after=first["next"])
+    assert (first["problem_count"], second["problem_count"], len(second["changes"])) == (1, 0, 1)
 
 
 @pytest.mark.parametrize("to", ["", "yesterday", "2023-01-01T00:00:00", "2999-01-01T00:00:00Z", "0001-01-01T00:00:00Z"])

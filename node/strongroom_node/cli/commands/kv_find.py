@@ -56,7 +56,7 @@ def _format_result(result: dict[str, Any]) -> list[str]:
 FIND: Final = Command(
     "[options] [WORD...]",
     """Finds the secrets whose path contains all the words, in any case, in every KV mount.
-It shows the secrets that the token may read or whose folder it may list, and never
+It shows the secrets whose folder the token may list, and never
 searches values. The exit code is 2 if nothing matches.
 
     $ vault kv find stripe

@@ -123,6 +123,10 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
         """Return whether any version is deleted and could be undeleted."""
         return any(0 < version.deleted <= now and not version.destroyed for version in self.versions)
 
+    def has_own_metadata(self) -> bool:
+        """Return whether writes of data alone, without one to `metadata/`, could not have created this record."""
+        return bool(self.custom or self.max_versions or self.cas_required or self.delete_after or not self.versions)
+
     def describe_version(self, number: int, version: SecretVersion) -> dict[str, Any]:
         """Describe a version for the response to a data read or write."""
         return {

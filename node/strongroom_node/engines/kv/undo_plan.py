@@ -5,6 +5,7 @@ Two versions count as equal if one is the origin of the other, or both have the 
 """
 
 from enum import StrEnum
+from itertools import pairwise
 from typing import NamedTuple
 
 from strongroom_node.engines.kv.record import SecretMetadata
@@ -33,6 +34,7 @@ class Problem(StrEnum):
     DESTROYED = "destroyed"
     TRIMMED = "trimmed"
     HISTORY_INCOMPLETE = "history_incomplete"
+    OUT_OF_ORDER = "out_of_order"
     PATH_REUSED = "path_reused"
     DENIED = "denied"
     TOO_LARGE = "too_large"
@@ -64,22 +66,25 @@ class PastState(NamedTuple):
 
 def has_existed(secret: SecretMetadata, time: int) -> bool:
     """Return whether a secret had been created by a time, and was not in the trash then."""
-    return secret.created <= time and not _is_in_gap(secret, 0, time)
+    return _is_created_by(secret, time) and not _is_in_gap(secret, 0, time)
 
 
-def find_past_state(secret: SecretMetadata, time: int) -> PastState:
+def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
     """Return what a read of the secret's latest version returned at a time."""
+    age = next((age for age, one in enumerate(reversed(secret.versions)) if one.created <= time), len(secret.versions))
+    later_times = [version.created for version in secret.versions[len(secret.versions) - age :]]
+    if any(earlier > later for earlier, later in pairwise([*later_times, now])):
+        return PastState(problem=Problem.OUT_OF_ORDER)  # the clock stepped back, and may have passed the time again
     if not has_existed(secret, time):
         return PastState()
     if time < secret.gaps_known_from:
         return PastState(problem=Problem.HISTORY_INCOMPLETE)
-    for age, version in enumerate(reversed(secret.versions)):
-        if version.created <= time:
-            number = secret.current - age
-            if version.is_deleted(time) or 0 < version.destroyed_at <= time or _is_in_gap(secret, number, time):
-                return PastState()
-            return PastState(number, Problem.DESTROYED if version.destroyed else None)
-    return PastState(problem=Problem.TRIMMED if secret.first_version > 1 else None)
+    number = secret.current - age
+    if (version := secret.get_version(number)) is None:
+        return PastState(problem=Problem.TRIMMED if secret.first_version > 1 else None)
+    if version.is_deleted(time) or 0 < version.destroyed_at <= time or _is_in_gap(secret, number, time):
+        return PastState()
+    return PastState(number, Problem.DESTROYED if version.destroyed else None)
 
 
 def get_origin(secret: SecretMetadata, number: int) -> tuple[int, int]:
@@ -107,10 +112,10 @@ def plan_undo_to_time(
         if archived is None or not has_existed(archived, time):
             return NO_CHANGE
         secret, restore, archived = archived, Source.SNAPSHOT, None
-    past = find_past_state(secret, time)
+    past = find_past_state(secret, time, now)
     plan = _plan_step(secret, secret, past, now)
-    if archived is not None and (plan.problem or secret.created > time):
-        archived_past = find_past_state(archived, time)
+    if archived is not None and (plan.problem or not _is_created_by(secret, time)):
+        archived_past = find_past_state(archived, time, now)
         if _is_substitute(secret, past, archived, archived_past, is_recent=archive_time >= time):
             plan = _plan_step(secret, archived, archived_past, now)
     return plan if plan.problem else plan._replace(restore=restore)
@@ -145,7 +150,7 @@ def _is_substitute(
     secret: SecretMetadata, past: PastState, archived: SecretMetadata, archived_past: PastState, *, is_recent: bool
 ) -> bool:
     """Return whether a snapshot has the state that a record lacks. An older snapshot may have missed a version."""
-    if archived_past.problem:
+    if archived_past.problem or past.problem is Problem.OUT_OF_ORDER:
         return False
     if past.problem is None:  # the secret is newer than the time, and the snapshot may have its predecessor
         return bool(archived_past.version)
@@ -154,6 +159,11 @@ def _is_substitute(
     if past.problem is Problem.DESTROYED:
         return archived_past.version == past.version
     return is_recent or (past.problem is Problem.TRIMMED and archived.current + 1 >= secret.first_version)
+
+
+def _is_created_by(secret: SecretMetadata, time: int) -> bool:
+    """After the clock has stepped back, a version can have an earlier time than its secret."""
+    return secret.created <= time or any(version.created <= time for version in secret.versions)
 
 
 def _is_readable(secret: SecretMetadata, now: int) -> bool:
