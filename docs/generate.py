@@ -127,7 +127,7 @@ def read_field_docstrings(kind: type) -> dict[str, str]:
 
 def format_default(read: Reader, default: Any) -> str:
     """Format a default as it is written in a configuration file."""
-    if default in (MISSING, "", ()):
+    if default in (MISSING, None, "", ()):
         return ""
     if isinstance(default, float):
         return "`" + re.sub(r"(?<=[hm])(0[ms])+$", "", format_duration(default)) + "`"

@@ -57,5 +57,7 @@ server:
       }
 
       undo_window = "72h"
+      # Rekey and root token generation need a token; docs/operations/key-rotation.md says what to do without any.
+      enable_unauthenticated_access = []
       telemetry { disable_hostname = true }
       service_registration "kubernetes" {}

@@ -20,3 +20,6 @@ audit_file_dirs = ["/vault/logs"]
 log_format      = "json"
 undo_window     = "72h"
 telemetry { disable_hostname = true }
+
+# Rekey and root token generation need a token. Without any, add "generate-root" and send SIGHUP.
+enable_unauthenticated_access = []

@@ -47,7 +47,6 @@ IGNORED_SETTINGS: Final = frozenset(
         "disable_sscts",
         "disable_standby_reads",
         "enable_post_unseal_trace",
-        "enable_unauthenticated_access",
         "experiments",
         "imprecise_lease_role_tracking",
         "introspection_endpoint",

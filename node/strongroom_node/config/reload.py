@@ -10,6 +10,7 @@ RELOADABLE_SETTINGS: Final = frozenset(
     {
         "audit_file_dirs",
         "allow_audit_log_prefixing",
+        "enable_unauthenticated_access",
         "introspection_endpoint",
         "log_level",
         "log_requests_level",

@@ -82,7 +82,8 @@ class ServerConfig:
     introspection_endpoint: bool = setting(values.read_boolean, default=False)
     enable_response_header_hostname: bool = setting(values.read_boolean, default=False)
     enable_response_header_raft_node_id: bool = setting(values.read_boolean, default=False)
-    enable_unauthenticated_access: tuple[str, ...] = setting(values.read_strings, ())
+    enable_unauthenticated_access: tuple[str, ...] | None = setting(values.read_strings, None)
+    """Which of `rekey`, `generate-root` and `generate-operation-token` need no token. If not set, all three."""
     imprecise_lease_role_tracking: bool = setting(values.read_boolean, default=False)
     remove_irrevocable_lease_after: float = setting(values.read_duration, 0.0)
     detect_deadlocks: str = setting(values.read_string, "")

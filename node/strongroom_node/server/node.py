@@ -98,6 +98,7 @@ class ServerNode:
         self.core = create_core(
             opened.store, seal, config, old_seal=old_seal, host=self._build_host(board), make_side=opened.make_side
         )
+        self.core.keeper.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
         self._peers = PeerRequests(self.core)
         self._seals = SealReloader(self.config.seals, self.core.keeper, self.metrics)
         self._runtime = RuntimeMetrics(self._list_pids)
@@ -268,6 +269,7 @@ class ServerNode:
         if "log_level" in reload_plan.changed:
             self._log.configure_level(reload_plan.config.log_level)
         self.core.parts.lockout.configure(reload_plan.config.user_lockout)
+        self.core.keeper.access.configure(self.config.enable_unauthenticated_access, is_dev=self.options.dev)
         for setting in reload_plan.needs_restart:
             _log.warning("setting waits for a restart", setting=setting)
         self.core.auditing.reload(build_audit_rules(self.config, self.options))

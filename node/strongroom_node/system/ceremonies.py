@@ -2,12 +2,14 @@
 
 The unauthenticated paths are Vault's, and are necessary because an operator who generates a root token may have no
 token. An authorized token also counts on those paths, since clients send theirs anyway. An attempt that was started
-with a token cannot be canceled or replaced without one.
+with a token cannot be canceled or replaced without one. `enable_unauthenticated_access` makes the token mandatory.
 """
 
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.ceremonies import endpoints
+from strongroom_node.core.ceremonies.access import CeremonyFamily
+from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
@@ -48,24 +50,37 @@ _WITH_TOKEN: Final = {
 }
 
 
-async def is_authorized(engine: "SystemEngine", request: Request) -> bool:
-    """Return whether a token authorizes the request. Most callers of the unauthenticated paths have none."""
+async def authorize_step(engine: "SystemEngine", request: Request, family: CeremonyFamily) -> bool:
+    """Return whether a token authorizes a step. Raises PermissionDenied if none does, and the ceremony needs one."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
-    caller = request.auth
-    if caller is None:
-        return False
-    acl = await engine.parts.acl_resolver.load_acl(caller, request.identity_policies)
-    return acl.check(request.operation, request.path, request.data, 0.0, False).allowed
+    resolver, is_authorized = engine.parts.acl_resolver, False
+    if request.auth is not None:
+        acl = await resolver.load_acl(request.auth, request.identity_policies)
+        is_authorized = acl.check(request.operation, request.path, request.data, 0.0, False).allowed
+    elif engine.core.replication.gate.find_operation_entry(request) is not None:
+        is_authorized = True
+    if not engine.core.keeper.access.needs_token(family):
+        return is_authorized
+    request.is_allowed = is_authorized
+    if request.auth is not None and request.auth.num_uses:  # the pipeline counts no use on an unauthenticated path
+        request.auth = await resolver.get_token_store(request.auth).consume_use(request.auth)
+    if is_authorized:
+        return True
+    if request.auth is not None:
+        raise PolicyDenied
+    raise InvalidToken() if request.token else PermissionDenied()
 
 
 def _create_handler(endpoint: str, method: str) -> Handler:
+    family = CeremonyFamily.REKEY if endpoint.startswith("sys/rekey") else CeremonyFamily.GENERATE_ROOT
+
     async def ask(engine: "SystemEngine", request: Request) -> Response | None:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         response = await endpoints.handle_ceremony_request(
-            engine.core.keeper, method, endpoint, body, is_entitled=await is_authorized(engine, request)
+            engine.core.keeper, method, endpoint, body, is_entitled=await authorize_step(engine, request, family)
         )
         return None if response is None else Response(data=response, flat=True)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from strongroom_node.core.ceremonies import endpoints
+from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.path import Handler, Path, Where
@@ -20,7 +21,7 @@ from strongroom_node.sites.activation import PeerAccess
 from strongroom_node.sites.admission import OPERATION_TOKEN_FIELD, require_secondary
 from strongroom_node.sites.loss_report import LossReport
 from strongroom_node.sites.messages import TOKEN_CHARACTERS_MAX
-from strongroom_node.system.ceremonies import ROOT_FIELDS, SECRET_FIELDS, SHARE_FIELDS, is_authorized
+from strongroom_node.system.ceremonies import ROOT_FIELDS, SECRET_FIELDS, SHARE_FIELDS, authorize_step
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -137,7 +138,8 @@ def _create_ceremony_handler(method: str, *, is_share: bool = False) -> Handler:
         service, request.wrap_ttl = engine.core.replication, 0.0
         require_secondary(service.store.state)
         body = {**request.data, **request.fields} if method == "POST" else None
-        step = endpoints.CeremonyRequest(method, body, await is_authorized(engine, request))
+        is_authorized = await authorize_step(engine, request, CeremonyFamily.GENERATE_OPERATION_TOKEN)
+        step = endpoints.CeremonyRequest(method, body, is_authorized)
         handler = endpoints.handle_token_update if is_share else endpoints.handle_token_attempt
         response = await handler(service.operation_tokens, step)
         return None if response is None else Response(data=response, flat=True)

@@ -10,6 +10,7 @@ import pytest
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
+from strongroom_node.core.development import set_up_development
 from strongroom_node.server.development import generate_certificates
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
@@ -181,6 +182,22 @@ async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_p
         assert not node.reload({})
         assert f"{file}:1:" in node.stream.getvalue()
         assert node.core.host.log_levels()["core"] == "debug"
+
+
+async def test_enable_unauthenticated_access_is_reloaded_and_its_absence_is_logged(tmp_path):
+    file = tmp_path / "server.hcl"
+    base = 'storage "inmem" {}\nlistener "tcp" {\naddress = "127.0.0.1:0"\ntls_disable = true\n}\nworkers = 0\n'
+    file.write_text(base + "enable_unauthenticated_access = []")
+    async with running(ServerOptions(config_paths=(str(file),))) as node:
+        await set_up_development(node.core.keeper, node.core.parts)
+        urls = [f"{node.address}/v1/sys/{path}" for path in ("rekey/init", "generate-root/attempt")]
+        assert [(await get(url))[0] for url in urls] == [403, 403]
+        for setting, statuses in (('enable_unauthenticated_access = ["generate-root"]', [403, 200]), ("", [200, 200])):
+            assert "need no token" not in node.stream.getvalue()
+            file.write_text(base + setting)
+            assert node.reload({})
+            assert [(await get(url))[0] for url in urls] == statuses
+        assert "need no token" in node.stream.getvalue()
 
 
 async def test_a_taken_port_is_an_error_that_leaves_nothing_behind(dev):

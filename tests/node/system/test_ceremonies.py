@@ -135,3 +135,30 @@ async def test_records_tell_of_every_step_and_hold_no_share(tmp_path):
     assert nonce in text
     for secret in (*node.shares, OTP, encoded, *done.data["keys"], *done.data["keys_base64"]):
         assert secret not in text
+
+
+@pytest.mark.parametrize(("kind", "other_family"), [("root", "rekey"), ("rekey", "generate-root")])
+async def test_ceremony_that_is_not_listed_as_unauthenticated_needs_a_token_for_every_step(node, kind, other_family):
+    begin, update, fields = KINDS[kind]
+    await node.policy("holder", f'path "{begin.rpartition("/")[0]}/*" {{ capabilities = ["read", "update"] }}')
+    holder, weak = await node.token("holder"), await node.token("default")
+    node.core.keeper.access.configure([other_family, "Rekey", "Generate-Root"])
+    nonce = (await node.ask("update", begin, holder, **fields)).data["nonce"]
+    for token in (STRANGER, "nonsense", weak):
+        for operation, path in (("read", begin), ("update", begin), ("delete", begin), ("update", update)):
+            error = await node.refusal(operation, path, token, **fields, key=node.shares[0], nonce=nonce)
+            assert isinstance(error, errors.PermissionDenied)
+    assert isinstance(await node.refusal("delete", begin, holder), errors.PermissionDenied)
+    other_path = KINDS["rekey" if kind == "root" else "root"][0]
+    assert (await node.ask("read", other_path, STRANGER)).data["started"] is False
+    for share in node.shares[:2]:
+        response = await node.ask("update", update, holder, key=share, nonce=nonce)
+    assert response.data["complete"]
+
+
+async def test_mandatory_token_of_a_ceremony_loses_a_use(node):
+    await node.policy("holder", 'path "sys/rekey/init" { capabilities = ["read"] }')
+    token = await node.token("holder", num_uses=1)
+    node.core.keeper.access.configure([])
+    await node.ask("read", "sys/rekey/init", token)
+    assert isinstance(await node.refusal("read", "sys/rekey/init", token), errors.PermissionDenied)

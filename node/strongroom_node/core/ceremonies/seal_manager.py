@@ -9,6 +9,7 @@ from typing import Any
 import structlog
 
 from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.ceremonies.access import CeremonyAccess
 from strongroom_node.core.ceremonies.auto_unseal import AutoUnsealer
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.core.ceremonies.errors import translate_errors
@@ -82,6 +83,7 @@ class SealManager:
         nodes.
         """
         self.key_store = RootKeyStore(barrier, seal, old_seal)
+        self.access = CeremonyAccess()
         self._barrier = barrier
         self._make_root_token = make_root_token
         self._on_unsealed = on_unsealed

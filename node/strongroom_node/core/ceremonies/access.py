@@ -1,0 +1,42 @@
+"""Which ceremonies may be performed without a token: Vault 2.0's `enable_unauthenticated_access`."""
+
+from collections.abc import Collection
+from enum import StrEnum
+
+import structlog
+
+_log = structlog.get_logger("core")
+
+
+class CeremonyFamily(StrEnum):
+    """The values of `enable_unauthenticated_access`."""
+
+    REKEY = "rekey"
+    GENERATE_ROOT = "generate-root"
+    GENERATE_OPERATION_TOKEN = "generate-operation-token"
+
+
+class CeremonyAccess:
+    """The current setting. Without one, all ceremonies are open, as they were before Vault 2.0."""
+
+    def __init__(self) -> None:
+        self._open_families: Collection[str] | None = None
+
+    def configure(self, open_families: Collection[str] | None, *, is_dev: bool = False) -> None:
+        """Apply the setting at the start or on a reload. None means that it is not set."""
+        self._open_families = open_families
+        if open_families is None and not is_dev:
+            _log.warning(
+                "rekey and root token generation need no token, unlike in Vault 2.0",
+                hint="set enable_unauthenticated_access = [] to require one",
+            )
+        if unknown := sorted(set(open_families or ()) - set(CeremonyFamily)):
+            _log.warning(
+                "enable_unauthenticated_access has unknown values, which open nothing",
+                values=",".join(unknown),
+                known=",".join(CeremonyFamily),
+            )
+
+    def needs_token(self, family: CeremonyFamily) -> bool:
+        """Return whether every step of a ceremony needs a token that its path's policy allows."""
+        return self._open_families is not None and family not in self._open_families
