@@ -36,7 +36,7 @@ _OPERATION_PATHS: Final = (
     "sys/storage/raft/configuration",
     "sys/storage/raft/remove-peer",
 )
-"""The paths on which a DR operation token is valid."""
+"""The paths on which a DR operation token is always valid, also as `dr_operation_token`."""
 
 _SITE_PATHS: Final = tuple(
     f"sys/{name}"
@@ -46,7 +46,18 @@ _SITE_PATHS: Final = tuple(
         *("in-flight-req", "config/state/", "audit-find"),
     )
 )
-"""The paths for a site's own nodes, seal and storage. A secondary serves them however stale it is."""
+"""The paths for a site's own nodes, seal and storage. On a stale site, they need a DR operation token."""
+
+_FAILOVER_PATHS: Final = ("sys/replication/", "sys/metrics")
+"""The paths that accept the primary's tokens however stale this site is. The alert on the lag needs the metrics."""
+
+_CONFIG_PATH: Final = "sys/replication/dr/secondary/config"
+"""Not needed for a failover. A revoked token could otherwise raise `max_staleness`, and so become valid again."""
+
+TOKEN_UNVERIFIABLE: Final = (
+    "this site is further behind its primary than max_staleness allows, so it cannot tell whether the token was"
+    " revoked; use a DR operation token (operator generate-root -dr-token)"
+)
 
 _NEVER_REDIRECTED: Final = ("sys/storage/", "sys/generate-root", "sys/drill", "sys/rotate")
 """The paths whose caller means this site. A redirect would restore, or fail over, the primary instead."""
@@ -72,9 +83,15 @@ class CoreSiteGate(SiteGate):
     @property
     def can_serve_reads(self) -> bool:
         """Return whether this node of a secondary is configured to serve reads, and is fresh enough."""
-        state = self.store.state
-        is_following = state.phase in {Phase.STREAMING, Phase.COPYING}
-        return state.serves_reads and is_following and self._context.lag_seconds < state.max_staleness_seconds
+        return self.store.state.serves_reads and self._is_fresh
+
+    @property
+    def _is_following(self) -> bool:
+        return self.store.state.phase in {Phase.STREAMING, Phase.COPYING}
+
+    @property
+    def _is_fresh(self) -> bool:
+        return self._is_following and self._context.lag_seconds < self.store.state.max_staleness_seconds
 
     def describe_health(self) -> dict[str, str | bool]:
         """Return the fields of `sys/health` that depend on the role."""
@@ -91,6 +108,7 @@ class CoreSiteGate(SiteGate):
             return
         if _is_site_path(request):
             await self._use_operation_token(request)
+            await self._reject_stale_token(request)
             return
         if not self._is_read_replica() or request.path.startswith(_NEVER_REDIRECTED):
             raise BadRequest(PATH_DISABLED)
@@ -112,7 +130,9 @@ class CoreSiteGate(SiteGate):
     def find_operation_entry(self, request: Request) -> TokenEntry | None:
         """Return the entry of the request's DR operation token, if it is valid for the path."""
         state = self.store.state
-        if not state.is_secondary or request.namespace or not request.path.startswith(_OPERATION_PATHS):
+        if not state.is_secondary or not _is_site_path(request):
+            return None
+        if self._is_fresh and not request.path.startswith(_OPERATION_PATHS):
             return None
         is_valid = hmac.compare_digest(_hash_token(request.token), state.operation_token_hash)
         if not is_valid or self._context.core.now() >= state.operation_token_expire_time:
@@ -143,7 +163,26 @@ class CoreSiteGate(SiteGate):
     def _is_read_replica(self) -> bool:
         state = self.store.state
         has_primary_data = bool(state.timelines) and state.timelines[-1].site != self._context.site_id
-        return state.serves_reads and state.phase in {Phase.STREAMING, Phase.COPYING} and has_primary_data
+        return state.serves_reads and self._is_following and has_primary_data
+
+    async def _reject_stale_token(self, request: Request) -> None:
+        """Raise NoActiveNode if the primary may have revoked the token more than `max_staleness` ago.
+
+        A path that needs no token is served as if the request had none.
+        """
+        has_own_tokens = not self.store.state.timelines  # until its first copy
+        if not request.token or has_own_tokens or _is_failover_request(request) or self.find_operation_entry(request):
+            return
+        deadline = time.monotonic() + INDEX_TIMEOUT_SECONDS
+        while self._is_following and not self._is_fresh and time.monotonic() < deadline:  # noqa: ASYNC110 -- for the first pull
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+        if self._is_fresh or not self.is_restricted:
+            return
+        route, path = self._context.core.namespaces.boundary.find_route(request)
+        matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
+        if matched is None or not matched[0].unauthenticated:
+            raise NoActiveNode(TOKEN_UNVERIFIABLE)
+        request.token = ""
 
     def _is_read(self, request: Request) -> bool:
         """Return whether a request is expected to change nothing and to call no external system."""
@@ -199,6 +238,11 @@ def _is_site_path(request: Request) -> bool:
     if request.path in _RESTORE_PATHS and request.operation not in READ_OPERATIONS:
         return False
     return not request.namespace and request.path.startswith(_SITE_PATHS)
+
+
+def _is_failover_request(request: Request) -> bool:
+    is_config_write = request.path.rstrip("/") == _CONFIG_PATH and request.operation not in READ_OPERATIONS
+    return request.path.startswith(_FAILOVER_PATHS) and not is_config_write
 
 
 def _hash_token(token: str) -> bytes:

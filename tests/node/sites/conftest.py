@@ -12,6 +12,7 @@ from support.raft_node import RaftNode
 from support.server import free_port
 
 from strongroom_cluster.shipping.local_keys import is_shared_key
+from strongroom_node.cli.commands.generate_root import decode_token
 from strongroom_node.sites import announcer, receiver, sender
 from strongroom_node.sites.link_client import LinkClient, LinkFailed
 from strongroom_storage.entry import FLAGS_OFFSET
@@ -68,6 +69,12 @@ class Site:
 
     async def read(self, path, **more):
         return decode_data(await self.ask("read", path, **more))
+
+    async def generate_operation_token(self):
+        path = DR + "secondary/generate-operation-token/"
+        attempt = await self.write(path + "attempt")
+        done = await self.write(path + "update", key=self.share, nonce=attempt["nonce"])
+        return decode_token(done["encoded_token"], attempt["otp"])
 
     async def rekey(self):
         """Replace the only key share, and return the warnings of the first step."""

@@ -10,12 +10,20 @@ from support.catalog import list_paths, mount_everything
 from support.fake_rabbitmq import running_rabbitmq
 
 from strongroom_node.ha.index_header import format_index_header
-from strongroom_node.sdk.errors import NoActiveNode, PreconditionFailed, RedirectToActive, RequestError
-from strongroom_node.sites import gate
+from strongroom_node.sdk.errors import (
+    NoActiveNode,
+    PermissionDenied,
+    PreconditionFailed,
+    RedirectToActive,
+    RequestError,
+)
+from strongroom_node.sites import admission, gate
 from strongroom_node.usage.totals import decode_chunk
 from strongroom_storage.errors import WriteFenced
 
 pytestmark = pytest.mark.integration
+
+OPERATION_ATTEMPT = "sys/replication/dr/secondary/generate-operation-token/attempt"
 
 
 async def test_without_serve_reads_a_secondary_serves_only_its_own_paths(pair):
@@ -63,7 +71,7 @@ async def test_reads_stop_at_the_bound_and_after_a_restart_until_a_pull_returns(
     await east.ask("update", "kv/data/a", data={"value": "new"})
     await asyncio.sleep(2)
     assert isinstance(await west.refusal("read", "kv/data/a"), NoActiveNode)
-    await west.dr("secondary/config", max_staleness=3600)
+    await west.dr("secondary/config", max_staleness=3600, dr_operation_token=await west.generate_operation_token())
     assert (await west.read("kv/data/a"))["data"] == {"value": "old"}
     await west.stop()
     await west.start()
@@ -71,6 +79,37 @@ async def test_reads_stop_at_the_bound_and_after_a_restart_until_a_pull_returns(
     pair.is_partitioned = False
     await pair.converge(east, west)
     assert (await west.read("kv/data/a"))["data"] == {"value": "new"}
+
+
+async def test_stale_or_fenced_site_accepts_the_primarys_tokens_only_for_a_failover(pair, monkeypatch):
+    east, west = pair.east, pair.west
+    monkeypatch.setattr(admission, "INDEX_TIMEOUT_SECONDS", 0)
+    await pair.link()
+    await pair.partition()
+    west.core.replication.context.current_at -= 3600
+    requests = (
+        ("read", "sys/storage/raft/snapshot"),
+        ("read", "sys/config/state/sanitized"),
+        ("update", "sys/seal"),
+        ("update", "sys/replication/dr/secondary/config"),
+    )
+    for operation, path in requests:
+        assert "DR operation token" in str(await west.refusal(operation, path))
+    assert (await west.read("sys/rekey/init"))["started"] is False
+    west.core.keeper.access.configure([])
+    assert isinstance(await west.refusal("read", "sys/rekey/init"), PermissionDenied)
+    assert isinstance(await west.refusal("read", OPERATION_ATTEMPT, token="none"), PermissionDenied)
+    operation_token = await west.generate_operation_token()
+    for path in ("sys/rekey/init", "sys/ha-status"):
+        assert await west.read(path, token=operation_token)
+    assert isinstance(await west.refusal("read", "kv/config", token=operation_token), NoActiveNode)
+    assert await west.ask("read", "sys/metrics")
+    await west.dr("secondary/promote", force=True)
+    pair.is_partitioned = False
+    await pair.until(lambda: east.phase == "fenced")
+    for operation, path in requests:
+        assert "DR operation token" in str(await east.refusal(operation, path))
+    assert "exact" in await east.read("sys/replication/dr/lost")
 
 
 async def test_a_read_is_never_older_than_the_index_that_it_presents(pair, monkeypatch):
@@ -111,8 +150,8 @@ async def test_reads_on_a_secondary_are_counted_by_the_primary(pair):
     await east.ask("update", "kv/data/a", data={"a": "b"})
     await pair.link()
     await east.core.usage.flush()
-    await pair.partition()
     await west.dr("secondary/config", max_staleness=3600)
+    await pair.partition()
     await west.read("kv/data/a")
     pair.is_partitioned = False
     await pair.converge(east, west)
