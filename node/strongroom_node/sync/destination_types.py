@@ -38,6 +38,12 @@ class DestinationType:
     tags_max: int
     is_case_sensitive: bool = True
     allows_empty_values: bool = False
+    account_fields: tuple[str, ...] = ()
+    """The first of these settings that is set selects the account. A key vault or project belongs to one anyway."""
+
+    def get_account(self, settings: Mapping[str, object]) -> object:
+        """Return the setting that decides which account receives the secrets, or None."""
+        return next((settings[name] for name in self.account_fields if settings.get(name)), None)
 
 
 _AWS: Final = DestinationType(
@@ -59,6 +65,7 @@ _AWS: Final = DestinationType(
     name_characters_max=512,
     value_bytes_max=64 << 10,
     tags_max=50,
+    account_fields=("role_arn", "access_key_id"),
 )
 _AZURE: Final = DestinationType(
     name="azure-kv",

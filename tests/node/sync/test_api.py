@@ -208,3 +208,25 @@ async def test_only_the_root_namespace_may_use_the_nodes_identity(node, destinat
     await node.ask("update", f"{BASE}/{destination}/x", **fields)
     with pytest.raises(BadRequest, match="only the root namespace"):
         await node.ask("update", f"team/{BASE}/{destination}/x", **fields)
+
+
+@pytest.mark.parametrize("change", [{"access_key_id": "AKIAOTHERACCOUNT0000"}, {"role_arn": "arn:aws:iam::2:role/x"}])
+async def test_change_of_the_aws_account_needs_read_on_every_synced_secret(sync, node, change):
+    path = f"{BASE}/aws-sm/main"
+    await node.ask("update", "sys/sync/config", disabled=True)
+    await node.ask("update", path, **KEYS)
+    for name in ("readable", "hidden"):
+        await sync.write(name, n=1)
+        await node.ask("update", f"{path}/associations/set", mount="kv", secret_name=name)
+    rule = 'path "%s" { capabilities = ["read", "update", "patch"] }\n'
+    await node.policy("editor", rule % path + rule % "kv/data/readable")
+    editor = await node.token("editor")
+    await node.ask("update", path, editor, **KEYS | {"secret_access_key": "new"}, custom_tags={"team": "shop"})
+    for operation in ("update", "patch"):
+        error = await node.refusal(operation, path, editor, **change)
+        assert isinstance(error, PermissionDenied)
+        assert "hidden" not in str(error)
+    await node.ask("delete", "sys/mounts/kv")
+    assert isinstance(await node.refusal("patch", path, editor, **change), PermissionDenied)
+    await node.ask("update", f"{path}/associations/remove", mount="kv", secret_name="hidden")
+    await node.ask("patch", path, editor, **change)

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, KeyValue, Placeholder, StringList, Text
+from strongroom_node.sdk.pacing import SLICE_RECORDS, pace
 from strongroom_node.sdk.path import Path, allow_in_namespaces
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sync.client import OWNER_TAG, VAULT_TAG, create_client
@@ -20,6 +21,7 @@ from strongroom_node.sync.destination_types import DESTINATION_TYPES, Destinatio
 from strongroom_node.sync.network import parse_networks
 from strongroom_node.sync.records import SECRET_PATH, Destination
 from strongroom_node.sync.store import SyncStore
+from strongroom_node.system.kv_location import load_caller
 from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.task import compute_owner, wait_for_task
 from strongroom_storage.transaction import Transaction
@@ -146,6 +148,25 @@ async def _resolve_location(engine: "SystemEngine", destination: Destination) ->
     return client.location
 
 
+async def _require_readable_secrets(engine: "SystemEngine", request: Request, key: str) -> None:
+    """Raise PermissionDenied unless the caller may read each of a destination's secrets."""
+    parts = engine.parts
+    caller = await load_caller(parts, request)
+    trashed = {entry.mount.accessor: entry.mount for entry in parts.mounts.trash.list_entries()}
+    after = ""
+    while secret_ids := parts.sync.list_associations(key, after, SLICE_RECORDS):
+        async for secret_id in pace(secret_ids):
+            association = parts.sync.get_association(key, secret_id)
+            if association is None or association.is_removed:
+                continue
+            mount = parts.mounts.get_by_accessor(association.accessor) or trashed.get(association.accessor)
+            if mount is not None and not caller.is_allowed(Operation.READ, f"{mount.path}data/{association.path}"):
+                raise caller.deny(
+                    "this change may select another account, so the token must be able to read every synced secret"
+                )
+        after = secret_ids[-1]
+
+
 async def write_destination(
     kind: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
 ) -> Response:
@@ -157,9 +178,12 @@ async def write_destination(
     key = f"{kind.name}/{name}"
     before = require_destination(store, key) if is_patch else store.get_destination(key)
     after = _apply_fields(kind, before or Destination(type=kind.name, name=name), request.fields, is_patch=is_patch)
-    old_location = location = await _resolve_location(engine, after)
-    with suppress(BadRequest):  # the node's environment may have changed, and this write may repair that
-        old_location = await _resolve_location(engine, before) if before else location
+    location, old_location = await _resolve_location(engine, after), ""
+    if before is not None:
+        with suppress(BadRequest):  # the node's environment may have changed, and this write may repair that
+            old_location = await _resolve_location(engine, before)
+        if not old_location or kind.get_account(after.settings) != kind.get_account(before.settings):
+            await _require_readable_secrets(engine, request, key)
     with store.view.transaction() as tx:
         current = store.get_destination(key, tx)
         if (current and _strip_progress(current)) != (before and _strip_progress(before)):
@@ -168,7 +192,7 @@ async def write_destination(
             raise BadRequest(f"a namespace has at most {DESTINATIONS_MAX} sync destinations")
         if current is None or not store.list_associations(key, limit=1, tx=tx):
             store.put_destination(tx, after)
-        elif location != old_location:
+        elif old_location not in {location, ""}:
             raise BadRequest(f"the destination has secrets in {old_location}; create another one for {location}")
         else:
             store.start_sweep(tx, after, is_forced=current.is_sweep_forced)
