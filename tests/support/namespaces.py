@@ -72,7 +72,7 @@ class Accounts:
             summary="Creates accounts.",
             make=Engine,
             paths=(Path("creds", read=self._create, where=Where.ACTIVE),),
-            secrets=(SecretType("account", revoke=self._revoke, renew=self._renew),),
+            secrets=(SecretType("account", revoke=self._revoke, renew=self._renew, account_field="name"),),
             tear_down=self._tear_down,
         )
         node.core.namespaces.register(lambda _runtime: kind)

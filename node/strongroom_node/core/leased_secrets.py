@@ -1,15 +1,20 @@
 """Calls engines outside of requests, to revoke and renew secrets and to run due tasks."""
 
 from collections.abc import Sequence
+from contextlib import suppress
+
+import structlog
 
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.lease import Lease
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, Internal, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, Internal, RequestError, SystemUnreachable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
+
+_log = structlog.get_logger("expiration")
 
 
 class LeasedSecrets:
@@ -39,7 +44,10 @@ class LeasedSecrets:
     def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
         """Delete the secrets of leases of one mount and kind, if they are records of their engine."""
         resolved = self._find_secret_type(leases[0])
-        if resolved is not None and resolved[1].drop is not None:
+        if resolved is None:
+            for lease in leases:
+                _log.warning("lease deleted without revocation, its mount does not exist", lease_id=lease.id)
+        elif resolved[1].drop is not None:
             engine_tx = tx.at(resolved[0].engine.view)
             for lease in leases:
                 resolved[1].drop(engine_tx, lease.internal)
@@ -74,6 +82,14 @@ class LeasedSecrets:
         if task is None:
             raise Internal(f'the engine at "{mount.path}" does not know tasks of type "{kind}"')
         return await task.run(route.engine, name)
+
+    def describe_account(self, lease: Lease) -> str:
+        """Return the name of a lease's external account if its engine declares one, or an empty string."""
+        with suppress(RequestError):
+            if (resolved := self._find_secret_type(lease)) is not None:
+                name = lease.internal.get(resolved[1].account_field) or ""
+                return ", ".join(map(str, name)) if isinstance(name, list | tuple) else str(name)
+        return ""
 
     def _find_secret_type(self, lease: Lease) -> tuple[Route, SecretType] | None:
         """Return the route and secret type of a lease, or None if its mount no longer exists."""

@@ -71,6 +71,8 @@ class SecretType:
     revoke_together: Callable[[Any, Sequence[Request]], Awaitable[None]] | None = None
     prolong: Callable[[Any, Request, float], Awaitable[None]] | None = None
     drop: Callable[[Transaction, Mapping[str, Any]], None] | None = None
+    account_field: str = ""
+    """The key of the internal data that names the external account. It is shown if a lease cannot be revoked."""
 
 
 @dataclass(frozen=True, slots=True)

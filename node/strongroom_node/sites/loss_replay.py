@@ -1,32 +1,51 @@
 """Act on a loss report at the new primary: repeat the lost revocations, and revoke the lost leases. Idempotent."""
 
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import chain, islice, repeat
+
+import structlog
 from msgspec.structs import replace
 
 from strongroom_node.core.components import Components
 from strongroom_node.expiration.index import DUE_IMMEDIATELY, PAGE_SIZE, LeaseIndex
-from strongroom_node.expiration.lease import decode_lease
+from strongroom_node.expiration.lease import Lease, decode_lease
 from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations
+from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations, UnrevokedLease
 from strongroom_node.sites.loss_scan import iter_yielding
 from strongroom_node.sites.object_names import ObjectNames
+
+_log = structlog.get_logger("replication")
 
 
 async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
     """Revoke what the report lists. Return it without the revocations, and with the names that only this site has."""
     tree = context.core.namespaces
+    unrevoked: list[UnrevokedLease] = []
     for namespace_id, lost in report.revocations.items():
         lineage = tree.store.find_by_id(namespace_id)
         if lineage is not None and not lineage.is_tainted:
             with tree.keep_open(namespace_id) as runtime:
                 await _revoke_tokens(runtime.parts, lost)
-                await _revoke_leases(runtime.parts, lost)
+                unrevoked += await _revoke_leases(runtime.parts, lost)
+        else:
+            path = report.namespace_paths.get(namespace_id, f"{namespace_id}/")
+            unrevoked += [_describe_lease(path, *each) async for each in iter_yielding(_iter_leases(lost))]
+    async for lease in iter_yielding(unrevoked):
+        _log.warning("lost lease not revoked, its mount is missing", lease_id=lease.lease_id, account=lease.account)
     names = ObjectNames(tree)
     changes: dict[str, LostChange] = {}
     async for change in iter_yielding(report.changes):
         named = change if change.is_named else names.describe(change.path, is_deleted=change.is_deleted)
         if named is not None:
             changes[named.path] = named
-    return replace(report, changes=[changes[path] for path in sorted(changes)], revocations={})
+    return replace(
+        report,
+        changes=[changes[path] for path in sorted(changes)],
+        revocations={},
+        namespace_paths={},
+        unrevoked=unrevoked,
+    )
 
 
 async def _revoke_tokens(parts: Components, lost: LostRevocations) -> None:
@@ -46,20 +65,43 @@ async def _revoke_tokens(parts: Components, lost: LostRevocations) -> None:
     await parts.tokens.revoke(*[key async for key in iter_yielding(lost.tokens) if was_revoked(key)])
 
 
-async def _revoke_leases(parts: Components, lost: LostRevocations) -> None:
-    """Make the leases due that the old primary revoked, and those that only it knew, whose secrets have no owner."""
+async def _revoke_leases(parts: Components, lost: LostRevocations) -> list[UnrevokedLease]:
+    """Make the leases due that the old primary revoked, and those that only it knew. Return those without a mount."""
     revoked = [
         lease_id
         async for lease_id in iter_yielding(lost.lease_ids)
         if (lease := parts.leases.get_stored(lease_id)) is not None and not lease.is_token
     ]
     await parts.leases.schedule_revocation(*revoked)
-    index = LeaseIndex(parts.scope)
-    for start in range(0, len(lost.leases), PAGE_SIZE):
+    reserved_keys: defaultdict[str, list[str]] = defaultdict(list)
+    async for key, lease_id in iter_yielding(lost.reservations):
+        reserved_keys[lease_id].append(key)
+    index, leases, unrevoked = LeaseIndex(parts.scope), _iter_leases(lost), []
+    while page := list(islice(leases, PAGE_SIZE)):
         with index.view.transaction() as tx:
-            for lease in map(decode_lease, lost.leases[start : start + PAGE_SIZE]):
-                if tx.get("id/" + lease.id) is None:
-                    due = replace(lease, token="", expire_time=parts.now(), due=DUE_IMMEDIATELY, is_held=False)
-                    index.put(tx, replace(due, is_irrevocable=False, attempts=0), None)
+            for lease, account in page:
+                if tx.get("id/" + lease.id) is not None:
+                    continue
+                mount = parts.mounts.get_by_accessor(lease.mount_accessor)
+                if mount is None or mount.tainted:
+                    unrevoked.append(_describe_lease(parts.namespace.path, lease, account))
+                    continue
+                due = replace(lease, token="", expire_time=parts.now(), due=DUE_IMMEDIATELY, is_held=False)
+                index.put(tx, replace(due, is_irrevocable=False, attempts=0), None)
+                engine_tx = tx.at(parts.scope.view(mount.storage_prefix))
+                for key in reserved_keys.get(lease.id, ()):
+                    name = key.removeprefix(mount.storage_prefix)
+                    if name != key and engine_tx.get(name) is None:  # never take a name from another lease
+                        engine_tx.put(name, lease.id.encode())
         await tx.commit()
     parts.expiration.wake()
+    return unrevoked
+
+
+def _iter_leases(lost: LostRevocations) -> Iterator[tuple[Lease, str]]:
+    """Yield the lost leases, each with the name of its account."""
+    return zip(map(decode_lease, lost.leases), chain(lost.accounts, repeat("")), strict=False)
+
+
+def _describe_lease(namespace_path: str, lease: Lease, account: str) -> UnrevokedLease:
+    return UnrevokedLease(namespace_path + lease.id, namespace_path + lease.mount, account)

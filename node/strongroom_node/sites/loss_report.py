@@ -18,7 +18,7 @@ _PAGE_KEYS: Final = [SITE_PREFIX + b"lost/%d" % number for number in range(_PAGE
 
 
 class LostChange(msgspec.Struct, frozen=True, array_like=True):
-    """The last lost change of one object. Unless `is_named`, `path` is a storage key in a mount that is gone."""
+    """The last lost change of one object. Unless `is_named`, `path` is a storage key that has no API path here."""
 
     path: str
     is_deleted: bool
@@ -36,6 +36,18 @@ class LostRevocations(msgspec.Struct, array_like=True):
     lease_ids: list[str] = []
     leases: list[bytes] = []
     """The encoded leases that were issued or changed. Their secrets exist in external systems."""
+    accounts: list[str] = []
+    """The name of each lease's external account, or "". Earlier versions send none."""
+    reservations: list[tuple[str, str]] = []
+    """The key and lease ID of each record by which an engine proves that a name belongs to one of the leases."""
+
+
+class UnrevokedLease(msgspec.Struct, frozen=True, array_like=True):
+    """A lost lease whose mount the new primary does not have. Paths start at the root namespace."""
+
+    lease_id: str
+    mount: str
+    account: str
 
 
 class LossReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,6 +61,9 @@ class LossReport(msgspec.Struct, frozen=True, kw_only=True):
     revocations: dict[str, LostRevocations] = {}
     snapshot: str = ""
     snapshot_node: str = ""
+    namespace_paths: dict[str, str] = {}
+    """The path of each namespace in `revocations`, which the new primary may not have."""
+    unrevoked: list[UnrevokedLease] = []
 
     def __repr__(self) -> str:
         """Omit the leases, whose internal data may be secret."""
@@ -86,12 +101,15 @@ def build_records(report: LossReport | None) -> dict[bytes, bytes | None]:
 
 
 def _halve(report: LossReport) -> LossReport:
-    """Drop half of the changes or, once there are none, of the revocations."""
+    """Drop half of the changes or, once there are none, of the unrevoked leases, and then of the revocations."""
     if report.changes:
         return replace(report, is_exact=False, changes=report.changes[: len(report.changes) // 2])
+    if report.unrevoked:
+        return replace(report, is_exact=False, unrevoked=report.unrevoked[: len(report.unrevoked) // 2])
     revocations = {
         namespace_id: LostRevocations(*(items[: len(items) // 2] for items in msgspec.structs.astuple(lost)))
         for namespace_id, lost in report.revocations.items()
         if any(msgspec.structs.astuple(lost))
     }
-    return replace(report, is_exact=False, revocations=revocations)
+    paths = {key: path for key, path in report.namespace_paths.items() if key in revocations}
+    return replace(report, is_exact=False, revocations=revocations, namespace_paths=paths)

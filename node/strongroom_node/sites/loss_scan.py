@@ -10,7 +10,8 @@ from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
 from strongroom_cluster.shipping.timelines import Position
 from strongroom_node.expiration.index import DUE_IMMEDIATELY, parse_due_key
-from strongroom_node.expiration.lease import decode_lease
+from strongroom_node.expiration.lease import Lease, decode_lease
+from strongroom_node.sdk.pacing import pace
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations
 from strongroom_node.sites.object_names import ObjectNames, split_namespace
@@ -50,12 +51,15 @@ async def build_loss_report(context: SiteContext, surviving: Position | None) ->
         if change is not None and not (is_deleted and change.path in changes):  # an upgrade moves a KV secret's key
             changes[change.path] = change
         revocations.add(key, is_deleted=is_deleted)
+    lost = await revocations.finish()
+    lineages = map(context.core.namespaces.store.find_by_id, lost)
     return LossReport(
         id=random_uuid(),
         is_exact=is_exact,
         last_index=surviving.index,
         changes=[changes[path] for path in sorted(changes)],
-        revocations=revocations.finish(),
+        revocations=lost,
+        namespace_paths={each.namespace.id: each.namespace.path for each in lineages if each is not None},
     )
 
 
@@ -88,6 +92,9 @@ class _RevocationCollector:
 
     def __init__(self, context: SiteContext) -> None:
         self._barrier, self._now = context.barrier, context.core.now()
+        self._tree = context.core.namespaces
+        self._engine_keys: list[bytes] = []
+        self._lease_ids: set[bytes] = set()
         self._lost: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
         self._orphaning: set[str] = set()
         self._due_times: dict[str, float] = {}  # the latest expiry of each token that the log mentions
@@ -110,10 +117,27 @@ class _RevocationCollector:
             stored = self._barrier.read(full_key)
             if stored is None:
                 self._lost[namespace_id].lease_ids.append(key.removeprefix("lease/id/"))
-            elif not decode_lease(stored).is_token:
+            elif not (lease := decode_lease(stored)).is_token:
+                self._lease_ids.add(lease.id.encode())
                 self._lost[namespace_id].leases.append(stored)
+                self._lost[namespace_id].accounts.append(self._describe_account(namespace_id, lease))
+        elif key.startswith("logical/") and not is_deleted:
+            self._engine_keys.append(full_key)
 
-    def finish(self) -> dict[str, LostRevocations]:
+    def _describe_account(self, namespace_id: str, lease: Lease) -> str:
+        if self._tree.store.find_by_id(namespace_id) is None:
+            return ""
+        return self._tree.open(namespace_id).parts.secrets.describe_account(lease)
+
+    async def _collect_reservations(self) -> None:
+        """Find the records that hold a lost lease's ID. Without its reservation, an engine deletes no object."""
+        async for full_key in pace(self._engine_keys if self._lease_ids else ()):
+            if (value := self._barrier.read(full_key)) is not None and value in self._lease_ids:
+                namespace_id, key = split_namespace(full_key.decode())
+                self._lost[namespace_id].reservations.append((key, value.decode()))
+
+    async def finish(self) -> dict[str, LostRevocations]:
+        await self._collect_reservations()
         for lost in self._lost.values():
             deleted, lost.tokens = lost.tokens, []
             for token in deleted:

@@ -9,6 +9,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_report import LostChange
 from strongroom_storage.entry import TENANT_PREFIX
+from strongroom_storage.scope import CHANGE_MARKERS
 
 _PATHS: Final = {
     "sys/policy/acl/": "sys/policies/acl/",
@@ -21,8 +22,27 @@ _PATHS: Final = {
     "identity/group/id/": "identity/group/id/",
     "mfa/": "identity/mfa/",
     "oidc/": "identity/oidc/",
+    "sync/config": "sys/sync/config",
+    "sync/destinations/": "sys/sync/destinations/",
 }
-"""The path for each prefix of keys. The remaining records are indexes, counters, tokens and leases."""
+"""The path for each prefix of keys."""
+
+_ASSOCIATIONS: Final = "sync/associations/"
+
+_OMITTED_PREFIXES: Final = (
+    *("token/", "lease/", "cubbyhole/", "core/wrapping-key"),
+    *("counters/", "core/usage-began", CHANGE_MARKERS),
+    *(NAMESPACES_PREFIX + index for index in ("name/", "ledger/", "due/", CHANGE_MARKERS)),
+    *(f"identity/entity/{index}/" for index in ("name", "merged", "group", "joined")),
+    *(f"identity/group/{index}/" for index in ("name", "member", "child", "parent")),
+    *("identity/alias/", "identity/group-alias/"),
+    *("sync/queue/", "sync/secrets/", "sync/remote/"),
+    "core/trash/",
+)
+"""Tokens, leases, counters, and records that only change with an object that is reported.
+
+Any other key without a path is reported as it is, so that an exact report includes the records of a new feature.
+"""
 
 
 def split_namespace(key: str) -> tuple[str, str]:
@@ -43,13 +63,15 @@ class ObjectNames:
     def describe(self, key: str, *, is_deleted: bool) -> LostChange | None:
         """Return the change of the object that a key holds, or None if it holds no object of its own."""
         try:
+            if split_namespace(key)[1].startswith(_ASSOCIATIONS):
+                return self._describe_association(key, is_deleted=is_deleted)
             path = self._find_path(key)
         except KeyError:
             return LostChange(key, is_deleted, is_named=False)
         return LostChange(path, is_deleted) if path else None
 
     def _find_path(self, key: str) -> str:
-        """Return the object's path, or "". Raises KeyError if its namespace or mount does not exist here."""
+        """Return the object's path, or "" for no object. Raises KeyError if this site cannot name it."""
         namespace_id, key = split_namespace(key)
         if key.startswith(NAMESPACES_PREFIX + "id/"):
             return "sys/namespaces/" + self._get_namespace_path(key.rpartition("/")[2]).rstrip("/")
@@ -62,7 +84,23 @@ class ObjectNames:
             path = ("sys/" if mount.is_auth else "sys/mounts/") + mount.path.rstrip("/")
         else:
             path = next((new + key.removeprefix(old) for old, new in _PATHS.items() if key.startswith(old)), "")
+            if not path and not key.startswith(_OMITTED_PREFIXES):
+                raise KeyError(key)
         return path and self._get_namespace_path(namespace_id) + path
+
+    def _describe_association(self, key: str, *, is_deleted: bool) -> LostChange:
+        """Name an association by its destination and its secret, which only the record holds. Raises KeyError."""
+        namespace_id, key = split_namespace(key)
+        kind, name, secret_id = key.removeprefix(_ASSOCIATIONS).split("/", 2)
+        destination = f"{self._get_namespace_path(namespace_id)}sys/sync/destinations/{kind}/{name}"
+        parts = self._tree.open(namespace_id).parts
+        association = parts.sync.get_association(f"{kind}/{name}", secret_id)
+        if association is None:
+            raise KeyError(key)
+        mount = parts.mounts.get_by_accessor(association.accessor)
+        mount_path = association.mount_path if mount is None else mount.path
+        path = f"{destination}/associations/{mount_path}{association.path}"
+        return LostChange(path, is_deleted or association.is_removed)
 
     def _get_namespace_path(self, namespace_id: str) -> str:
         lineage = self._tree.store.find_by_id(namespace_id)

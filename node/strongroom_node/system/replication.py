@@ -5,7 +5,7 @@ import re
 from pathlib import Path as FilePath
 from typing import TYPE_CHECKING, Any, Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
@@ -159,6 +159,7 @@ def _format_report(report: LossReport) -> dict[str, Any]:
             }
             for change in report.changes
         ],
+        "unrevoked_leases": [asdict(lease) for lease in report.unrevoked],
         "snapshot": report.snapshot,
         "snapshot_node": report.snapshot_node,
     }

@@ -2,12 +2,19 @@
 
 import asyncio
 from contextlib import suppress
+from functools import partial
+from operator import itemgetter
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 
 from strongroom_cluster.errors import LogTruncated
+from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
+from strongroom_node.sdk.path import Path as APIPath
+from strongroom_node.sdk.reservations import Reservation, release_reservation
+from strongroom_node.sdk.response import Secret
 from strongroom_node.sites import announcer
 
 pytestmark = pytest.mark.integration
@@ -199,3 +206,87 @@ async def test_a_disabled_secondary_keeps_its_data_and_accepts_writes(pair):
     await pair.west.dr("secondary/disable")
     assert (await pair.west.ask("update", "kv/data/a", data={"a": "c"})).data["version"] == 2
     assert await pair.west.read("sys/replication/dr/status") == {"mode": "disabled"}
+
+
+async def test_lost_lease_whose_mount_or_namespace_was_lost_is_reported_and_logged(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    await pair.partition()
+    await east.ask("update", "sys/namespaces/team")
+    expected = []
+    for prefix in ("", "team/"):
+        await east.ask("update", prefix + "sys/mounts/accounts", type="accounts")
+        lease_id = (await east.ask("read", prefix + "accounts/creds")).secret.lease_id
+        expected.append({"lease_id": prefix + lease_id, "mount": prefix + "accounts/", "account": lease_id})
+    await west.dr("secondary/promote", force=True)
+    with capture_logs() as events:
+        report = await reconnect(pair, west)
+    assert sorted(report["unrevoked_leases"], key=itemgetter("mount")) == expected
+    assert {event["account"] for event in events if "account" in event} == pair.accounts.existing
+
+
+async def test_lost_lease_is_revoked_although_the_reservation_of_its_name_was_lost(pair):
+    east, west = pair.east, pair.west
+    existing = set()
+
+    async def create(engine, request):
+        secret = Secret("user", ttl=600)
+        intent = engine.system.intend(request, secret)
+        reservation = Reservation(intent.lease_id, ["app"])
+        secret.internal = reservation.encode()
+        await intent.begin(partial(reservation.acquire, engine))
+        existing.add("app")
+        return await intent.settle({})
+
+    async def revoke(engine, request):
+        if Reservation.decode(request.secret_data).holds(engine, "app"):
+            existing.discard("app")
+
+    secrets = (SecretType("user", revoke, drop=release_reservation),)
+    kind = EngineType("reserving", "", make=Engine, paths=(APIPath("creds", read=create),), secrets=secrets)
+    for site in pair.sites:
+        site.core.namespaces.register(lambda _runtime: kind)
+    await east.ask("update", "sys/mounts/directory", type="reserving")
+    await pair.link()
+    await pair.partition()
+    lease_id = (await east.ask("read", "directory/creds")).secret.lease_id
+    await west.dr("secondary/promote", force=True)
+    await reconnect(pair, west)
+    await pair.until(lambda: west.core.parts.leases.get_stored(lease_id) is None)
+    assert existing == set()
+
+
+async def test_report_names_lost_changes_of_sync_and_lists_unknown_records_but_no_index(pair):
+    east, west = pair.east, pair.west
+    destination = "sys/sync/destinations/aws-sm/main"
+    await east.ask("update", "sys/sync/config", disabled=True)
+    await east.ask("update", destination, access_key_id="AKIAEXAMPLE", secret_access_key="x", region="us-east-1")
+    for name in ("withdrawn", "added"):
+        await east.ask("update", f"kv/data/{name}", data={"a": "b"})
+    await east.ask("update", f"{destination}/associations/set", mount="kv", secret_name="withdrawn")
+    await pair.link()
+    await pair.partition()
+    await east.ask("update", "sys/sync/config", queue_capacity=5000)
+    await east.ask("update", f"{destination}/associations/remove", mount="kv", secret_name="withdrawn")
+    await east.ask("update", f"{destination}/associations/set", mount="kv", secret_name="added")
+    await east.ask("update", "sys/namespaces/team")
+    await east.ask("update", "cubbyhole/a", a="b")
+    await east.ask("update", "team/auth/token/create", policies=["default"], wrap=60.0)
+    entity = (await east.write("identity/entity", name="app"))["id"]
+    group = (await east.write("identity/group", name="apps", member_entity_ids=[entity]))["id"]
+    with east.store.barrier.view("feature/").transaction() as tx:
+        tx.put("record", b"x")
+    await tx.commit()
+    await east.core.usage.flush()
+    await west.dr("secondary/promote", force=True)
+    changes = {change["path"]: change["operation"] for change in (await reconnect(pair, west))["changes"]}
+    assert {path: operation for path, operation in changes.items() if not path.startswith("team/")} == {
+        f"{destination}/associations/kv/withdrawn": "deleted",
+        f"{destination}/associations/kv/added": "written",
+        "kv/config": "written",  # it records which secrets are synced
+        "sys/sync/config": "written",
+        "sys/namespaces/team": "written",
+        f"identity/entity/id/{entity}": "written",
+        f"identity/group/id/{group}": "written",
+        "sys/raw/feature/record": "written",
+    }
