@@ -6,6 +6,7 @@ import msgspec
 import structlog
 
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
+from strongroom_node.core.mounts.task_backup import delete_task_backup, restore_tasks
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
@@ -79,7 +80,9 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
             raise caller.deny('a restore at another path needs "update" and "sudo" on sys/remount')
     parts.mounts.check_free(target)
     if not request.get("dry_run"):
+        await restore_tasks(parts, entry.mount)
         await parts.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))
+        await delete_task_backup(parts, entry.mount)
         await parts.sync.enqueue_mount(entry.mount.accessor)
         _log.info("mount restored", path=target, type=entry.mount.type)
     return Response(data={**_describe_entry(entry), "to": target})

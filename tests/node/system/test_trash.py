@@ -6,7 +6,10 @@ import pytest
 from support.kv_tools import create_token, dump_folder, get, list_records, put
 from support.node import running_node
 
+from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, SystemUnreachable
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.timestamps import format_micros, micros
 
 WINDOW_SECONDS = 72 * 3600.0
@@ -126,6 +129,33 @@ async def test_leases_are_revoked_at_once_and_tasks_wait_for_a_restore(node):
     await disable(node, "pki")
     await node.ask("delete", f"{TRASH}/pki")
     assert await node.core.parts.secrets.run_task(mount.accessor, "rotate", "role") is None
+
+
+async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_its_task(node, monkeypatch):
+    rotated = []
+
+    async def write_role(engine, _request):
+        with engine.view.transaction() as tx:
+            engine.system.schedule(tx, "rotate", "team/app", engine.system.now() + 20)
+        await tx.commit()
+
+    async def rotate(_engine, name):
+        rotated.append(name)
+
+    parts, paths, tasks = node.core.parts, (Path("role", update=write_role),), (TaskType("rotate", rotate),)
+    parts.plugins.register(EngineType("rotating", "", make=Engine, paths=paths, tasks=tasks))
+    await node.ask("update", "sys/mounts/db", type="rotating")
+    await node.ask("update", "db/role")
+    with monkeypatch.context() as older_node:
+        older_node.setattr(parts.barrier, "all_read", lambda number: number < 3)
+        mount = await disable(node, "db")
+        older_node.setattr(parts.mounts.trash, "contains", lambda _accessor: False)
+        node.time += 30
+        await parts.expiration.revoke_all_due()
+    assert parts.scope.view("lease/task/").walk() == []
+    await node.ask("update", f"{TRASH}/db")
+    await parts.expiration.revoke_all_due()
+    assert (rotated, parts.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
 
 
 async def test_a_disabled_auth_method_is_always_final(node):

@@ -8,6 +8,7 @@ import msgspec
 import structlog
 
 from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.task_backup import back_up_tasks
 from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.mount import Mount
@@ -50,6 +51,7 @@ class MountManager:
             await parts.identity.delete_mount_aliases(mount.accessor)
             parts.lockout.delete_for_mount(mount.accessor)
         if undo_seconds > 0:
+            await back_up_tasks(parts, mount)
             now, untainted = parts.now(), msgspec.structs.replace(mount, tainted=False)
             entry = TrashedMount(mount=untainted, disabled=now, expires=now + undo_seconds)
             await parts.mounts.move_to_trash(tainted, entry)

@@ -1,0 +1,55 @@
+"""A backup of a trashed mount's tasks, for as long as a node without the trash may become active.
+
+Such a node deletes a due task whose mount is not in the table, so a restored mount would never rotate again. The backup
+is below the mount's own prefix, so that erasing the mount erases it too.
+"""
+
+from typing import Final
+
+from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.trash import erase_mount_data
+from strongroom_node.expiration.index import PAGE_SIZE, LeaseIndex
+from strongroom_node.expiration.tasks import TaskStore, decode_task
+from strongroom_node.sdk.mount import Mount
+
+_TRASH_FORMAT: Final = 3
+"""Every version that reads this format keeps the tasks of a trashed mount."""
+
+_PREFIX: Final = ".trashed-tasks/"
+
+
+async def back_up_tasks(parts: Components, mount: Mount) -> None:
+    """Copy the tasks of a mount that is about to be moved to the trash, if an older node could delete them."""
+    tasks, backup = parts.scope.view(f"lease/task/{mount.accessor}/"), parts.scope.view(mount.storage_prefix + _PREFIX)
+    if tasks.all_read(_TRASH_FORMAT):
+        return
+    after = ""
+    while keys := tasks.walk("", after, PAGE_SIZE):
+        with backup.transaction() as tx:
+            for key in keys:
+                if (encoded := tx.at(tasks).get(key)) is not None:
+                    tx.put(key, encoded)
+        await tx.commit()
+        after = keys[-1]
+
+
+async def restore_tasks(parts: Components, mount: Mount) -> None:
+    """Schedule the tasks of the backup that no longer exist. Call this before the mount is restored."""
+    tasks, backup = TaskStore(LeaseIndex(parts.scope), parts.now), parts.scope.view(mount.storage_prefix + _PREFIX)
+    after = ""
+    while keys := backup.walk("", after, PAGE_SIZE):
+        with backup.transaction() as tx:
+            for key in keys:
+                task_key, encoded = f"{mount.accessor}/{key}", tx.get(key)
+                if encoded is not None and tx.at(tasks.view).get("task/" + task_key) is None:
+                    tasks.put(tx, task_key, decode_task(encoded))
+        await tx.commit()
+        after = keys[-1]
+
+
+async def delete_task_backup(parts: Components, mount: Mount) -> None:
+    """Delete the backup of a mount that was restored, and start its tasks that are due."""
+    backup = parts.scope.view(mount.storage_prefix + _PREFIX)
+    if backup.walk(limit=1):
+        await erase_mount_data(backup)
+        parts.expiration.wake()
