@@ -4,12 +4,14 @@ import asyncio
 
 import pytest
 from msgspec.structs import replace
+from support.namespaces import Accounts
 
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import TaskType
+from strongroom_storage.errors import LogFull
 
 
 @pytest.fixture
@@ -120,3 +122,18 @@ async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, mon
     assert view.get("a") == b"1"
     await node.ask("update", "sys/leases/revoke-force/words")
     assert parts.leases.get(lease_id) is None
+
+
+async def test_lease_that_expires_on_a_full_disk_is_revoked_once_there_is_space(node, monkeypatch):
+    accounts = Accounts().install(node)
+    await node.ask("update", "sys/mounts/accounts", type="accounts")
+    lease_id = (await node.ask("read", "accounts/creds")).secret.lease_id
+    node.time += 601
+    with monkeypatch.context() as full_disk:
+        full_disk.setattr(type(node.core.store.log), "is_full", True)
+        with pytest.raises(LogFull):
+            await node.core.parts.expiration.scan_due()
+        await node.core.parts.expiration.systems.running.join()
+        assert accounts.existing == {lease_id}
+    await node.core.parts.expiration.revoke_all_due()
+    assert accounts.existing == set()
