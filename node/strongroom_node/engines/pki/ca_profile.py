@@ -26,6 +26,7 @@ from strongroom_node.engines.pki.x509.template import (
     add_basic_constraints,
     add_key_usage,
     build_leaf_template,
+    list_country_warnings,
     list_unknown_usage_warnings,
     parse_key_usage,
 )
@@ -38,7 +39,7 @@ _LIMITS: Final[dict[str, Any]] = {"max_items": 128, "max_length": 16 << 10}
 _SUBJECT_FIELDS: Final[dict[str, Field]] = {
     "organization": StringList("Organization (O) of the subject.", **_LIMITS),
     "ou": StringList("Organizational unit (OU) of the subject.", **_LIMITS),
-    "country": StringList("Country (C) of the subject: two letters.", **_LIMITS),
+    "country": StringList("Country (C) of the subject, which should have two letters.", **_LIMITS),
     "locality": StringList("Locality (L) of the subject.", **_LIMITS),
     "province": StringList("Province (ST) of the subject.", **_LIMITS),
     "street_address": StringList("Street address of the subject.", **_LIMITS),
@@ -90,7 +91,7 @@ def list_ca_warnings(request: Request, role: Role, allowed: ApprovedRequest) -> 
         for text in request.get(field, ())
         if "/" in text or ":" in text
     ]
-    return [*allowed.warnings, *list_unknown_usage_warnings(role), *ineffective[:1]]
+    return [*allowed.warnings, *list_unknown_usage_warnings(role), *list_country_warnings(role), *ineffective[:1]]
 
 
 def choose_path_length(request: Request, issuer_limit: int | None = None, csr: CSR | None = None) -> int | None:

@@ -32,7 +32,7 @@ from strongroom_node.engines.pki.x509.signer import CASigner, is_slow_key
 from strongroom_node.engines.pki.x509.validity import ValidityLimits
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -58,7 +58,8 @@ CRL_SIGNING: Final = "crl-signing"
 _NO_DIRECTORY: Final = NameDirectory()
 _NO_URLS: Final = CertificateURLs()
 _NO_CLUSTER: Final = ClusterURLs()
-_DEFAULT_CRL_CONFIG: Final = CRLConfig()
+DEFAULT_CRL_CONFIG: Final = CRLConfig(max_crl_entries=100_000)
+"""Vault's defaults. The record's own default of `max_crl_entries` is part of the stored format."""
 
 
 class LoadedKey:
@@ -188,6 +189,13 @@ class PKIEngine(Engine):
         """Resolve an issuer reference to its ID. Raises BadRequest."""
         return find_issuer(self.get_issuer_directory(), reference)
 
+    def find_issuer_to_read(self, reference: str) -> str:
+        """Resolve a reference like `find_issuer`. Terraform recognizes a deleted issuer only by the status 500."""
+        try:
+            return self.find_issuer(reference)
+        except BadRequest as error:
+            raise BadRequestAs500(*error.messages) from None
+
     def get_signer(self, name: str, issuer: LoadedIssuer, usage: str) -> CASigner:
         """Return an issuer's signer. Raise BadRequest if the issuer lacks the usage or its key."""
         if usage not in issuer.stored.usage:
@@ -213,7 +221,7 @@ class PKIEngine(Engine):
 
     def get_crl_config(self) -> CRLConfig:
         """Return the CRL and OCSP configuration."""
-        return CRL_CONFIG.get(self.view) or _DEFAULT_CRL_CONFIG
+        return CRL_CONFIG.get(self.view) or DEFAULT_CRL_CONFIG
 
     def get_cluster_config(self) -> ClusterURLs:
         """Return the mount's external URLs."""

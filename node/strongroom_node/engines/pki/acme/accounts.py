@@ -14,11 +14,11 @@ from strongroom_node.engines.pki.acme.records import (
     ACMEAccount,
     ExternalAccountBinding,
     build_thumbprint_index_key,
+    load_acme_config,
     schedule_deletion,
 )
 from strongroom_node.engines.pki.acme.service import (
     ACMERequest,
-    build_directory_url,
     build_json_response,
     check_eab_policy,
     get_directory_path,
@@ -169,7 +169,6 @@ async def roll_over_key(call: ACMERequest) -> Response:
 async def create_eab(engine: PKIEngine, request: Request) -> Response | None:
     """Create an EAB, whose ID and key the operator gives to a client that may register an account."""
     directory = get_directory_path(request)
-    url = f"{build_directory_url(engine, directory)}/directory"
     # Alphanumeric, so that its base64url never starts with `-`, which clients would parse as an option.
     secret = random_base62(SECRET_CHARACTERS).encode()
     binding = ExternalAccountBinding(secret=secret, directory=directory, created=engine.now())
@@ -185,8 +184,16 @@ async def create_eab(engine: PKIEngine, request: Request) -> Response | None:
             "acme_directory": f"{directory}/directory",
             "created_on": format_timestamp(binding.created),
         },
-        warnings=[] if url.startswith("https://") else ["ACME clients require an https URL in config/cluster"],
+        warnings=_list_eab_warnings(engine),
     )
+
+
+def _list_eab_warnings(engine: PKIEngine) -> list[str]:
+    """Return what clients still need. Terraform may create an EAB before the configuration."""
+    warnings = [] if load_acme_config(engine).enabled else ["ACME is disabled on this mount: enable it in config/acme"]
+    if not engine.get_cluster_config().path.startswith("https://"):
+        warnings.append("ACME clients require an https URL in config/cluster")
+    return warnings
 
 
 async def list_eabs(engine: PKIEngine, request: Request) -> Response | None:

@@ -14,7 +14,7 @@ from strongroom_node.engines.pki.crl_publisher import (
     publish_crl,
     publish_delta_crl,
 )
-from strongroom_node.engines.pki.engine import CRL_CONFIG, PKIEngine
+from strongroom_node.engines.pki.engine import CRL_CONFIG, DEFAULT_CRL_CONFIG, PKIEngine
 from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
 from strongroom_node.engines.pki.records import CRLConfig, CRLHead
 from strongroom_node.sdk.certificates import encode_pem
@@ -207,9 +207,11 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Update the CRL settings that the request provides, and rebuild the CRLs if the change affects them."""
     before = engine.get_crl_config()
     after = await CRL_CONFIG.change(engine, request, _apply_request)
-    response = Response(
-        data=records.describe_record(after), warnings=list_ignored_setting_warnings(request, after, _IGNORED_SETTINGS)
-    )
+    reasons = dict(_IGNORED_SETTINGS)
+    if after.max_crl_entries == DEFAULT_CRL_CONFIG.max_crl_entries:
+        del reasons["max_crl_entries"]
+    warnings = list_ignored_setting_warnings(request, after, reasons)
+    response = Response(data=records.describe_record(after), warnings=warnings)
     if (before.disable, before.enable_delta) != (after.disable, after.enable_delta) or (
         before.auto_rebuild and not after.auto_rebuild
     ):
@@ -218,13 +220,11 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _apply_request(before: CRLConfig | None, request: Request) -> CRLConfig:
-    before = before or CRLConfig()
+    before = before or DEFAULT_CRL_CONFIG
+    changes = {name: getattr(DEFAULT_CRL_CONFIG, name) for name in _NEVER_EMPTY if request.fields.get(name) == ""}
     limit = request.get("max_crl_entries", 0)  # as in Vault, invalid values leave the setting unchanged
-    return validate_crl_config(
-        apply_request_fields(
-            before, request, max_crl_entries=limit if limit > 0 or limit == -1 else before.max_crl_entries
-        )
-    )
+    changes["max_crl_entries"] = limit if limit > 0 or limit == -1 else before.max_crl_entries
+    return validate_crl_config(apply_request_fields(before, request, **changes))
 
 
 def validate_crl_config(config: CRLConfig) -> CRLConfig:
@@ -262,6 +262,7 @@ def _parse_seconds(name: str, text: str) -> float:
     return seconds
 
 
+_NEVER_EMPTY: Final = ("expiry", "delta_rebuild_interval")
 _ONE_CRL: Final = "all nodes of a cluster share one CRL, and there is no performance replication"
 _IGNORED_SETTINGS: Final = {
     "max_crl_entries": "a CRL is stored in parts, so it may have any size and never blocks a revocation",

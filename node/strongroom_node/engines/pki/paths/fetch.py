@@ -110,7 +110,7 @@ async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response 
 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate and chain in a JSON response."""
-    name = engine.find_issuer(request.fields["issuer_ref"])
+    name = engine.find_issuer_to_read(request.fields["issuer_ref"])
     issuer = engine.get_issuer(name)
     chain = [text + "\n" for text in format_chain(engine, issuer)]
     return Response(
@@ -125,13 +125,13 @@ async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | No
 
 async def read_issuer_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in DER."""
-    text = engine.get_issuer(engine.find_issuer(request.fields["issuer_ref"])).pem
+    text = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
     return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, DER))
 
 
 async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in PEM."""
-    text = engine.get_issuer(engine.find_issuer(request.fields["issuer_ref"])).pem
+    text = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
     return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, PEM))
 
 

@@ -74,7 +74,7 @@ def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer with its settings."""
-    name = engine.find_issuer(request.fields["issuer_ref"])
+    name = engine.find_issuer_to_read(request.fields["issuer_ref"])
     return Response(data=describe_issuer(engine, name))
 
 
@@ -86,7 +86,7 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
         name = find_issuer(directory, request.fields["issuer_ref"])
         issuer = load_issuer(tx, name)
         usage = list_permitted_usages(issuer.certificate)
-        after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request, usage)
+        after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request)
         if request.has("manual_chain"):
             chain = _resolve_manual_chain(request.fields["manual_chain"], directory, name)
             after = msgspec.structs.replace(after, manual_chain=chain)
@@ -121,7 +121,7 @@ def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:
     )
 
 
-def _apply_request(issuer: Issuer, request: Request, usage: tuple[str, ...]) -> Issuer:
+def _apply_request(issuer: Issuer, request: Request) -> Issuer:
     changes: dict[str, Any] = {}
     if request.has("leaf_not_after_behavior"):
         changes["leaf_not_after_behavior"] = behavior = request.fields["leaf_not_after_behavior"]
@@ -131,7 +131,7 @@ def _apply_request(issuer: Issuer, request: Request, usage: tuple[str, ...]) -> 
                 "`permit`. `always_enforce_err` applies `err` to CA and ACME certificates too."
             )
     if request.has("usage"):
-        changes["usage"] = _parse_usage(request.fields["usage"]) or usage
+        changes["usage"] = _parse_usage(request.fields["usage"]) or ("read-only",)
     if request.has("revocation_signature_algorithm"):
         algorithm = request.fields["revocation_signature_algorithm"].lower()
         changes["revocation_signature_algorithm"] = _ALGORITHM_NAMES.get(algorithm, "")

@@ -12,6 +12,7 @@ from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
 from strongroom_node.engines.pki.x509.name_syntax import NameInvalid
 from strongroom_node.engines.pki.x509.policies import PolicyListField, parse_oid, parse_policy
+from strongroom_node.engines.pki.x509.template import list_country_warnings
 from strongroom_node.engines.pki.x509.validity import (
     NOT_AFTER_BOUNDS,
     NOT_BEFORE_BOUNDS,
@@ -76,6 +77,7 @@ def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> Non
         )
     if role.generate_lease:
         response.warn(_LEASES)
+    response.warnings += list_country_warnings(role)
 
 
 def validate_role(role: Role) -> Role:
@@ -93,8 +95,6 @@ def validate_role(role: Role) -> Role:
         parse_policy(text)
     _check_other_sans(role)
     _check_times(role)
-    if any(len(country) != 2 for country in role.country):
-        raise BadRequest("country must contain two-letter codes, such as DE")
     return msgspec.structs.replace(
         role,
         key_bits=kind.bits,
@@ -204,7 +204,7 @@ _FIELDS: Final[dict[str, Field]] = {
     # --- subject
     "organization": StringList("Organization (O) of the subject."),
     "ou": StringList("Organizational unit (OU) of the subject."),
-    "country": StringList("Country (C) of the subject: two letters."),
+    "country": StringList("Country (C) of the subject, which should have two letters."),
     "locality": StringList("Locality (L) of the subject."),
     "province": StringList("Province (ST) of the subject."),
     "street_address": StringList("Street address of the subject."),

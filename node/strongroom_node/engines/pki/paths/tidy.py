@@ -339,11 +339,11 @@ def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTi
             "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run "
             f"({' / '.join(TARGETS)})."
         )
-    if config.interval_duration < 1:
-        raise BadRequest("interval_duration must be at least a second")
-    return config
+    return msgspec.structs.replace(config, interval_duration=config.interval_duration or _ZERO_INTERVAL_SECONDS)
 
 
+_ZERO_INTERVAL_SECONDS: Final = 60
+"""With an interval of 0, Vault tidies whenever its periodic function runs, which is once a minute."""
 _SMALL_STEPS: Final = "tidy works in small steps between other requests, so it needs no delay"
 _NO_REPLICATION: Final = "there is no performance replication"
 _NO_COUNTS: Final = "stored certificates are not counted; list `certs` or read `inventory`"

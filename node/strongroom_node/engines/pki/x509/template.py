@@ -181,11 +181,16 @@ def _build_distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoi
     return [x509.DistributionPoint([x509.UniformResourceIdentifier(url)], None, None, None) for url in urls]
 
 
+def list_country_warnings(role: Role) -> list[str]:
+    """Return a warning if a country is not a two-letter code. Vault accepts such a value, so we do too."""
+    if all(len(country) == 2 and country.isascii() for country in filter(None, role.country)):
+        return []
+    return ["country should contain two-letter codes, such as DE (RFC 5280); strict clients reject other values"]
+
+
 @lru_cache(maxsize=ENCODED_MAX)
 def _encode_role_rdns_and_extensions(role: Role) -> tuple[bytes, Extensions]:
     """Encode the RDNs and the extensions that all certificates of a role share. Raises BadRequest."""
-    if any(country and not (len(country) == 2 and country.isascii()) for country in role.country):
-        raise BadRequest("the subject cannot be encoded: country must contain two-letter codes, such as DE")
     rdns = b"".join(encode_rdn(oid, set(getattr(role, field)) - {""}) for field, oid in _SUBJECT.items())
     extensions: Extensions = {}
     if role.basic_constraints_valid_for_non_ca:

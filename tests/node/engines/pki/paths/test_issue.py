@@ -178,7 +178,6 @@ async def test_a_refusal_names_its_rule(authority, role):
         "allow_bare_domains: example.com is one of the domains, and the role has allow_bare_domains=false",
     )
     await refused(authority, "unknown role: none", "issue/none", common_name="a.example.com")
-    await refused(authority, "country", "roles/r", country="Germany")
 
 
 async def test_a_dry_run_makes_nothing(authority, role):
