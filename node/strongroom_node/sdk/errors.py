@@ -36,7 +36,7 @@ class RootNamespaceOnly(BadRequest):
 class BadRequestAs500(BadRequest):
     """The request is invalid, but Vault responds with 500 and a known client, such as Terraform, depends on that.
 
-    Only the status differs from `BadRequest`: nothing is logged, because any caller can cause this error.
+    Only the status differs from `BadRequest`: it is logged like any rejected request, because any caller can cause it.
     """
 
 

@@ -1,5 +1,6 @@
 """One path per role field, so that a policy can grant access to a single field."""
 
+from dataclasses import replace
 from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine
@@ -22,11 +23,15 @@ _NOTHING: Final[dict[str, Any]] = {
 def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
     """Declare the path `role/<name>/<last>` for one field. Older clients may use the `deprecated` field name."""
     names = [name for name in (field, deprecated) if name]
-    declared: dict[str, Field] = {name: ROLE_FIELDS[name] for name in names}
+    # Vault rejects an empty list of the secret IDs' CIDR blocks here, so null must not lift that restriction.
+    ignores_null = field == "secret_id_bound_cidrs"
+    declared: dict[str, Field] = {name: replace(ROLE_FIELDS[name], ignores_null=ignores_null) for name in names}
 
     async def read(engine: AppRoleEngine, request: Request) -> Response | None:
         role = ROLES.find(engine, request)
-        return None if role is None else Response(data={field: describe_role(role)[field]})
+        if role is None:
+            return None
+        return Response(data={name: value for name, value in describe_role(role).items() if name in names})
 
     async def write(engine: AppRoleEngine, request: Request) -> Response | None:
         if not any(request.has(name) for name in names):

@@ -15,7 +15,7 @@ from strongroom_node.auth.approle.secret_id_store import (
     put_secret_id,
 )
 from strongroom_node.sdk.cidr import is_within, parse_blocks
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import BadRequest, BadRequestAs500, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Field, Int, KeyValue, Map, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -105,7 +105,7 @@ def _parse_cidr_subset(request: Request, field: str, of_role: tuple[str, ...]) -
 
 async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | None:
     """List the accessors of a role's secret IDs."""
-    folder = f"{ACCESSORS}{_require_role(engine, request).folder}/"
+    folder = f"{ACCESSORS}{_require_role(engine, request, BadRequest).folder}/"
     return listing(engine.view.list_page(folder, *request.page))
 
 
@@ -149,14 +149,15 @@ async def _destroy_secret_id(engine: AppRoleEngine, request: Request, key: str) 
     await tx.commit()
 
 
-_NO_ACCESSOR: Final = "no secret id of the role has this accessor"
+_NO_ACCESSOR: Final = "failed to find accessor entry for secret_id_accessor: no secret id of the role has this accessor"
 
 
-def _require_role(engine: AppRoleEngine, request: Request) -> Role:
+def _require_role(engine: AppRoleEngine, request: Request, error_type: type[BadRequest] = BadRequestAs500) -> Role:
+    """Return the request's role. Terraform recognizes a deleted one only by the message with status 500."""
     name = ROLES.key(request)
     role = engine.get_role(name)
     if role is None:
-        raise BadRequest(f'role "{name}" does not exist')
+        raise error_type(f'role "{name}" does not exist')
     return role
 
 

@@ -81,7 +81,7 @@ async def test_each_field_has_a_path(roles, path, field, given, shown, reset):
 async def test_an_old_client_may_give_a_field_by_its_old_name(roles):
     await roles.role()
     await roles.request("update", "role/web/policies", {"policies": "old"})
-    assert await roles.body("read", "role/web/policies") == {"token_policies": ["old"]}
+    assert await roles.body("read", "role/web/policies") == {"policies": ["old"], "token_policies": ["old"]}
 
 
 async def test_whether_secret_ids_are_local_is_fixed(roles):
