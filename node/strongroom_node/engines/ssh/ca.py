@@ -22,7 +22,7 @@ _MISSING: Final = "keys haven't been configured yet: write to config/ca"
 
 
 class StoredCA(msgspec.Struct, frozen=True, kw_only=True):
-    """The stored CA: the private key in PKCS#8, and the OpenSSH public key, with a trailing newline if generated."""
+    """The stored CA: the private key in PKCS#8, and the OpenSSH public key, as written if it was imported."""
 
     private: bytes
     public: str
@@ -74,7 +74,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
         private=private.private_bytes(
             serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         ),
-        public=keypair.encode_public_key(private.public_key()) + ("\n" if generated else ""),
+        public=keypair.encode_public_key(private.public_key()) + "\n" if generated else public_text,
     )
 
     def first(before: StoredCA | None, _request: Request) -> StoredCA:
@@ -83,7 +83,8 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
         return stored
 
     await CA.change(engine, request, first)
-    return Response(data={"public_key": stored.public}) if generated else None
+    is_explicit_import = request.has("generate_signing_key") and not generated  # only this is a 204 in Vault
+    return None if is_explicit_import else Response(data={"public_key": stored.public})
 
 
 def _import_key_pair(private_text: str, public_text: str) -> PrivateKey:
@@ -104,7 +105,8 @@ async def read(engine: SSHEngine, _request: Request) -> Response | None:
 
 async def read_public_key_file(engine: SSHEngine, _request: Request) -> Response | None:
     """Return the CA's public key as a file for `TrustedUserCAKeys`. No token is required."""
-    return Response(raw=EncodedResponse(200, require_ca(engine).public.strip().encode() + b"\n", "text/plain"))
+    line = require_ca(engine).public.splitlines()[0]  # only the first line was checked, and sshd would trust them all
+    return Response(raw=EncodedResponse(200, line.strip().encode() + b"\n", "text/plain"))
 
 
 async def reject_dynamic_key_tidy(_engine: SSHEngine, _request: Request) -> Response | None:

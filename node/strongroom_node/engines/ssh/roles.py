@@ -27,7 +27,7 @@ _INT: Final = Int()
 
 def _build_role(_before: Role | None, request: Request) -> Role:
     """Build a role from the request; it fully replaces any existing one. Raises BadRequest."""
-    kind = request.get("key_type", "")
+    kind = request.get("key_type", "").lower()
     if not kind:
         raise BadRequest("missing key type")
     if kind == "dynamic":
@@ -47,6 +47,7 @@ def _build_signing_role(request: Request) -> SigningRole:
     given["allowed_user_key_lengths"] = _parse_key_lengths(request.get("allowed_user_key_lengths", {}))
     for name in ("ttl", "max_ttl", "not_before_duration"):
         given[name] = int(request.get(name, 0))
+    given["algorithm_signer"] = request.get("algorithm_signer") or "default"
     role = SigningRole(**given)
     if not role.allow_user_certificates and not role.allow_host_certificates:
         raise BadRequest("Either 'allow_user_certificates' or 'allow_host_certificates' must be set to 'true'")
@@ -70,7 +71,7 @@ def _parse_key_lengths(given: dict[str, Any]) -> dict[str, tuple[int, ...]]:
 
 
 def _build_otp_role(request: Request) -> OTPRole:
-    role = OTPRole(**_collect_fields(request, OTPRole))
+    role = OTPRole(**_collect_fields(request, OTPRole) | {"port": request.get("port") or PORT_DEFAULT})
     if not role.default_user:
         raise BadRequest("missing default user")
     if not 0 < role.port < 65536:

@@ -34,8 +34,15 @@ async def test_both_halves_belong_together(ssh):
     one, other = (pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
     with pytest.raises(BadRequest, match="does not match public_key"):
         await ssh.request("update", "config/ca", {**one, "public_key": other["public_key"]})
-    assert await ssh.request("update", "config/ca", {**one, "public_key": one["public_key"] + " me@home"}) is None
-    assert await ssh.body("read", "config/ca") == {"public_key": one["public_key"]}
+
+
+async def test_an_imported_public_key_is_read_as_written_and_only_its_first_line_is_published(ssh):
+    one, other = (pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
+    line = f"{one['public_key']} me@home\n"
+    written = {"public_key": line + other["public_key"]}
+    assert await ssh.body("update", "config/ca", one | written) == written
+    assert await ssh.body("read", "config/ca") == written
+    assert (await ssh.request("read", "public_key")).raw.body.decode() == line
 
 
 async def test_what_is_no_key_is_refused(ssh):
@@ -78,7 +85,7 @@ async def test_an_rsa_key_is_tried_without_holding_up_everybody(ssh):
     good = pair(key)
     with pytest.raises(BadRequest, match="could not parse private_key"):
         await ssh.request("update", "config/ca", {**good, "private_key": keypair.encode_private_key(broken(key))})
-    assert await ssh.request("update", "config/ca", good) is None
+    assert await ssh.request("update", "config/ca", {**good, "generate_signing_key": False}) is None
     costs = []
     for read in (lambda text: load_pem_private_key(text.encode(), None), keypair.parse_private_key):
         began = time.thread_time()

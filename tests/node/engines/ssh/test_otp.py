@@ -99,7 +99,7 @@ async def test_zero_address_takes_roles_that_have_passwords(ssh, role):
 
 @pytest.mark.parametrize(
     "fields",
-    [{"cidr_list": "10.0.0.0/33"}, {"cidr_list": "x"}, {"exclude_cidr_list": "1/2/3"}, {"port": 0}, {"port": 65536}],
+    [{"cidr_list": "10.0.0.0/33"}, {"cidr_list": "x"}, {"exclude_cidr_list": "1/2/3"}, {"port": -1}, {"port": 65536}],
 )
 async def test_roles_that_could_not_work_are_refused(ssh, role, fields):
     with pytest.raises(BadRequest):
