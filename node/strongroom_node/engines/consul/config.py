@@ -5,7 +5,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from strongroom_node.engines.consul.engine import ACCESS, UNIX_PREFIX, Config, ConsulEngine, describe_failure
+from strongroom_node.engines.consul.engine import (
+    ACCESS,
+    TLS_INVALID,
+    UNIX_PREFIX,
+    Config,
+    ConsulEngine,
+    describe_failure,
+)
 from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebFailed, apply_request_fields
 
 FIELDS: Final = {
@@ -32,17 +39,32 @@ def _parse_config(request: Request) -> Config:
         is_valid = False
     if not is_valid:
         raise BadRequest("address must be host:port, a URL without user and query, or unix://PATH")
-    if config.ca_cert or config.client_cert or config.client_key:
-        try:
-            config.create_tls_context()
-        except ValueError:
-            raise BadRequest("ca_cert is not a certificate, or client_key does not match client_cert") from None
     return config
+
+
+def _list_warnings(config: Config, before: Config | None) -> list[str]:
+    """Return a configuration's warnings. Raises BadRequest if invalid certificates would replace valid ones."""
+    if config.has_certificates and not _is_tls_valid(config):
+        if before is not None and before.has_certificates and _is_tls_valid(before):
+            raise BadRequest(f"{TLS_INVALID}; the stored certificates are valid, and were not replaced")
+        return [f"{TLS_INVALID}; connections with https will fail"]
+    if config.ca_cert and not config.base_url.startswith("https:"):
+        return ["ca_cert has no effect without scheme=https, and the connection is not encrypted"]
+    return []
+
+
+def _is_tls_valid(config: Config) -> bool:
+    try:
+        config.create_tls_context()
+    except ValueError:
+        return False
+    return True
 
 
 async def _write_config(engine: ConsulEngine, request: Request) -> Response | None:
     """Store the configuration. The stored token is retained only for the same address, so it cannot be redirected."""
-    config, before = await engine.system.run_blocking(_parse_config, request), ACCESS.get(engine.view)
+    config, before = _parse_config(request), ACCESS.get(engine.view)
+    warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.address.startswith(UNIX_PREFIX):
         engine.system.require_host_identity("set a TCP address")
     if not config.token:
@@ -50,9 +72,7 @@ async def _write_config(engine: ConsulEngine, request: Request) -> Response | No
         config = replace(config, token=before.token if before and is_same_agent else await _bootstrap(engine, config))
     await ACCESS.change(engine, request, lambda _before, _request: config)
     await engine.system.retry_removals()
-    if config.ca_cert and not config.base_url.startswith("https:"):
-        return Response(warnings=["ca_cert has no effect without scheme=https, and the connection is not encrypted"])
-    return None
+    return Response(warnings=warnings) if warnings else None
 
 
 async def _bootstrap(engine: ConsulEngine, config: Config) -> str:

@@ -27,6 +27,7 @@ from strongroom_node.sdk.api import (
 from strongroom_node.sdk.certificates import load_certificate
 
 REASON_CHARACTERS_MAX: Final = 256
+TLS_INVALID: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
 UNIX_PREFIX: Final = "unix://"
 
 _OUTAGE: Final = re.compile(
@@ -54,6 +55,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             return "http://localhost"
         scheme = "https" if self.address.startswith("https://") else self.scheme
         return parse_base_url(f"{scheme}://{re.sub('^https?://', '', self.address)}")
+
+    @property
+    def has_certificates(self) -> bool:
+        """Return whether any TLS setting is present."""
+        return bool(self.ca_cert or self.client_cert or self.client_key)
 
     def create_tls_context(self) -> ssl.SSLContext:
         """Create the TLS context. Raises ValueError for an invalid certificate or key."""
@@ -110,7 +116,10 @@ class ConsulEngine(Engine):
 
     async def _get_tls_context(self, config: Config) -> ssl.SSLContext:
         if self._tls is None or self._tls[0] != config:
-            self._tls = config, await self.system.run_blocking(config.create_tls_context)
+            try:
+                self._tls = config, await self.system.run_blocking(config.create_tls_context)
+            except ValueError:  # like an outage, so that revocations wait for a valid configuration
+                raise SystemUnreachable(f"{TLS_INVALID}; correct config/access") from None
         return self._tls[1]
 
     async def close(self) -> None:

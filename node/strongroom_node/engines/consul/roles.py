@@ -90,7 +90,10 @@ def _build_role(_before: Role | None, request: Request) -> Role:
     if role.token_type not in {"client", "management"}:
         raise BadRequest('token_type must be "client" or "management"')
     if not build_token_permissions(role):
-        raise BadRequest(f"a role needs at least one of {', '.join(_LISTS)}")
+        raise BadRequest(
+            "Use either a policy document, a list of policies or roles, or a set of service or node identities, "
+            f"depending on your Consul version: a role needs at least one of {', '.join(_LISTS)}"
+        )
     return role
 
 

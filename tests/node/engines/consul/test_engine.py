@@ -1,6 +1,7 @@
 """Settings of the `consul` engine, and responses that the real Consul in `tests/interop` cannot produce."""
 
 import pytest
+from support.certificates import Authority
 from support.fake_vault import running_fake
 from support.node import running_node
 
@@ -22,8 +23,6 @@ async def node():
         ("address", "u:p@a"),
         ("scheme", "ftp"),
         ("token", "a\nb"),
-        ("ca_cert", "x"),
-        ("client_key", "x"),
     ],
 )
 async def test_an_invalid_setting_is_named(node, field, value):
@@ -70,3 +69,19 @@ async def test_only_consul_s_own_response_completes_a_revocation(node, monkeypat
         await node.ask("update", "sys/leases/revoke", **revocation)
         fake.answer("PUT", "acl/token", b"No cluster leader", 500)
         assert isinstance(await node.refusal("read", "consul/creds/app"), SystemUnreachable)
+
+
+@pytest.mark.parametrize("field", ["ca_cert", "client_key"])
+async def test_a_placeholder_certificate_is_stored_unless_it_would_replace_a_valid_one(node, field):
+    config = {"address": "127.0.0.1:1", "scheme": "https", "token": "t"}
+    for _ in range(2):
+        (warning,) = (await node.ask("update", "consul/config/access", "root", {**config, field: "later"})).warnings
+        assert field in warning
+    await node.ask("update", "consul/roles/app", consul_policies="a")
+    assert field in str(await node.refusal("read", "consul/creds/app"))
+    await node.ask("update", "consul/config/access", "root", {**config, "ca_cert": Authority().pem})
+    assert "not replaced" in str(await node.refusal("update", "consul/config/access", "root", {**config, field: "x"}))
+
+
+async def test_a_role_without_permissions_gets_vaults_error(node):
+    assert str(await node.refusal("update", "consul/roles/app", ttl=5)).startswith("Use either a policy document")
