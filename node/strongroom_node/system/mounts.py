@@ -3,9 +3,8 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
@@ -66,8 +65,18 @@ async def disable_mount(engine: "SystemEngine", request: Request) -> None:
         await engine.moves.disable(mount, engine.parts.config.undo_window)
 
 
-def _find_tunable_mount(parts: Components, path: str) -> Mount:
-    mount = parts.mounts.get(path)
+async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Request) -> Mount:
+    """Return the mount that contains the request's path. Terraform tunes `auth/gcp` through `auth/gcp/config`."""
+    path = f"{prefix}{request.get('path')}/"
+    mount = engine.parts.mounts.get(path)
+    if mount is not None:
+        return mount
+    if (route := engine.parts.router.find(path)) is not None:
+        # Without this check, a longer path would bypass a `deny` on the mount's own tune path.
+        own_path = f"{request.relative.removesuffix(f'{path}tune')}{route.mount.path}tune"
+        if not await engine.system.is_allowed_at(request, own_path):
+            raise PolicyDenied
+        mount = engine.parts.mounts.get(route.mount.path)
     if mount is None:
         raise BadRequest(f'cannot fetch sysview for path "{path}"')
     return mount
@@ -75,13 +84,13 @@ def _find_tunable_mount(parts: Components, path: str) -> Mount:
 
 async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response:
     """Read the effective settings of a mount."""
-    mount = _find_tunable_mount(engine.parts, f"{prefix}{request.get('path')}/")
+    mount = await _find_tunable_mount(prefix, engine, request)
     return Response(data=describe_tune(engine.parts, mount), flat=True)
 
 
 async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
     """Change the settings that the request names. Nothing is written if they are unchanged."""
-    mount = _find_tunable_mount(engine.parts, f"{prefix}{request.get('path')}/")
+    mount = await _find_tunable_mount(prefix, engine, request)
     tuned = build_tuned_entry(engine.parts, mount, request.fields)
     if tuned != mount:
         await engine.moves.tune(mount, tuned)

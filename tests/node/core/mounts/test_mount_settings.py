@@ -1,6 +1,7 @@
 """`sys/mounts` and `sys/auth` return what was written, in the shape that Vault 2.0.1 returns."""
 
 import pytest
+from support.namespaces import create_namespaces
 
 from strongroom_node.sdk import errors
 
@@ -122,3 +123,23 @@ async def test_a_setting_without_effect_gets_a_warning(node, kind, name, value):
 
 async def test_the_force_no_cache_that_the_cli_always_sends_causes_no_warning(node):
     assert await node.ask("update", "sys/mounts/secret/tune", max_lease_ttl="1h", force_no_cache=False) is None
+
+
+@pytest.mark.parametrize(
+    ("enable", "tune"),
+    [("sys/auth/a", "sys/mounts/auth/a"), ("sys/auth/a", "sys/auth/a"), ("sys/mounts/a", "sys/mounts/a")],
+)
+@pytest.mark.parametrize("namespace", ["", "team/"])
+async def test_an_inner_path_tunes_its_mount_only_with_access_to_the_mounts_own_path(node, enable, tune, namespace):
+    await create_namespaces(node, "team")
+    enable, tune = namespace + enable, namespace + tune
+    await node.ask("update", enable, type="aws")
+    allow = f'path "{namespace}sys/*" {{ capabilities = ["read", "update", "sudo"] }}\n'
+    await node.policy("allow", allow)
+    await node.policy("deny", allow + f'path "{tune}/tune" {{ capabilities = ["deny"] }}')
+    await node.ask("update", f"{tune}/config/tune", await node.token("allow"), description="new")
+    for operation in ("read", "update"):
+        error = await node.refusal(operation, f"{tune}/config/tune", await node.token("deny"), description="bad")
+        assert isinstance(error, errors.PermissionDenied)
+    assert (await node.ask("read", f"{tune}/tune")).data["description"] == "new"
+    assert "cannot fetch sysview" in str(await node.refusal("update", f"{tune}b/config/tune", description="bad"))
