@@ -65,7 +65,10 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
         if before is None or alias not in before.aliases:
             taken = tx.get(_build_alias_key(alias))
             if taken is not None and keys.unpack_pair(taken)[0] != alias.id:
-                raise BadRequest("alias is already in use by another entity")
+                raise BadRequest(
+                    "alias with combination of mount accessor and name already exists: "
+                    "it is already in use by another entity"
+                )
             tx.put(keys.ALIAS + alias.id, alias.owner.encode())
             tx.put(_build_alias_key(alias), keys.pack_pair(alias.id, alias.owner))
     tx.put(keys.ENTITY + after.id, encode(after))

@@ -41,6 +41,8 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     merged: tuple[str, ...] = ()
     aliases: tuple[Alias, ...] = ()
     is_imported: bool = False
+    policies_as_given: tuple[str, ...] = ()
+    """The policies in the operator's spelling, if it differs. Without it, Terraform shows a perpetual diff."""
 
     def get_alias(self, accessor: str) -> Alias | None:
         """Return the entity's alias on a mount, or None."""
@@ -65,6 +67,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     alias: Alias | None = None
     members_given: bool = False
     groups_given: bool = False
+    policies_as_given: tuple[str, ...] = ()
+    """The policies in the operator's spelling, if it differs. Without it, Terraform shows a perpetual diff."""
 
 
 encode = msgspec.msgpack.Encoder().encode

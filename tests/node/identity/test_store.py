@@ -230,7 +230,7 @@ async def test_an_alias_belongs_to_one_entity(identity):
         alias = entities.build_alias(other, USERPASS.accessor, "userpass", "ANN", identity.now())
         entities.put_alias(tx, entities.get(tx, other), alias, identity.now())
 
-    with pytest.raises(BadRequest, match="already in use"):
+    with pytest.raises(BadRequest, match="alias with combination of mount accessor and name already exists"):
         await change(identity, steal)
 
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from strongroom_node.identity.keys import lowercase_name
-from strongroom_node.identity.records import Alias
+from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
@@ -80,6 +80,18 @@ def normalize_policies(names: list[str]) -> tuple[str, ...]:
     if "root" in cleaned:
         raise BadRequest("policies cannot contain root")
     return cleaned
+
+
+def parse_policy_changes(names: list[str]) -> dict[str, Any]:
+    """Return the fields of an entity or group that a request's `policies` set. Raises BadRequest."""
+    policies, given = normalize_policies(names), tuple(sorted(set(names) - {""}))
+    return {"policies": policies, "policies_as_given": () if given == policies else given}
+
+
+def describe_policies(record: Entity | Group) -> list[str]:
+    """Return the policies as given, unless a merge, an import or an older node has changed them since."""
+    given, policies = record.policies_as_given, record.policies or ()
+    return list(given if sanitize_policies(given) == policies else policies)
 
 
 def describe_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:

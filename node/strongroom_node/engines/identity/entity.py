@@ -10,7 +10,8 @@ from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     IdentityName,
     describe_alias,
-    normalize_policies,
+    describe_policies,
+    parse_policy_changes,
     summarize_alias,
     validate_metadata,
     validate_name,
@@ -46,7 +47,7 @@ def describe_entity(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
         "metadata": entity.metadata,
         "name": entity.name,
         "namespace_id": engine.system.namespace.id,
-        "policies": list(entity.policies),
+        "policies": describe_policies(entity),
     }
 
 
@@ -69,7 +70,7 @@ def _parse_changes(request: Request) -> dict[str, Any]:
     if request.has("metadata"):
         changes["metadata"] = validate_metadata(request.fields["metadata"])
     if request.has("policies"):
-        changes["policies"] = normalize_policies(request.fields["policies"])
+        changes |= parse_policy_changes(request.fields["policies"])
     if request.has("disabled"):
         changes["disabled"] = request.fields["disabled"]
     return changes

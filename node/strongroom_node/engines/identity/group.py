@@ -10,7 +10,8 @@ from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     IdentityName,
     describe_alias,
-    normalize_policies,
+    describe_policies,
+    parse_policy_changes,
     summarize_alias,
     validate_metadata,
     validate_name,
@@ -66,7 +67,7 @@ def describe_group(engine: IdentityEngine, group: Group) -> dict[str, Any]:
         "name": group.name,
         "namespace_id": engine.system.namespace.id,
         "parent_group_ids": groups.list_parents(view, group.id) or None,
-        "policies": None if group.policies is None else list(group.policies),
+        "policies": None if group.policies is None else describe_policies(group),
         "type": group.type,
     }
 
@@ -90,7 +91,7 @@ def _parse_changes(request: Request) -> dict[str, Any]:
     if request.has("metadata"):
         changes["metadata"] = validate_metadata(request.fields["metadata"])
     if request.has("policies"):
-        changes["policies"] = normalize_policies(request.fields["policies"])
+        changes |= parse_policy_changes(request.fields["policies"])
     if request.has("member_entity_ids"):
         changes["members_given"] = True
     if request.has("member_group_ids"):

@@ -3,8 +3,6 @@
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeVar
 
-import msgspec
-
 from strongroom_node.identity.keys import encode_name, is_id
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import Enforcement, MFAMethod
@@ -106,14 +104,14 @@ class MFAStore:
         """Yield all enforcements, sorted by name, and read each only when its turn comes."""
         return self._iter_records(records.ENFORCEMENT, records.decode_enforcement)
 
-    async def put_enforcement(self, enforcement: Enforcement) -> None:
-        """Write an enforcement; an existing one keeps its ID. Raise BadRequest if one of its methods does not exist."""
-        path = records.ENFORCEMENT + encode_name(enforcement.name)
+    async def put_enforcement(self, name: str, decide: Callable[[Enforcement], Enforcement]) -> None:
+        """Apply `decide` to an enforcement, or to an empty one. Raise BadRequest if a method does not exist."""
+        path = records.ENFORCEMENT + encode_name(name)
         with self.view.transaction() as tx:
-            if any(self._read_method(tx, method_id) is None for method_id in enforcement.mfa_method_ids):
-                raise BadRequest("one of the provided method ids doesn't exist")
             before = tx.get_checked(path, records.decode_enforcement)
-            updated = msgspec.structs.replace(enforcement, id=random_uuid() if before is None else before.id)
+            updated = decide(before or Enforcement(id=random_uuid(), name=name, mfa_method_ids=()))
+            if any(self._read_method(tx, method_id) is None for method_id in updated.mfa_method_ids):
+                raise BadRequest("one of the provided method ids doesn't exist")
             tx.put(path, records.encode(updated))
         await tx.commit()
 

@@ -35,7 +35,7 @@ async def test_entities(identity):
         "metadata": {"team": "red"},
         "name": "ann",
         "namespace_id": "root",
-        "policies": ["a", "b"],
+        "policies": ["B", "a"],
     }
     assert await identity.body("read", "entity/name/ANN") == read
     changed = {"name": "anna", "metadata": {"unit": "x"}}

@@ -1,7 +1,9 @@
 """Paths of login enforcements: which logins need a second factor."""
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, validate_name
@@ -14,6 +16,8 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
 _TARGET_FIELDS: Final = ("auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids")
+_TOKEN: Final = "token"
+_TOKEN_WARNING: Final = "the token auth method has no effect here: MFA applies to logins, and never to tokens"
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
@@ -23,15 +27,24 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
-    """Create or replace an enforcement. Raise BadRequest if it refers to anything that does not exist."""
-    given = {name: tuple(dict.fromkeys(request.get(name, []))) for name in ("mfa_method_ids", *_TARGET_FIELDS)}
-    if not given["mfa_method_ids"]:
-        raise BadRequest("missing method ids")
-    if not any(given[name] for name in _TARGET_FIELDS):
-        raise BadRequest(f"One of {', '.join(_TARGET_FIELDS)} must be specified")
-    _validate_targets(engine, given)
-    await engine.store.mfa.put_enforcement(Enforcement(id="", name=validate_name(request.fields["name"]), **given))
-    return None
+    """Create an enforcement, or update the provided fields. Raise BadRequest for a target that does not exist."""
+    name = validate_name(request.fields["name"])
+    lists = {field: tuple(dict.fromkeys(request.get(field, []))) for field in ("mfa_method_ids", *_TARGET_FIELDS)}
+    changes: dict[str, Any] = {field: value for field, value in lists.items() if request.has(field)}
+
+    def decide(before: Enforcement) -> Enforcement:
+        after = msgspec.structs.replace(before, name=name, **changes)
+        if not after.mfa_method_ids:
+            raise BadRequest("missing method ids")
+        if not any(getattr(after, field) for field in _TARGET_FIELDS):
+            raise BadRequest(f"One of {', '.join(_TARGET_FIELDS)} must be specified")
+        _validate_targets(engine, lists)
+        return after
+
+    await engine.store.mfa.put_enforcement(name, decide)
+    mounts = filter(None, map(engine.mount_of, lists["auth_method_accessors"]))
+    has_token = _TOKEN in lists["auth_method_types"] or any(mount.type == _TOKEN for mount in mounts)
+    return Response(warnings=[_TOKEN_WARNING]) if has_token else None
 
 
 def _validate_targets(engine: IdentityEngine, given: Mapping[str, tuple[str, ...]]) -> None:
@@ -40,7 +53,7 @@ def _validate_targets(engine: IdentityEngine, given: Mapping[str, tuple[str, ...
     mounts = [engine.mount_of(accessor) for accessor in given["auth_method_accessors"]]
     if not all(mount is not None and mount.is_auth for mount in mounts):
         raise BadRequest("one of the auth method accessors provided is invalid")
-    if not set(engine.auth_types()).issuperset(given["auth_method_types"]):
+    if not {_TOKEN, *engine.auth_types()}.issuperset(given["auth_method_types"]):
         raise BadRequest("one of the auth method types provided is invalid")
     if any(store.get_group(group_id) is None for group_id in given["identity_group_ids"]):
         raise BadRequest("one of the provided group ids doesn't exist")

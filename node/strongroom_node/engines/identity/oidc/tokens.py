@@ -28,7 +28,9 @@ def _resolve_issuer(engine: IdentityEngine) -> str:
 
 
 async def write_config(engine: IdentityEngine, request: Request) -> Response | None:
-    """Set the issuer."""
+    """Set the issuer, if the request provides it."""
+    if not request.has("issuer"):
+        return None
     issuer = validate_issuer_url(request.get("issuer", ""))
     await CONFIG.change(engine, request, lambda _before, _request: Config(issuer=issuer))
     return Response(warnings=[ISSUER_SET]) if issuer else None

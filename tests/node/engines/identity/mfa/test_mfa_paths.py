@@ -129,7 +129,13 @@ async def test_enforcements(identity):
         "update", "mfa/login-enforcement/all", {"mfa_method_ids": [method], "auth_method_types": ["ldap"]}
     )
     changed = await identity.body("read", "mfa/login-enforcement/all")
-    assert (changed["id"], changed["auth_method_accessors"]) == (read["id"], [])
+    assert (changed["id"], changed["auth_method_accessors"]) == (read["id"], [USERPASS.accessor]), (
+        "an omitted target stays"
+    )
+    await identity.request("update", "mfa/login-enforcement/all", {"auth_method_accessors": None})
+    assert await identity.body("read", "mfa/login-enforcement/all") == {**changed, "auth_method_accessors": []}
+    with pytest.raises(BadRequest, match="must be specified"):
+        await identity.request("update", "mfa/login-enforcement/all", {"auth_method_types": []})
     await identity.request("delete", "mfa/login-enforcement/all")
     assert await identity.request("read", "mfa/login-enforcement/all") is None
 
@@ -184,3 +190,10 @@ async def test_secret_errors(identity):
         with pytest.raises(BadRequest, match=told):
             await identity.request("update", f"mfa/method/totp/{path}", data)
     assert not identity.engine.store.mfa.has_secret(small, entity)
+
+
+async def test_an_enforcement_for_the_token_method_is_accepted_with_a_warning(identity):
+    fields = {"mfa_method_ids": [await make(identity)], "auth_method_types": ["token"]}
+    (warning,) = (await identity.request("update", "mfa/login-enforcement/a", fields)).warnings
+    assert "no effect" in warning
+    assert (await identity.body("read", "mfa/login-enforcement/a"))["auth_method_types"] == ["token"]
