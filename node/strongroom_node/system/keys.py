@@ -91,7 +91,7 @@ async def step_down(engine: "SystemEngine", _request: Request) -> None:
 
 
 _ROTATION = {
-    "enabled": Bool("Rotate automatically."),
+    "enabled": Bool("Rotate automatically.", ignores_null=True),
     "max_operations": Int("Encryptions under one key before it rotates."),
     "interval": Duration("Longest time one key is used; 0 for no limit."),
 }

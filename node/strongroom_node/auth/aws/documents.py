@@ -129,10 +129,11 @@ def _build_certificate(_before: AWSCertificate | None, request: Request) -> AWSC
     if kind not in {PKCS7, PLAIN}:
         raise BadRequest(f"type must be {PKCS7} or {PLAIN}")
     try:
-        pem = decode_base64(request.get("aws_public_cert", "")).decode()
+        text = request.get("aws_public_cert", "")
+        pem = text if "-----BEGIN " in text else decode_base64(text).decode()
         load_subject_key(load_certificate(pem))
     except UNREADABLE as error:
-        raise BadRequest("aws_public_cert must be a base64-encoded PEM certificate") from error
+        raise BadRequest("aws_public_cert must be a PEM certificate, optionally base64-encoded") from error
     return AWSCertificate(pem=pem, type=kind)
 
 
@@ -140,7 +141,7 @@ _LISTED, _ONE = CERTIFICATES.paths(
     "config/certificate/{cert_name}",
     fields={
         "cert_name": Text("Name of the certificate."),
-        "aws_public_cert": Text("AWS certificate in PEM, base64-encoded.", required=True),
+        "aws_public_cert": Text("AWS certificate in PEM, optionally base64-encoded.", required=True),
         "type": Text(
             "pkcs7 for PKCS #7 documents, or identity for documents with a separate signature.", default=PKCS7
         ),

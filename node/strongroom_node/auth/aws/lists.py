@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -21,6 +22,8 @@ from strongroom_storage.transaction import Transaction
 Update = Callable[[AWSAuthEngine, str], Awaitable[None]]
 
 SAFETY_BUFFER_SECONDS: Final = 72 * 3600.0
+TAG_SAFETY_BUFFER_SECONDS: Final = 180 * 24 * 3600.0
+"""Vault's default when the tidy configuration of denied role tags is created."""
 """How long an entry is kept after it expires, as in Vault."""
 PAGE_SIZE: Final = 256
 
@@ -184,6 +187,7 @@ async def _tidy_now(kind: str, engine: AWSAuthEngine, request: Request) -> Respo
 def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
     buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
+    initial = TidyConfig() if kind == INSTANCES else TidyConfig(safety_buffer=TAG_SAFETY_BUFFER_SECONDS)
     what, paths = "instances that logged in" if kind == INSTANCES else "denied role tags", []
     for name in (kind, _OLD_NAMES[kind]):
         paths += [
@@ -203,11 +207,11 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
             *TIDY[kind].paths(
                 f"config/tidy/{name}",
                 fields={
-                    "safety_buffer": buffer,
+                    "safety_buffer": replace(buffer, default=initial.safety_buffer),
                     "disable_periodic_tidy": Bool("Disable the periodic deletion of expired entries."),
                 },
                 describe=_describe_tidy,
-                decide=lambda before, request: apply_request_fields(before or TidyConfig(), request),
+                decide=lambda before, request: apply_request_fields(before or initial, request),
                 delete=TIDY[kind].delete,
                 help="Configure the periodic deletion of expired entries.",
             ),

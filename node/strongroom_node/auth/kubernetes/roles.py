@@ -31,11 +31,14 @@ def _describe_role(role: Role) -> dict[str, Any]:
 def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role()
-    changes: dict[str, Any] = {}
+    # As in Vault, a write without the selector removes it. Terraform omits a setting that was removed.
+    changes: dict[str, Any] = {"namespace_selector": ""}
     for name, attribute in _FIELDS.items():
         if request.has(name):
             value = request.fields[name]
             changes[attribute] = tuple(value) if isinstance(value, list) else value
+    if before is None and not changes.get("alias_source"):
+        changes["alias_source"] = UID
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token), **changes)
     if not role.names:
         raise BadRequest('"bound_service_account_names" can not be empty')

@@ -31,7 +31,8 @@ def _update_config(before: Config | None, request: Request) -> Config:
         if "root" in policies:
             raise BadRequest("root policy cannot be granted by an auth method")
     token = parse_token_params(request, before.token)
-    config = apply_request_fields(before, request, unregistered_user_policies=policies, token=token)
+    port = request.fields.get("port", before.port) or _FIELDS["port"].default
+    config = apply_request_fields(before, request, unregistered_user_policies=policies, port=port, token=token)
     for name in ("host", "secret"):
         if not getattr(config, name):
             raise BadRequest(f"config parameter `{name}` cannot be empty")

@@ -38,3 +38,11 @@ async def test_what_is_no_name(mount):
     for name in ("a+b", "a*", "..", "a" * 300):
         with pytest.raises(UnsupportedPath):
             await mount.request("update", f"role/{name}", BOUND)
+
+
+async def test_an_update_without_the_namespace_selector_removes_it(mount):
+    selector = "bound_service_account_namespace_selector"
+    await mount.request("update", "role/job", {**BOUND, selector: "{matchLabels: {a: b}}", "alias_name_source": ""})
+    await mount.request("update", "role/job", BOUND)
+    role = await mount.body("read", "role/job")
+    assert (role[selector], role["alias_name_source"]) == ("", "serviceaccount_uid")

@@ -17,7 +17,7 @@ async def test_configuration(radius, fake):
     for given, told in (
         ({"secret": "s"}, "`host` cannot be empty"),
         ({"host": "h"}, "`secret` cannot be empty"),
-        ({"host": "h", "secret": "s", "port": 0}, "out of range"),
+        ({"host": "h", "secret": "s", "port": 65536}, "out of range"),
         ({"host": "h", "secret": "s", "nas_identifier": "ä" * 127}, "at most 253 bytes"),
         ({"host": "h", "secret": "s", "token_type": "x"}, "token_type"),
     ):

@@ -1,0 +1,42 @@
+"""Values that Vault accepts, and what a read returns afterwards. `tests/interop/test_differential.py` found them."""
+
+import pytest
+from support.differential.values import RSA_CERTIFICATE_PEM
+from support.node import running_node
+
+OTP = {"key_type": "otp", "default_user": "u"}
+CA = {"key_type": "CA", "allow_user_certificates": True}
+CIDRS = {"secret_id_bound_cidrs": ["10.0.0.0/8"]}
+CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
+
+
+@pytest.mark.parametrize(
+    ("mount", "path", "writes", "expected"),
+    [
+        ("sys/auth/aws", "auth/aws/config/identity", [{"ec2_metadata": None}], {"ec2_metadata": ()}),
+        ("sys/auth/aws", "auth/aws/config/certificate/a", [CERTIFICATE], CERTIFICATE),
+        ("sys/auth/aws", "auth/aws/config/tidy/roletag-denylist", [{}], {"safety_buffer": 180 * 86400}),
+        ("sys/auth/radius", "auth/radius/config", [{"host": "h", "secret": "s", "port": 0}], {"port": 1812}),
+        ("sys/mounts/ssh", "ssh/roles/a", [{**OTP, "port": None}], {"port": 22}),
+        ("sys/mounts/ssh", "ssh/roles/a", [{**CA, "algorithm_signer": ""}], {"algorithm_signer": "default"}),
+        ("", "identity/group/name/a", [{"policies": ["b", "A", "b"]}], {"policies": ["A", "b"]}),
+        ("", "identity/oidc/config", [{"issuer": "https://a.test"}, {}], {"issuer": "https://a.test"}),
+        ("", "sys/rotate/config", [{"enabled": None}], {"enabled": True}),
+    ],
+)
+async def test_a_read_returns_what_vault_returns(mount, path, writes, expected):
+    async with running_node() as node:
+        if mount:
+            await node.ask("update", mount, type=mount.rpartition("/")[2])
+        for body in writes:
+            await node.ask("update", path, "root", body)
+        data = (await node.ask("read", path)).data
+    assert {name: data[name] for name in expected} == expected
+
+
+async def test_null_on_the_path_of_secret_id_cidrs_does_not_lift_the_restriction():
+    async with running_node() as node:
+        await node.ask("update", "sys/auth/approle", type="approle")
+        await node.ask("update", "auth/approle/role/a", **CIDRS)
+        await node.refusal("update", "auth/approle/role/a/secret-id-bound-cidrs", secret_id_bound_cidrs=None)
+        assert (await node.ask("read", "auth/approle/role/a/secret-id-bound-cidrs")).data == CIDRS
