@@ -1,6 +1,7 @@
 """The declaration of one path to compare.
 
-In paths and bodies, `$name` is a new name for each object, and `$other` is a value that a `Step` has kept.
+In paths and bodies, `$name` is a new name for each object, `$account` is an AWS account ID,
+and `$other` is a value that a `Step` has kept.
 """
 
 import re

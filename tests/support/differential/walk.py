@@ -118,16 +118,19 @@ class Walk:
         if "patch" in self._verbs:
             updates.append(("patch-null", "PATCH", {name: None}))
         reported = None
-        for probe, method, body in updates:
+        for probe, method, body in self._select(updates):
             if reported != len(self._differences):  # the servers may have diverged
                 self._start()
             if not self._write_untidy(name, untidy, is_first=probe == "null"):
                 break
             reported = len(self._differences)
             self._write(f"{name} {probe}", body, method)
-        for probe, _, body in updates[:2]:
+        for probe, method, body in self._select([(f"create-{probe}", *rest) for probe, *rest in updates[:2]]):
             self._start()
-            self._write(f"{name} create-{probe}", body)
+            self._write(f"{name} {probe}", body, method)
+
+    def _select(self, requests):
+        return [request for request in requests if not self._case.probes or request[0] in self._case.probes]
 
     def _write_untidy(self, name, body, *, is_first):
         """Return whether both servers accept the value. A generated value that Vault rejects is not valid."""
@@ -149,7 +152,7 @@ class Walk:
             self._require(self._send("POST", self._locate_mount(), _MOUNT_BODIES.get(kind, {"type": kind})))
         name = f"item{next(_numbers)}x"
         for peer in self._peers:
-            peer.variables = {"name": name}
+            peer.variables = {"name": name, "account": "210987654321"}
         for step in case.setup if with_setup else ():
             self._require(self._send(step.method, step.path, step.body, step.keep))
         if case.mount or "$" in case.path:
@@ -180,9 +183,10 @@ class Walk:
         return replies
 
     def _compare_status(self, name, replies):
-        """Compare two statuses. Vault returns 500 for many invalid requests, where we return 400 on purpose."""
+        """Compare two statuses. Vault returns 500 for many invalid writes, where we return 400 on purpose."""
         vault, strongroom = replies
-        if vault.status != strongroom.status and (vault.status, strongroom.status) not in {(500, 400), (0, 400)}:
+        is_tolerated = not name.endswith("read-status") and vault.status in {0, 500} and strongroom.status == 400
+        if vault.status != strongroom.status and not is_tolerated:
             self._report(name, "", _describe_status(vault), _describe_status(strongroom))
 
     def _compare_read(self, probe):

@@ -18,6 +18,7 @@ _CONFIGURATION = re.compile(r".*/config(/(?!rotate-root|reload).*)?")
 KEPT = "An update keeps the fields that it omits. Vault resets this one, so an unrelated change loses it."
 LENIENT = "Vault rejects this empty value. Our releases accept it, and it grants nothing."
 ENTERPRISE = "Only Vault Enterprise uses this field. We return a warning or an error, and do not store it."
+NO_EFFECT = "The field has no effect here. We return a warning, and do not store it."
 AS_WRITTEN = "A read returns what was written. Vault sorts, deduplicates or lower-cases it."
 
 EXPECTED_EVERYWHERE = {

@@ -1,5 +1,6 @@
 """The auth methods without a directory or a cloud SDK, and `auth/aws`."""
 
+from support.differential.areas import AS_WRITTEN, ENTERPRISE, KEPT, LENIENT, NO_EFFECT
 from support.differential.case import Case, Step, With
 from support.differential.values import CA_PEM, CIDRS, CRL_PEM, PUBLIC_KEY_PEM, RSA_CERTIFICATE_PEM, URL
 
@@ -55,7 +56,7 @@ CASES = (
             "ec2_metadata": ["region", "ami_id", "region"],
         },
     ),
-    Case("auth/aws/config/sts/$name", {"sts_role": f"{_ARN}:role/a"}),
+    Case("auth/aws/config/sts/$account", {"sts_role": f"{_ARN}:role/a"}),
     *(
         Case(f"auth/aws/config/tidy/{name}", {"safety_buffer": 60})
         for name in ("identity-accesslist", "identity-whitelist", "roletag-blacklist", "roletag-denylist")
@@ -147,4 +148,32 @@ NOT_COMPARED = {
     "/auth/token/lookup*": "changes nothing",
 }
 
-EXPECTED = {}
+_AWS_ROLE = "auth/aws/role/$name"
+_CLIENT_FIELDS = "disable_automated_rotation|identity_token_ttl|role_arn|rotation_policy"
+
+EXPECTED = {
+    "auth/approle/*/*-cidr-list|auth/approle/*/secret-id-bound-cidrs * create-empty status": (
+        "An empty list removes the restriction, as it does on the role's own path."
+    ),
+    "auth/approle/*/token-bound-cidrs * omitted status": "A write without its only field is a mistake.",
+    "auth/approle/*/policies|auth/approle/*/period token_* untidy policies|period": (
+        "Vault also sets the deprecated field. We return it only if the write has used it, as on the role's own path."
+    ),
+    "auth/approle/*/policies token_policies untidy token_policies": AS_WRITTEN,
+    "auth/aws/config/client|auth/aws/config/identity allowed_sts_header_values|*_metadata untidy *": AS_WRITTEN,
+    f"auth/aws/config/client {_CLIENT_FIELDS} untidy *": ENTERPRISE,
+    f"{_AWS_ROLE} allow_instance_migration|disallow_reauthentication|role_tag create-* status": LENIENT,
+    "auth/cert/certs/$name lease untidy|null ttl|token_ttl": "`lease` is a duration, and sets only `token_ttl`.",
+    "auth/cert/config * unset|untidy enable_metadata_on_failures|role_cache_size": NO_EFFECT,
+    "auth/cert/config ocsp_cache_size *null|*empty status": LENIENT,
+    "auth/cert/crls/$name - delete status": "Deleting an absent object succeeds, as on every other path.",
+    "auth/github/config base_url *null|*empty base_url": "Vault appends a slash to the empty URL, which breaks logins.",
+    "auth/github/config organization_id *null|*empty status": "If GitHub is unreachable, the first login stores the ID.",
+    "auth/github/map/* - unset|delete read-status": "An absent mapping is 404, where Vault returns an empty 200.",
+    "auth/jwt/config|auth/radius/config default_role|host untidy *": AS_WRITTEN,
+    "auth/jwt/config unsupported_critical_cert_extensions untidy *": NO_EFFECT,
+    "auth/jwt/role/$name bound_claims_type omitted *": KEPT,
+    "auth/radius/config port *null|*empty port": "Port 0 cannot work, so it selects the default.",
+    "auth/radius/config unregistered_user_policies untidy *": "Policy names are normalized. Vault keeps even spaces.",
+    "auth/token/roles/$name token_type *empty status": LENIENT,
+}

@@ -1,5 +1,6 @@
 """The `consul`, `kv`, `rabbitmq`, `ssh` and `totp` engines."""
 
+from support.differential.areas import LENIENT
 from support.differential.case import Case, Step, With
 from support.differential.values import CLIENT_KEY_PEM, CLIENT_PEM, SSH_PRIVATE_KEY, SSH_PUBLIC_KEY, URL
 
@@ -27,6 +28,7 @@ CASES = (
     Case(
         "rabbitmq/config/connection",
         {"connection_uri": URL, "username": "u", "password": "p", "verify_connection": False},
+        {"connection_uri": "HTTP://127.0.0.1:1/", "username_template": "{{ random 20 }}"},
         read="rabbitmq/config/lease",
     ),
     Case("rabbitmq/config/lease"),
@@ -89,4 +91,17 @@ NOT_COMPARED = {
     "/totp/code/{}": "validates a code",
 }
 
-EXPECTED = {}
+EXPECTED = {
+    "consul/config/access * * read-status": "An absent configuration is 404, as in other engines. Vault returns 400.",
+    "consul/config/access address *null|*empty|omitted status": "The token is sent only to an address that was written.",
+    "consul/config/access client_cert null|empty|omitted status": "Valid certificates are not replaced by invalid ones.",
+    "consul/config/access scheme *null|*empty scheme": "A read shows the effective scheme.",
+    "consul/config/access token *null|*empty|omitted status": (
+        "The stored token is kept for the same agent, and an agent that cannot be reached for the bootstrap is 503."
+    ),
+    "consul/roles/* token_type *null|*empty status": LENIENT,
+    "rabbitmq/roles/* vhost* untidy *": "A read returns what was written. Vault adds the permissions that are empty.",
+    "secret/metadata/* delete_version_after patch-null *": "Null resets every field of this merge patch (RFC 7396).",
+    "ssh/config/ca public_key create-* status": "Given only a private key, Vault discards it and generates another CA.",
+    "ssh/config/zeroaddress -|roles orphan|untidy read-status|roles": "The list is a set, and is deleted when it is empty.",
+}

@@ -2,6 +2,7 @@
 
 import base64
 
+from support.differential.areas import AS_WRITTEN, ENTERPRISE, LENIENT
 from support.differential.case import Case, Step, With
 from support.differential.values import URL
 
@@ -27,7 +28,7 @@ admin_url=https://127.0.0.1:1/admin
 authenticator_url=https://127.0.0.1:1/ppm
 """
 _METHODS = {
-    "totp": ({"issuer": "shop"}, {"algorithm": "SHA256", "digits": "8", "skew": "0"}),
+    "totp": ({"issuer": "shop"}, {"algorithm": "SHA256", "digits": "8", "skew": "0", "period": "1m"}),
     "duo": ({"secret_key": "s", "integration_key": "i", "api_hostname": "127.0.0.1"}, {}),
     "okta": ({"org_name": "shop", "api_token": "t"}, {"base_url": "Okta.Test"}),
     "pingid": ({"settings_file_base64": base64.b64encode(_PINGID.encode()).decode()}, {}),
@@ -122,4 +123,22 @@ NOT_COMPARED = {
     "/identity/oidc/provider/{}/*": "is the OIDC protocol",
 }
 
-EXPECTED = {}
+_ALIASES = "identity/entity-alias/*|identity/group-alias/*"
+
+EXPECTED = {
+    "identity/alias/* * * status|name": "Vault panics when an alias is updated through this deprecated path.",
+    "identity/*alias/* - unset external_id|issuer": ENTERPRISE,
+    "identity/entity-alias/* external_id|issuer * status": ENTERPRISE,
+    f"{_ALIASES} * * status": (
+        "An update always returns the IDs, where Vault returns 204 if nothing changes. An empty name or accessor leaves "
+        "it unchanged, where Vault rejects that for a group's alias."
+    ),
+    "identity/group/* type *null|*empty status": LENIENT,
+    "identity/mfa/login-enforcement/* mfa_method_ids *null|*empty status": "No login could pass without a method.",
+    "identity/mfa/login-enforcement/* mfa_method_ids omitted status": "An update keeps the methods that it omits.",
+    "identity/mfa/login-enforcement/* * untidy auth_method_*|*_ids": "These lists are sets, so duplicates are removed.",
+    "identity/mfa/method/* - orphan status": "The server generates method IDs, so a write cannot revive a deleted one.",
+    "identity/mfa/method/* username_format omitted *": "A write replaces all settings. Vault keeps only this one.",
+    "identity/mfa/method/okta/* base_url|production * base_url|production": "`production` is stored as its `base_url`.",
+    "identity/oidc/assignment/*|identity/oidc/client/* *_ids|assignments|redirect_uris untidy *": AS_WRITTEN,
+}

@@ -3,8 +3,9 @@
 from dataclasses import dataclass
 from typing import Any
 
+from support.differential.areas import LENIENT
 from support.differential.case import Case, Step
-from support.differential.values import PUBLIC_KEY_PEM
+from support.differential.values import PUBLIC_KEY_PEM, SSH_PUBLIC_KEY
 
 ACCEPTED, REJECTED = "accepted", "rejected"
 
@@ -80,5 +81,36 @@ CASES = tuple(
     )
     for sample in SAMPLES
 )
+
+_ENCRYPTED = (Step("transit/encrypt/$name", {"plaintext": "YQ=="}, {"ciphertext": "ciphertext"}),)
+_SIGNING_KEY = Step("transit/keys/$name", {"type": "ecdsa-p256"})
+_SIGNED = (_SIGNING_KEY, Step("transit/sign/$name", {"input": "YQ=="}, {"signature": "signature"}))
+_SSH = (
+    Step("ssh/config/ca", {"key_type": "ed25519"}),
+    Step(
+        "ssh/roles/$account",
+        {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*", "default_user": "u"},
+    ),
+)
+_ACTIONS = {
+    "auth/approle/role/$name/custom-secret-id": ({"secret_id": "s"}, (Step(_APPROLE),)),
+    "auth/token/create": ({"policies": ["default"]}, ()),
+    "identity/entity": ({"name": "$name"}, ()),
+    "identity/group": ({"name": "$name"}, ()),
+    "pki/issue/$name": ({"common_name": "a.test"}, _CA),
+    "secret/data/$name": ({"data": {"a": "b"}}, ()),
+    "ssh/sign/$account": ({"public_key": SSH_PUBLIC_KEY}, _SSH),
+    "sys/tools/hash": ({"input": "YQ=="}, ()),
+    "sys/tools/random": ({}, ()),
+    "transit/decrypt/$name": ({"ciphertext": "$ciphertext"}, _ENCRYPTED),
+    "transit/encrypt/$name": ({"plaintext": "YQ=="}, ()),
+    "transit/hmac/$name": ({"input": "YQ=="}, (_SIGNING_KEY,)),
+    "transit/rewrap/$name": ({"ciphertext": "$ciphertext"}, _ENCRYPTED),
+    "transit/sign/$name": ({"input": "YQ=="}, (_SIGNING_KEY,)),
+    "transit/verify/$name": ({"input": "YQ==", "signature": "$signature"}, _SIGNED),
+}
+"""Common requests that configure nothing. Null in each of their fields must get Vault's status."""
+
+CASES += tuple(Case(path, base, setup=setup, probes=("create-null",)) for path, (base, setup) in _ACTIONS.items())
 NOT_COMPARED = {}
-EXPECTED = {}
+EXPECTED = {"identity/group|pki/issue/*|transit/hmac/* id|name|cert_metadata|algorithm create-null status": LENIENT}

@@ -1,5 +1,6 @@
 """The `pki` engine."""
 
+from support.differential.areas import KEPT, LENIENT
 from support.differential.case import Case, Step, With
 from support.differential.values import URL
 
@@ -79,4 +80,17 @@ NOT_COMPARED = {
     "/pki/config/ca": "imports a CA, which `test_vault_pki.py` compares",
 }
 
-EXPECTED = {}
+EXPECTED = {
+    "pki/config/acme allowed_issuers|allowed_roles|max_ttl *null|*empty status": LENIENT,
+    "pki/config/auto-tidy *safety_buffer|*_backoff_duration *empty status": LENIENT,
+    "pki/config/auto-tidy interval_duration *empty interval_duration": "A read shows the effective interval.",
+    "pki/config/auto-tidy tidy_revocation_list untidy *": "Vault ignores this former name of `tidy_revoked_certs` here.",
+    "pki/config/cluster *path *null|*empty status": LENIENT,
+    "pki/config/crl delta_rebuild_interval null|empty *": "A read shows the effective interval.",
+    "pki/config/issuers default create-* status": LENIENT,
+    "pki/issuer/* enable_aia_url_templating untidy *": "Vault drops the setting while the issuer has no URLs.",
+    "pki/issuer/* issuer_name|manual_chain *null|*empty status": LENIENT,
+    "pki/key/* - delete status": "Releases delete a key that an issuer uses, which then cannot sign. Vault rejects that.",
+    "pki/key/* -|key_name base|omitted key_name": KEPT,
+    "pki/roles/* key_type|signature_bits * signature_bits": "Vault returns 256 whatever was written.",
+}

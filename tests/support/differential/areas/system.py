@@ -1,5 +1,6 @@
 """The settings below `sys/`."""
 
+from support.differential.areas import ENTERPRISE, KEPT, LENIENT
 from support.differential.case import Case, Step
 
 _POLICY = '# Comment\npath "a/*" {\n\tcapabilities = ["read"]\n}\n\n'
@@ -57,4 +58,15 @@ NOT_COMPARED = {
     "/sys/raw/{}": "holds each server's own records",
 }
 
-EXPECTED = {}
+EXPECTED = {
+    "sys/auth/*|sys/mounts/* plugin_version untidy|create-* plugin_version|status": "It is stored, and has no effect.",
+    "sys/mounts/$name/tune allowed_managed_keys untidy *": ENTERPRISE,
+    "sys/mounts/$name/tune token_type create-* status": LENIENT,
+    "sys/mounts/$name/tune user_lockout_config untidy status": "A mount that locks no user out returns a warning.",
+    "*/$name/tune token_type null|empty token_type": "An empty value leaves the setting unchanged, as for the TTLs.",
+    "sys/quotas/rate-limit/* - orphan read-status": "A quota outlives its mount, which can be restored from the trash.",
+    "sys/rotate/config enabled empty enabled": "Vault still returns true after it is set to false.",
+    "sys/config/cors * base|untidy allowed_headers": "Our standard headers include those of namespaces and indexes.",
+    "sys/quotas/config - unset rate_limit_exempt_paths": "The default names the ceremonies by prefix.",
+    "sys/quotas/config * base|omitted *": KEPT,
+}
