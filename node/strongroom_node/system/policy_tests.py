@@ -17,7 +17,7 @@ BODY_BYTES_MAX: Final = 256 << 10
 """Every test may compile every policy, so the work grows with the square of the size. The CLI has no such limit."""
 
 CPU_SECONDS_MAX: Final = 3.0
-"""A run occupies a shared thread, and continues if its client disconnects. A thousand ordinary tests take 0.3 s."""
+"""A run occupies a shared thread, and continues if its client disconnects. A thousand ordinary tests take 0.6 s."""
 
 
 async def run_tests(engine: "SystemEngine", request: Request) -> Response:
