@@ -2,9 +2,10 @@
 
 import base64
 import hashlib
-from functools import lru_cache
 
 import msgspec
+
+from strongroom_node.sdk.memo import memoize
 
 
 class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -61,7 +62,7 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return not self.parent
 
 
-@lru_cache(maxsize=1024)
+@memoize
 def derive_client_id(policies: tuple[str, ...], namespace_id: str = "") -> str:
     """Derive the client ID of a token without an entity: as in Vault, a hash of its policies and its namespace."""
     text = "\x7f".join(sorted(policies)) + "\x00" + (namespace_id or "root")

@@ -1,0 +1,44 @@
+"""Memoization within a budget in bytes, for pure functions whose arguments a tenant can make large.
+
+`functools.lru_cache` counts entries, so it suits only arguments of a small, fixed size.
+"""
+
+import threading
+from collections.abc import Callable
+from functools import wraps
+from typing import Final, TypeVar, TypeVarTuple
+
+from strongroom_node.sdk.namespace import get_tenant_id
+from strongroom_storage.cache_budget import CacheBudget
+
+Arguments = TypeVarTuple("Arguments")
+T = TypeVar("T")
+
+RESULTS_BYTES_MAX: Final = 32 << 20
+"""The budget for the results of all memoized functions: about 20,000 with short arguments."""
+
+_ENTRY_BYTES: Final = 1000
+_BYTES_PER_CHARACTER: Final = 16
+"""An entry's memory is estimated from the text of its arguments. Parsed forms and indexes grow by about this factor."""
+
+_budget: Final = CacheBudget(RESULTS_BYTES_MAX)
+_lock: Final = threading.Lock()  # pool threads call these functions too
+
+
+def memoize(function: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
+    """Cache a function's results by its positional arguments. Callers must not modify a result."""
+    results: dict[tuple[*Arguments], T] = {}
+
+    @wraps(function)
+    def call(*arguments: *Arguments) -> T:
+        try:
+            return results[arguments]
+        except KeyError:
+            pass
+        result = function(*arguments)
+        size_bytes = _ENTRY_BYTES + _BYTES_PER_CHARACTER * len(repr(arguments))
+        with _lock:
+            _budget.put(results, arguments, result, size_bytes, get_tenant_id())
+        return result
+
+    return call
