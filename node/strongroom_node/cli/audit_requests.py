@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.progress import ProgressLine
 
 LINE_BYTES_MAX: Final = 128 << 20
@@ -55,7 +56,7 @@ def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict
     if not totals:
         raise CommandFailed(f"{', '.join(files)}: no authenticated request to this namespace in JSON format", 1)
     if malformed:
-        context.streams.print_stderr(f"WARNING! {malformed:,} lines are not audit entries, and were skipped.")
+        context.streams.print_stderr(f"WARNING! Skipped {format_count(malformed, 'line')} without an audit entry.")
     requests = [{**one._asdict(), "requests": n, "last_time": last.isoformat()} for one, (n, last) in totals.items()]
     return requests, first.isoformat()
 
@@ -67,7 +68,7 @@ def _read_lines(context: Context, file: str) -> Iterator[bytes]:
             source = gzip.GzipFile(fileobj=raw) if raw.peek(2).startswith(_GZIP_MAGIC) else raw
             while line := source.readline(LINE_BYTES_MAX):
                 if size:
-                    progress.show_bar("Reading", raw.tell() / size)
+                    progress.show_bytes("Reading", raw.tell(), size)
                 if not line.isspace():
                     yield line
     except (OSError, EOFError, zlib.error) as error:

@@ -1,5 +1,6 @@
 """Run `policy test`: check policy files against assertions about requests. No I/O, and no server is needed."""
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -22,6 +23,8 @@ _OPERATIONS: Final = {
     **{name: (Operation(name),) for name in ("read", "list", "scan", "create", "update", "patch", "delete")},
     "write": (Operation.CREATE, Operation.UPDATE),
 }
+_API_PREFIX: Final = re.compile(r"(https?://[^/]*/)?v1/")
+_WORD: Final = re.compile(r""""([^"]*)"(?!\S)|'([^']*)'(?!\S)|(\S+)""")
 
 
 class TestsInvalid(ValueError):
@@ -94,7 +97,21 @@ def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[
                 summary = summarize(explain(selected, query, identity, now, acl)) if is_explained else ""
                 place = {"file": test.file, "line": test.line, "test": test.name}
                 failures.append({**place, "expected": expected, "request": text, "summary": summary})
-    return {"tests": len(tests), "assertions": assertions, "failures": failures}
+    report = {"tests": len(tests), "assertions": assertions, "failures": failures}
+    warnings = _warn_of_api_prefix(tests, policies)
+    return {**report, "warnings": warnings} if warnings else report
+
+
+def _warn_of_api_prefix(tests: list[_Test], policies: Mapping[str, Policy]) -> list[str]:
+    """Warn of paths that were copied from a URL: every policy denies them. A mount may be named `v1/`, though."""
+    if any(rule.path.startswith("v1/") for policy in policies.values() for rule in policy.rules):
+        return []
+    return [
+        f'{test.location}: "{text}" has a path with /v1/, which is not part of the paths in policies. Remove it.'
+        for test in tests
+        for text in (*test.body.allow, *test.body.deny)
+        if _API_PREFIX.match(_parse_request(test, text).path)
+    ]
 
 
 def _find_violating_query(acl: ACL, query: Query, *, is_expected: bool) -> Query | None:
@@ -107,6 +124,7 @@ def _find_violating_query(acl: ACL, query: Query, *, is_expected: bool) -> Query
 
 def _parse_files(files: Mapping[str, str]) -> tuple[dict[str, Policy], list[_Test]]:
     policies: dict[str, Policy] = {}
+    policy_files: dict[str, str] = {}
     tests: list[_Test] = []
     for file, text in files.items():
         name = file.replace("\\", "/").rpartition("/")[2].lower().removesuffix(".hcl").removesuffix(".json")
@@ -115,12 +133,22 @@ def _parse_files(files: Mapping[str, str]) -> tuple[dict[str, Policy], list[_Tes
             if tree.named("test"):
                 tests += _parse_tests(file, tree)
             elif name in policies or name in IMMUTABLE:
-                raise TestsInvalid(f'{file}: a policy named "{name}" exists already')
+                origin = f"in {policy_files[name]}" if name in policies else "as a built-in policy"
+                raise TestsInvalid(f'{file}: a policy named "{name}" exists already, {origin}')
             else:
-                policies[name] = parse_policy(name, text)
+                policies[name], policy_files[name] = _parse_policy_file(file, name, text, tree), file
         except (hcl.HCLError, PolicyInvalid) as error:
             raise TestsInvalid(f"{file}: {error}") from None
     return policies, tests
+
+
+def _parse_policy_file(file: str, name: str, text: str, tree: hcl.ObjectValue) -> Policy:
+    try:
+        return parse_policy(name, text)
+    except PolicyInvalid as error:
+        if tree.named("path"):
+            raise
+        raise TestsInvalid(f"{file} is neither a policy nor a test: {error}") from None
 
 
 def _parse_tests(file: str, tree: hcl.ObjectValue) -> Iterator[_Test]:
@@ -162,14 +190,15 @@ def _build_identity(identity: _Identity | None) -> IdentityContext | None:
 
 
 def _parse_request(test: _Test, text: str) -> Query:
-    """Parse `[sudo] OPERATION PATH [KEY=VALUE...]`."""
-    words = text.split()
+    """Parse `[sudo] OPERATION PATH [KEY=VALUE...]`. A word with spaces is in single or double quotes."""
+    words = ["".join(groups) for groups in _WORD.findall(text)]
     needs_sudo = words[:1] == ["sudo"]
     name, path, *pairs = [*words[needs_sudo:], "", ""][: max(2, len(words) - needs_sudo)]
     if name not in _OPERATIONS or not path or not all("=" in pair for pair in pairs):
         raise TestsInvalid(
             f'{test.location}: "{text}" must be "[sudo] OPERATION PATH [KEY=VALUE...]", with one of the operations '
             + ", ".join(_OPERATIONS)
+            + ". Put a path with spaces in quotes"
         )
     operations, path = _OPERATIONS[name], path.removeprefix("/")
     if operations[0] in LISTS:

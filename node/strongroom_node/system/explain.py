@@ -57,6 +57,7 @@ _PRECEDENCE: Final = (
 """Of the policies of several namespaces, those with the earliest of these reasons explain the decision."""
 
 _NO_MOUNT: Final = "No mount serves this path, so an allowed request returns 404."
+API_PREFIX_HINT: Final = 'The path starts with "v1/", which is not part of the paths in policies. Remove it.'
 _NO_VISIBLE_MOUNT: Final = (
     "The token has no access to a mount at this path. If the mount is KV version 2, the API path has "
     '"data/" or "metadata/" after the mount.'
@@ -120,7 +121,9 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
             data = _compile_and_explain(subject, target, parts.now())
     except PolicyInvalid as error:
         raise BadRequest(str(error)) from None
-    if target.route is None:
+    if has_api_prefix(target):
+        data["hints"].append(API_PREFIX_HINT)
+    elif target.route is None:
         # An allowed request would reveal a missing mount with its 404.
         data["hints"].append(_NO_MOUNT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT)
     unknown = [name for layer in subject.layers for name in layer.missing if name not in layer.policies]
@@ -281,7 +284,7 @@ def _compile_and_explain(subject: _Subject, target: Target, now: float) -> dict[
         is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in DENIABLE_PATHS
         if declaration.unauthenticated or not (is_denied or subject.rejection):
             explanation = Explanation(Reason.NO_POLICY_NEEDED)
-    if lacks_kv_prefix(target):  # a rule for this path would only turn the 403 into a 404
+    if lacks_kv_prefix(target) or has_api_prefix(target):  # a rule for this path would only turn the 403 into a 404
         explanation = replace(explanation, suggested_rule="")
     is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
     decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
@@ -299,6 +302,11 @@ def _compile_and_explain(subject: _Subject, target: Target, now: float) -> dict[
         "operations": decisions,
         "hints": hints,
     }
+
+
+def has_api_prefix(target: Target) -> bool:
+    """Return whether the path was copied from a URL with its `/v1/`, and is not that of a mount with this name."""
+    return target.route is None and target.query.path.startswith("v1/")
 
 
 def lacks_kv_prefix(target: Target) -> bool:

@@ -56,6 +56,7 @@ PATHS: Final = (
             "tests": Int("The number of tests."),
             "assertions": Int("The number of requests that were checked."),
             "failures": AnyValue("Failures, with file, line, test, expected, request and summary."),
+            "warnings": AnyValue("Likely mistakes in the tests, if there are any."),
         },
         help="Check policies against assertions about requests.",
     ),

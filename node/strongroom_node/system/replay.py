@@ -42,6 +42,7 @@ from strongroom_node.system.explain import (
     parse_proposed_policies,
     route_query,
 )
+from strongroom_node.system.policy_holders import is_policy_held
 from strongroom_node.system.search import RESULTS_MAX, parse_limit
 from strongroom_node.system.usage_query import PERIOD_ANSWER, UsageQuery, declare_since, iter_in_slices, load_caller_acl
 from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
@@ -254,7 +255,11 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     for change in trial.rank_changes(limit):
         await engine.scans.wait_for_turn()
         changes.append(await trial.describe_change(*change))
-    return query.respond(totals=dict(trial.totals), changes=changes)
+    unknown = [  # given requests arrive in many batches, and show the holders themselves
+        {"name": name, "is_held": not are_given and await is_policy_held(engine, request, name)}
+        for name in sorted(proposed.keys() - {policy.name for policy in before})
+    ]
+    return query.respond(totals=dict(trial.totals), changes=changes, unknown_policies=unknown)
 
 
 def _may_hold(caller: Caller, names: Mapping[str, object]) -> bool:
@@ -363,6 +368,7 @@ PATHS: Final = (
             **PERIOD_ANSWER,
             "totals": Map("The numbers of callers and requests, and of the hidden, denied, allowed and unknown ones."),
             "changes": AnyValue("Changes, with effect, caller, operation, path, requests, last_time and summary."),
+            "unknown_policies": AnyValue("The proposed policies that do not exist yet, with name and is_held."),
         },
         help="Show which recent requests a policy change would deny or allow.",
         description="Changes nothing. The token also needs `update` on each policy. Requests to paths that it may not "

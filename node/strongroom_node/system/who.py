@@ -1,28 +1,31 @@
 """`sys/who`: which policies allow a request, who holds them, and who has sent it."""
 
 import heapq
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.expiration.owners import Owner
-from strongroom_node.identity import groups, keys
-from strongroom_node.identity.records import Group, decode_entity, decode_group
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.explain import Query, explain
 from strongroom_node.policy.holders import Access, decide_access, reduce_policy
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Map, Text
-from strongroom_node.sdk.globs import matches_any
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.explain import REQUEST_FIELDS, lacks_kv_prefix, parse_query, route_query
+from strongroom_node.system.explain import (
+    API_PREFIX_HINT,
+    REQUEST_FIELDS,
+    has_api_prefix,
+    lacks_kv_prefix,
+    parse_query,
+    route_query,
+)
+from strongroom_node.system.policy_holders import iter_holders
 from strongroom_node.system.replay import parse_policies, run_by_size
 from strongroom_node.system.search import RESULTS_MAX, parse_limit
-from strongroom_node.system.settings import iter_auth_settings
 from strongroom_node.system.usage_query import (
     PERIOD_ANSWER,
     UsageQuery,
@@ -31,33 +34,11 @@ from strongroom_node.system.usage_query import (
     iter_in_slices,
     load_caller_acl,
 )
-from strongroom_node.tokens.policies import DEFAULT
 from strongroom_node.usage.rollup import RETENTION_SECONDS
 from strongroom_node.usage.totals import WATCH, Caller, PathKind, Total
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
-
-_POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_policies", "value")
-"""The fields in which the roles, users and mappings of auth methods name policies."""
-
-_ROLE_FIELDS: Final = frozenset(
-    {*_POLICY_FIELDS, "token_no_default_policy"}
-    | {f"{kind}_policies{suffix}" for kind in ("allowed", "disallowed") for suffix in ("", "_glob")}
-)
-
-_GROUP_MAPPINGS: Final = ("groups/", "map/teams/")
-"""Paths that map an external group to policies. A token does not record its groups, so their use is unknown."""
-
-
-class _Holder(NamedTuple):
-    """A role, user, group or entity. `path` is its API path, and `usage_key` identifies its callers if known."""
-
-    kind: str
-    path: str
-    policy_names: tuple[str, ...]
-    usage_key: tuple[str, str] | None
-    entity_id: str = ""
 
 
 async def find_holders(engine: "SystemEngine", request: Request) -> Response:
@@ -67,6 +48,8 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
     query = target.query
     if target.route is not None:
         query = replace(query, path=target.route.canonicalize_path(query.path))
+    if has_api_prefix(target):
+        usage.warnings.append(API_PREFIX_HINT)
     if lacks_kv_prefix(target):
         usage.warnings.append('The mount is KV version 2: its API paths have "data/" or "metadata/" after the mount.')
     if target.declaration is not None and not target.declaration.needs_policy:
@@ -77,7 +60,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
     by_usage_key = await _index_callers(usage, callers or {})
     holders: list[dict[str, Any]] = []
     totals = {"holders": 0, "hidden_holders": 0, "callers": len(callers or ())}
-    async for holder in _iter_holders(engine, request, granting):
+    async for holder in iter_holders(engine, request, granting):
         is_visible = usage.paths.is_visible(holder.path)
         totals["holders" if is_visible else "hidden_holders"] += 1
         if is_visible and len(holders) < limit:
@@ -186,63 +169,6 @@ async def _index_callers(usage: UsageQuery, callers: Mapping[Owner, Total]) -> d
         for usage_key in usage_keys:
             _add_total(totals, usage_key, total)
     return totals
-
-
-# --- holders
-
-
-async def _iter_holders(
-    engine: "SystemEngine", request: Request, granting: Mapping[str, Access]
-) -> AsyncIterator[_Holder]:
-    """Yield the roles, users, groups and entities that name a granting policy themselves."""
-    if not granting:
-        return
-    async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
-        names = _list_role_policies(values, granting)
-        if not granting.keys().isdisjoint(names):
-            is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
-            yield _Holder("auth", path, names, None if is_group else (mount.path, name.lower()))
-    identity = engine.parts.identity
-    async for record in _iter_identity_records(engine, keys.GROUP):
-        group = decode_group(record)
-        if not granting.keys().isdisjoint(group.policies or ()):
-            ancestors = map(identity.get_group, groups.list_ancestors(identity.view, [group.id]))
-            names = _list_group_policies([group, *ancestors])
-            yield _Holder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
-    async for record in _iter_identity_records(engine, keys.ENTITY):
-        entity = decode_entity(record)
-        if not granting.keys().isdisjoint(entity.policies) and not entity.disabled:
-            names = identity.get_policies(entity.id)
-            yield _Holder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
-
-
-def _list_role_policies(values: Mapping[str, Any], granting: Mapping[str, Access]) -> tuple[str, ...]:
-    """Return the policies of a role's tokens. With a token role, the creator may choose just the granting ones."""
-    names = [
-        name.strip().lower()
-        for value in (values.get(field) or () for field in _POLICY_FIELDS)
-        for name in (value.split(",") if isinstance(value, str) else value)
-    ]
-    allowed, denied = (
-        [*(values.get(field) or ()), *(values.get(field + "_glob") or ())]
-        for field in ("allowed_policies", "disallowed_policies")
-    )
-    names += [name for name in granting if matches_any(name, allowed) and not matches_any(name, denied)]
-    if "token_policies" in values and not values.get("token_no_default_policy"):
-        names.append(DEFAULT)
-    return tuple(names)
-
-
-def _list_group_policies(members: Iterable[Group | None]) -> tuple[str, ...]:
-    return tuple(name for group in members if group is not None for name in group.policies or ())
-
-
-async def _iter_identity_records(engine: "SystemEngine", folder: str) -> AsyncIterator[bytes]:
-    """Yield the records of a folder. This bypasses the cache, from which a scan would evict the entities in use."""
-    view = engine.parts.identity.view.within(folder)
-    async for ids in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
-        for record in filter(None, map(view.get, ids)):
-            yield record
 
 
 PATHS: Final = (

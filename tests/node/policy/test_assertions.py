@@ -72,23 +72,46 @@ def test_mistakes_are_errors_and_never_passing_tests(text, message):
 
 
 def test_two_policies_with_one_name_are_rejected():
-    with pytest.raises(TestsInvalid, match="exists already"):
+    with pytest.raises(TestsInvalid, match=r"b/App.json: .* exists already, in a/app.hcl"):
         run_policy_tests({"a/app.hcl": APP, "b/App.json": "{}", "t.hcl": PASSING}, 0)
 
 
-def test_the_command_reads_directories_and_files_as_editors_save_them(tmp_path):
-    def run_command(*words):
-        out = io.StringIO()
-        return run(["policy", "test", *map(str, words)], {}, Streams(io.BytesIO(), out, out)), out.getvalue()
+@pytest.mark.parametrize("quoted", ["'secret/data/app/my db'", '\\"secret/data/app/my db\\"', "secret/data/app/o'x'"])
+def test_a_path_with_spaces_can_be_quoted(quoted):
+    text = f'test "t" {{ policies = ["app"] allow = ["read {quoted}"] }}'
+    assert run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)["failures"] == []
 
+
+def run_command(*words):
+    out = io.StringIO()
+    return run(["policy", "test", *map(str, words)], {}, Streams(io.BytesIO(), out, out)), out.getvalue()
+
+
+@pytest.mark.parametrize("prefix", ["/v1/", "v1/", "https://vault.test:8200/v1/"])
+def test_a_path_from_a_url_causes_a_warning_unless_a_mount_is_named_v1(tmp_path, prefix):
+    (tmp_path / "app.hcl").write_text(APP)
+    (tmp_path / "t.hcl").write_text(FAILING.replace("write ", f"read {prefix}"))
+    assert 't.hcl:2: test "no writes"' in run_command(tmp_path)[1].partition("has a path with /v1/")[0]
+    (tmp_path / "app.hcl").write_text('path "v1/other" { capabilities = ["read"] }')
+    assert "WARNING" not in run_command(tmp_path)[1]
+
+
+def test_an_unrelated_json_file_is_named_in_a_readable_error(tmp_path):
+    (tmp_path / "package.json").write_text('{"name": "x", "version": "1.0.0", "scripts": {"test": "x"}}')
+    code, text = run_command(tmp_path)
+    print(text)
+    assert (code, "package.json is neither a policy nor a test" in text, "\\" in text) == (1, True, False)
+
+
+def test_the_command_reads_directories_and_files_as_editors_save_them(tmp_path):
     (tmp_path / "tests").mkdir()
     (tmp_path / "app.hcl").write_bytes(b"\xef\xbb\xbf" + APP.replace("\n", "\r\n").encode())
     (tmp_path / "tests" / "app.hcl").write_text(PASSING)
-    assert run_command(tmp_path) == (0, "1 tests, 8 assertions, 0 failed.\n")
-    (tmp_path / "more.hcl").write_text(FAILING)
+    assert run_command(tmp_path) == (0, "2 files, 1 test, 8 assertions, 0 failed.\n")
+    (tmp_path / "More_Test.HCL").write_text(FAILING)
     code, text = run_command(tmp_path)
     assert code == 1
-    assert 'more.hcl:2: test "no writes": expected to deny "write secret/data/app/db". Allowed by policy' in text
+    assert 'More_Test.HCL:2: test "no writes": expected to deny "write secret/data/app/db". Allowed by policy' in text
     assert len(json.loads(run_command("-format=json", tmp_path)[1])["failures"]) == 1
     assert run_command(tmp_path / "absent.hcl")[0] == 1
 

@@ -138,3 +138,9 @@ async def test_hints_name_the_usual_kv_mistakes(node):
 )
 async def test_invalid_requests_are_rejected(node, body):
     assert isinstance(await node.refusal("update", "sys/explain", **body), BadRequest)
+
+
+async def test_a_path_with_the_api_prefix_gets_a_hint_and_no_suggested_rule(node):
+    data = (await node.ask("update", "sys/explain", await node.token("none"), path="/v1/secret/data/db")).data
+    assert (data["suggested_rule"], 'starts with "v1/"' in data["hints"][0]) == ("", True)
+    assert 'starts with "v1/"' in repr((await node.ask("update", "sys/who", path="/v1/secret/data/db")).warnings)

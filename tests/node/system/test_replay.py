@@ -200,3 +200,27 @@ async def test_denials_are_explained_by_caller_under_the_current_policies(node):
     )
     await node.policy("app", READ_TEAM + first["suggested_rule"])
     assert (await node.ask("read", "sys/usage/denials", limit=1)).data["denials"][0]["allowed"]
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "is_held"),
+    [
+        ("auth/token/roles/any", {"allowed_policies_glob": ["*"]}, False),
+        ("auth/token/roles/web", {"allowed_policies": ["app"]}, True),
+        ("identity/group", {"policies": ["app"]}, True),
+        ("auth/token/create", {"policies": ["app"]}, True),
+        ("auth/token/create", {"policies": ["application"]}, False),
+    ],
+)
+async def test_try_reports_a_policy_that_does_not_exist_and_whether_it_is_held(node, path, fields, is_held):
+    await node.ask("update", path, **fields)
+    assert (await try_policy(node, READ_TEAM))["unknown_policies"] == [{"name": "app", "is_held": is_held}]
+    await node.policy("app", READ_TEAM)
+    assert (await try_policy(node, ""))["unknown_policies"] == []
+
+
+async def test_a_report_does_not_name_a_secret_that_the_caller_may_read_but_not_list(node):
+    await send(node, "read", "secret/data/links/3f9a", await log_in(node, "web", "app"))
+    for rules, is_named in ((rule("secret/data/*", "read"), False), (rule("secret/metadata/*", "list"), True)):
+        data = (await node.ask("read", "sys/usage/denials", await create_operator(node, rules))).data
+        assert ("3f9a" in repr(data), data["totals"]["hidden"]) == (is_named, int(not is_named))

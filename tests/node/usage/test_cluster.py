@@ -146,7 +146,7 @@ def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
         (("policy", "who", "read", PATHS[0]), 0, "auth/token/roles/web"),
         (("policy", "explain", "-since=1h"), 0, f"auth/token/ role web: update {PATHS[-1]}"),
         (("policy", "try", "app", proposal), 3, f"read {PATHS[0]}"),
-        (("policy", "try", "-delete", "unused"), 0, "0 denied from now on"),
+        (("policy", "try", "-new", "unused", proposal), 0, "0 denied from now on"),
         (("policy", "try", f"-audit={audit}", "app", proposal), 3, f"read {PATHS[0]}"),
     ]:
         code, out, err = strongroom(*words)
@@ -154,6 +154,10 @@ def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
         assert json.loads(strongroom(*words, "-format=json")[1])
         code, _, err = strongroom(*words, caller=token)
         assert (code, "permission denied" in err) == (2, True)
+    for words in (("apb", proposal), ("-delete", "apb"), (f"-audit={audit}", "apb", proposal)):
+        code, _, err = strongroom("policy", "try", *words)
+        assert (code, 'does not exist, and nothing holds it. Did you mean "app"?' in err) == (3, True), err
+    assert strongroom("usage", "callers")[2].startswith("Note: Counting began")
     for words, message in [
         (("policy", "try", "app"), "Give either"),
         (("policy", "try", "-delete", f"-audit={proposal}", "app"), "no authenticated request"),

@@ -10,6 +10,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
@@ -51,10 +52,10 @@ def _explain_denials(context: Context) -> int:
     if context.format != "table":
         return print_value(context, data)
     line, totals = context.streams.print_line, data["totals"]
-    line(f"{totals['requests']:,} requests were denied{format_period(data)}.")
+    line(f"{format_count(totals['requests'], 'request was', 'requests were')} denied{format_period(data)}.")
     for denial in data["denials"]:
         request = f"{denial['operation']} {denial['path']}"
-        times = f"{denial['requests']:,} times, last at {format_time(denial['last_time'])}"
+        times = f"{format_count(denial['requests'], 'time')}, last at {format_time(denial['last_time'])}"
         line("\n" + escape_controls(f"{format_owner_name(denial['caller'])}: {request} ({times})"))
         line(escape_controls(f"    {'Not denied by the current policies. ' * denial['allowed']}{denial['summary']}"))
         if denial["suggested_rule"]:

@@ -11,6 +11,7 @@ from strongroom_node.cli.commands.policy_explain import read_text
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 
@@ -23,7 +24,10 @@ def _run_tests(context: Context) -> int:
     try:
         report = assertions.run_policy_tests(files, time.time())
     except assertions.TestsInvalid as error:
-        raise CommandFailed(escape_controls(f"Error: {error}"), FAILED) from error
+        lines = f"Error: {error}".rstrip().replace("\t", "  ").split("\n")
+        raise CommandFailed("\n".join(map(escape_controls, lines)), FAILED) from error
+    for warning in report.get("warnings", ()):
+        context.streams.print_stderr(escape_controls(f"WARNING! {warning}"))
     if context.format != "table":
         print_value(context, report)
     else:
@@ -31,7 +35,8 @@ def _run_tests(context: Context) -> int:
             place = f'{failure["file"]}:{failure["line"]}: test "{failure["test"]}"'
             expectation = f'expected to {failure["expected"]} "{failure["request"]}"'
             context.streams.print_line(escape_controls(f"FAIL {place}: {expectation}. {failure['summary']}"))
-        counts = f"{report['tests']:,} tests, {report['assertions']:,} assertions"
+        numbers = {"file": len(files), "test": report["tests"], "assertion": report["assertions"]}
+        counts = ", ".join(format_count(number, noun) for noun, number in numbers.items())
         context.streams.print_line(f"{counts}, {len(report['failures']):,} failed.")
     return FAILED if report["failures"] else OK
 
@@ -44,7 +49,7 @@ def _list_files(path: str) -> Iterator[str]:
     for folder, subfolders, names in os.walk(path, onerror=_raise_unreadable):
         subfolders[:] = sorted(name for name in subfolders if not name.startswith("."))
         for name in sorted(names):
-            if name.endswith((".hcl", ".json")) and not name.startswith("."):
+            if name.lower().endswith((".hcl", ".json")) and not name.startswith("."):
                 yield os.path.normpath(os.path.join(folder, name))  # noqa: PTH118 -- as above
 
 

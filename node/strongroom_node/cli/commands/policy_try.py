@@ -1,14 +1,16 @@
 """`policy try`."""
 
 from collections import Counter
+from contextlib import suppress
 from typing import Any, Final
 
 from strongroom_node.cli.audit_requests import read_audited_requests
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.policy_explain import DENIED, read_text
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK, UsageFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
@@ -20,6 +22,7 @@ from strongroom_node.cli.formats.usage_reports import (
     read_period,
     report_omitted,
 )
+from strongroom_node.cli.lookup import find_similar_names
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
@@ -34,6 +37,8 @@ def _try_policy(context: Context) -> int:
     flags, (name, *files) = context.flags, context.arguments
     if bool(files) == flags.get_bool("delete"):
         raise UsageFailed("Give either the file with the new policy, or -delete")
+    if flags.get_bool("new") and flags.get_bool("delete"):
+        raise UsageFailed("-new cannot be combined with -delete")
     if flags.is_provided("audit") and flags.is_provided("since"):
         raise UsageFailed("-audit evaluates whole files, and cannot be combined with -since")
     text = read_text(context, files[0]) if files else ""
@@ -48,7 +53,21 @@ def _try_policy(context: Context) -> int:
         print_value(context, data)
     else:
         _print_changes(context, name, data)
+    if data.get("unknown_policies") and not flags.get_bool("new"):
+        is_held = bool(data["totals"]["requests"] or data["unknown_policies"][0]["is_held"])
+        context.streams.print_stderr(escape_controls(_describe_unknown_policy(context, name, is_held=is_held)))
+        if not is_held:
+            return DENIED
     return DENIED if any(data["totals"][total] for total in ("denied", "unknown", "hidden")) else OK
+
+
+def _describe_unknown_policy(context: Context, name: str, *, is_held: bool) -> str:
+    """Say that a policy does not exist, and suggest the nearest name if the token may list the policies."""
+    text = f'The policy "{name}" does not exist{"" if is_held else ", and nothing holds it"}.'
+    with suppress(CommandFailed):
+        names = context.call(_DOING, "GET", "sys/policies/acl", query={"list": "true"}).data()["keys"]
+        text += "".join(f' Did you mean "{one}"?' for one in find_similar_names(name.lower(), names)[:1])
+    return text if context.flags.get_bool("delete") else f"{text} If it is new, add -new."
 
 
 def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, Any]:
@@ -58,19 +77,24 @@ def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, 
     changes: list[dict[str, Any]] = []
     with ProgressLine(context.streams.stderr) as progress:
         for offset in range(0, len(requests), BATCH_REQUESTS):
-            progress.show_bar("Evaluating", offset / len(requests))
+            progress.show_count("Evaluating", offset, "requests", len(requests))
             fields = {**proposal, "requests": requests[offset : offset + BATCH_REQUESTS], "limit": BATCH_REQUESTS}
-            data = fetch_report(context, _DOING, "PUT", "sys/policies/try", fields)
+            data = context.call(_DOING, "PUT", "sys/policies/try", fields).data()
             totals.update(data["totals"])
             changes += data["changes"]
     del totals["callers"]
     changes.sort(key=lambda change: (list(_EFFECTS).index(change["effect"]), -change["requests"]))
-    return {"from": start, "totals": dict(totals), "changes": changes[: context.flags.get_int("limit")]}
+    report = {"from": start, "totals": dict(totals), "changes": changes[: context.flags.get_int("limit")]}
+    return report | {"unknown_policies": data.get("unknown_policies", [])}
 
 
 def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
     line, totals = context.streams.print_line, data["totals"]
-    line(escape_controls(f'Callers with "{name}" sent {totals["requests"]:,} requests{format_period(data)}.'))
+    line(
+        escape_controls(
+            f'Callers with "{name}" sent {format_count(totals["requests"], "request")}{format_period(data)}.'
+        )
+    )
     line(", ".join(f"{totals[effect]:,} {text}" for effect, text in _EFFECTS.items()) + ".")
     if data["changes"]:
         line()
@@ -94,8 +118,8 @@ TRY: Final = Command(
     "[options] NAME [PATH]",
     """Shows which recent requests would be denied or allowed if a policy had the rules in a
 file, or in standard input with "-". It changes nothing. The exit code is 3 if a request
-would be denied, or could not be decided or evaluated. Needs sudo on sys/policies/try,
-and update on the policy.
+would be denied, or could not be decided or evaluated, or if the policy does not exist
+and nothing holds it. Needs sudo on sys/policies/try, and update on the policy.
 
     $ vault policy try app app.hcl
     $ vault policy try -delete -audit=audit.log legacy""",
@@ -105,6 +129,7 @@ and update on the policy.
         Flag("audit", "Evaluate this JSON audit log, plain or gzipped, instead. Can be repeated.", kind="strings"),
         Flag("delete", "Try deleting the policy.", kind="bool"),
         LIMIT,
+        Flag("new", "Accept that the policy does not exist yet.", kind="bool"),
         declare_since("720h"),
     ),
     arguments_min=1,

@@ -6,6 +6,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
@@ -38,9 +39,11 @@ def _find_holders(context: Context) -> int:
         rows = [[format_owner_name(one), *_format_use(one)] for one in data["callers"]]
         _print_table(context, ("Caller", "Requests", "Last"), rows)
     if data["has_usage"]:
-        streams.print_line(f"{totals['callers']:,} callers sent this request{format_period(data)}.")
+        streams.print_line(f"{format_count(totals['callers'], 'caller')} sent this request{format_period(data)}.")
     if totals["hidden_holders"]:
-        streams.print_stderr(f"{totals['hidden_holders']:,} holders are not listed: this token may not see them.")
+        streams.print_stderr(
+            f"Not listed: {format_count(totals['hidden_holders'], 'holder')} that this token may not see."
+        )
     if totals["holders"] > len(data["holders"]) or totals["callers"] > len(data["callers"]):
         streams.print_stderr("Not all holders and callers are listed. Raise -limit to see more.")
     return OK

@@ -3,10 +3,13 @@
 from typing import Any, Final
 
 from strongroom_client.durations import SECOND
+from strongroom_client.response import Response
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.output import print_response_warnings
+from strongroom_node.cli.output import print_warnings
+from strongroom_node.cli.progress import ProgressLine
 
 LIMIT: Final = Flag("limit", "Maximum number of rows, up to 1000.", kind="uint", default="100")
 
@@ -23,12 +26,23 @@ def read_period(context: Context) -> dict[str, Any]:
 
 def fetch_report(context: Context, doing: str, method: str, path: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Request a report, print its warnings to standard error, and return its data."""
-    if method == "GET":
-        response = context.call(doing, method, path, query={name: str(value) for name, value in fields.items()})
-    else:
-        response = context.call(doing, method, path, fields)
-    print_response_warnings(context, response)
+    with ProgressLine(context.streams.stderr) as progress:
+        progress.show_wait("The server is preparing the report")
+        if method == "GET":
+            response = context.call(doing, method, path, query={name: str(value) for name, value in fields.items()})
+        else:
+            response = context.call(doing, method, path, fields)
+    print_report_warnings(context, response)
     return response.data()
+
+
+def print_report_warnings(context: Context, response: Response) -> None:
+    """Print a report's warnings. The start of the counters is only a note, because it appears for up to 30 days."""
+    warnings: list[str] = response.json().get("warnings") or []
+    notes = [warning for warning in warnings if warning.startswith("Counting began")]
+    for note in notes:
+        context.streams.print_stderr(escape_controls(f"Note: {note}"))
+    print_warnings(context, [warning for warning in warnings if warning not in notes])
 
 
 def format_owner_name(owner: dict[str, Any]) -> str:
@@ -50,6 +64,10 @@ def format_period(data: dict[str, Any]) -> str:
 def report_omitted(context: Context, hidden: int, unlisted: int) -> None:
     """Tell how many requests are not listed. `unlisted` includes the hidden ones."""
     if hidden:
-        context.streams.print_stderr(f"{hidden:,} requests were not evaluated: this token may not see their paths.")
+        context.streams.print_stderr(
+            f"Not evaluated: {format_count(hidden, 'request')} to paths that this token may not see."
+        )
     if unlisted > hidden:
-        context.streams.print_stderr(f"{unlisted - hidden:,} more requests are not listed. Raise -limit to see them.")
+        context.streams.print_stderr(
+            f"Not listed: {format_count(unlisted - hidden, 'more request')}. Raise -limit to see more."
+        )

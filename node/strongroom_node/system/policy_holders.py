@@ -1,0 +1,110 @@
+"""Find the roles, users, groups, entities and tokens that hold a policy."""
+
+from collections.abc import AsyncGenerator, Collection, Iterable, Mapping
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
+from strongroom_node.identity import groups, keys
+from strongroom_node.identity.records import Group, decode_entity, decode_group
+from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.request import Request
+from strongroom_node.system.settings import iter_auth_settings
+from strongroom_node.tokens.policies import DEFAULT
+from strongroom_node.tokens.record import decode_entry
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+TOKEN_SCAN_SECONDS_MAX: Final = 10.0
+"""Well below the timeouts of clients. After it, a policy counts as not held."""
+
+_POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_policies", "value")
+"""The fields in which the roles, users and mappings of auth methods name policies."""
+
+_ROLE_FIELDS: Final = frozenset(
+    {*_POLICY_FIELDS, "token_no_default_policy"}
+    | {f"{kind}_policies{suffix}" for kind in ("allowed", "disallowed") for suffix in ("", "_glob")}
+)
+
+_GROUP_MAPPINGS: Final = ("groups/", "map/teams/")
+"""Paths that map an external group to policies. A token does not record its groups, so their use is unknown."""
+
+
+class Holder(NamedTuple):
+    """A role, user, group or entity. `path` is its API path, and `usage_key` identifies its callers if known."""
+
+    kind: str
+    path: str
+    policy_names: tuple[str, ...]
+    usage_key: tuple[str, str] | None
+    entity_id: str = ""
+
+
+async def is_policy_held(engine: "SystemEngine", request: Request, name: str) -> bool:
+    """Return whether a role, user, group, entity or service token names a policy. A glob matches misspellings too."""
+    async with aclosing(iter_holders(engine, request, (name,), with_globs=False)) as holders:
+        if await anext(holders, None) is not None:
+            return True
+    deadline = engine.parts.now() + TOKEN_SCAN_SECONDS_MAX
+    async with aclosing(_iter_records(engine.parts.tokens.view.within("id/"))) as records:
+        async for record in records:
+            if name.encode() in record and name in (entry := decode_entry(record)).policies and not entry.revoked:
+                return True
+            if engine.parts.now() >= deadline:
+                break
+    return False
+
+
+async def iter_holders(
+    engine: "SystemEngine", request: Request, granting: Collection[str], *, with_globs: bool = True
+) -> AsyncGenerator[Holder, None]:
+    """Yield the roles, users, groups and entities that name a granting policy themselves."""
+    if not (wanted := frozenset(granting)):
+        return
+    async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
+        names = _list_role_policies(values, granting, with_globs=with_globs)
+        if not wanted.isdisjoint(names):
+            is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
+            yield Holder("auth", path, names, None if is_group else (mount.path, name.lower()))
+    identity = engine.parts.identity
+    async for record in _iter_records(identity.view.within(keys.GROUP)):
+        group = decode_group(record)
+        if not wanted.isdisjoint(group.policies or ()):
+            ancestors = map(identity.get_group, groups.list_ancestors(identity.view, [group.id]))
+            names = _list_group_policies([group, *ancestors])
+            yield Holder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
+    async for record in _iter_records(identity.view.within(keys.ENTITY)):
+        entity = decode_entity(record)
+        if not wanted.isdisjoint(entity.policies) and not entity.disabled:
+            names = identity.get_policies(entity.id)
+            yield Holder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
+
+
+def _list_role_policies(values: Mapping[str, Any], granting: Collection[str], *, with_globs: bool) -> tuple[str, ...]:
+    """Return the policies of a role's tokens. With a token role, the creator may choose just the granting ones."""
+    names = [
+        name.strip().lower()
+        for value in (values.get(field) or () for field in _POLICY_FIELDS)
+        for name in (value.split(",") if isinstance(value, str) else value)
+    ]
+    allowed, denied = (
+        [*(values.get(field) or ()), *((with_globs and values.get(field + "_glob")) or ())]
+        for field in ("allowed_policies", "disallowed_policies")
+    )
+    names += [name for name in granting if matches_any(name, allowed) and not matches_any(name, denied)]
+    if "token_policies" in values and not values.get("token_no_default_policy"):
+        names.append(DEFAULT)
+    return tuple(names)
+
+
+def _list_group_policies(members: Iterable[Group | None]) -> tuple[str, ...]:
+    return tuple(name for group in members if group is not None for name in group.policies or ())
+
+
+async def _iter_records(view: StorageView) -> AsyncGenerator[bytes, None]:
+    """Yield the records of a view. This bypasses the cache, from which a scan would evict the records in use."""
+    async for ids in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
+        for record in filter(None, map(view.get, ids)):
+            yield record
