@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
-from strongroom_node.audit.search import SearchQuery, SearchResult, get_searchable_file_path, search_device
+from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_searchable_file_path, search_device
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.ha.gateway import KIND
@@ -22,6 +22,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.audit_filter import AuditFilter
+from strongroom_node.system.usage_query import iter_in_slices
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ async def find_entries(engine: "SystemEngine", request: Request) -> Response:
 
     node_ids = sorted(positions)
     results = dict(zip(node_ids, await asyncio.gather(*map(search_node, node_ids)), strict=True))
-    data = await _merge_results(results, audit_filter)
+    data = await _merge_results(engine, results, audit_filter)
     warnings = [
         f'{pattern} was not searched, because the token has "deny" on it.' for pattern in audit_filter.denied_patterns
     ]
@@ -91,13 +92,19 @@ async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
     return SearchResult(error="the node is unreachable, sealed or of an older version")
 
 
-async def _merge_results(results: dict[str, SearchResult], audit_filter: AuditFilter) -> dict[str, Any]:
+async def _merge_results(
+    engine: "SystemEngine", results: dict[str, SearchResult], audit_filter: AuditFilter
+) -> dict[str, Any]:
     """Merge the nodes' entries. Nodes that share a file return the same entries, which are reported once."""
     sources = {access: node_id for node_id, result in reversed(results.items()) for access in result.accesses}
     ordered = sorted(await audit_filter.select_accesses(list(sources)), key=lambda access: access.time, reverse=True)
     positions = {node_id: result.position for node_id, result in results.items() if result.position}
+    entries = [
+        {**msgspec.structs.asdict(access), "caller": _name_caller(engine, access), "node_id": sources[access]}
+        async for access in iter_in_slices(engine, ordered)
+    ]
     return {
-        "entries": [{**msgspec.structs.asdict(access), "node_id": sources[access]} for access in ordered],
+        "entries": entries,
         "hidden": audit_filter.hidden_count,
         "nodes": [
             {"node_id": node_id, "searched_from": result.searched_from or None, "error": result.error}
@@ -105,6 +112,22 @@ async def _merge_results(results: dict[str, SearchResult], audit_filter: AuditFi
         ],
         "next": base64.urlsafe_b64encode(msgspec.msgpack.encode(positions)).decode() if positions else "",
     }
+
+
+def _name_caller(engine: "SystemEngine", access: Access) -> str:
+    """Name a caller as `sys/leases/owners` does. A display name starts with its auth mount, with dashes for slashes."""
+    descendants, name = engine.parts.descendants, access.display_name
+    mount_paths = [*engine.parts.mounts.all()]
+    if access.namespace:
+        with suppress(NotFound), descendants.keep_open(descendants.locate(access.path)[0]) as parts:
+            mount_paths += parts.mounts.all()
+    prefixes = {path: path.removeprefix("auth/").replace("/", "-") for path in mount_paths if path.startswith("auth/")}
+    mount = max((path for path, prefix in prefixes.items() if f"{name}-".startswith(prefix)), key=len, default="")
+    if access.role:
+        return f"{mount or name} role {access.role}"
+    if mount == "auth/token/":
+        return f"{mount} {name} [{', '.join(sorted(access.policies))}]"
+    return f"{mount} {name[len(prefixes[mount]) :]}".strip() if mount else name
 
 
 def _decode_cursor(cursor: str) -> _Positions:

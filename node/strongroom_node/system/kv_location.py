@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from strongroom_node.core.components import Components
-from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount, list_secret_names
+from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_kv_mount, is_versioned_mount, list_secret_names
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.policy import capability
@@ -55,6 +55,14 @@ class KVLocation:
         while names := list_secret_names(view, self.name, after, _PAGE_NAMES):
             yield from names
             after = names[-1]
+
+    def describe_absence(self) -> str:
+        """Say that no secret is here, and name the likely mistakes in the path."""
+        hints = [] if self.is_folder else ["the path of a folder ends with a slash"]
+        prefix, slash, name = self.name.partition("/")
+        if slash and prefix in VERSIONED_PREFIXES:
+            hints.append(f'write the path without "{prefix}/": {self.engine.mount.path}{name}')
+        return "; ".join([f"there is no secret at {self.path}", *hints])
 
     def require_storable(self, name: str) -> None:
         """Raise BadRequest if a name is too long for a secret of this mount."""

@@ -198,8 +198,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     after = decrypt_cursor(key, binding, cursor).name if (cursor := request.get("after", "")) else ""
     await engine.scans.run_steps(move.scan(after))
     if not after and not move.size.secrets + move.copied_count:
-        hint = "" if source.is_folder else "; the path of a folder ends with a slash"
-        raise NotFound(f"there is no secret at {source.path}{hint}")
+        raise NotFound(source.describe_absence())
     is_partial = len(move.items) < move.size.secrets
     if is_partial and not move.is_batched:
         raise BadRequest(

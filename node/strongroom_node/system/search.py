@@ -105,7 +105,8 @@ class _Search:
         self, mount: Mount, view: StorageView, secret_filter: SecretFilter, names: list[str]
     ) -> Iterator[None]:
         """Collect the matches among `names`, one name per step. Stop at the first match that exceeds the limit."""
-        last_visible, words = "", self._query.words
+        last_visible, words = "", [word for word in self._query.words if "*" not in word]
+        patterns = [word.split("*") for word in self._query.words if "*" in word]
         try:
             for name in names:
                 yield
@@ -113,7 +114,8 @@ class _Search:
                 if visibility is Visibility.HIDDEN:
                     continue
                 folded = (mount.path + name).casefold()
-                if all(map(folded.__contains__, words)) and (result := self._describe(mount, view, name, visibility)):
+                is_match = all(map(folded.__contains__, words)) and _matches_patterns(folded, patterns)
+                if is_match and (result := self._describe(mount, view, name, visibility)):
                     if len(self.results) == self._limit:
                         self._is_full = True
                         return
@@ -122,6 +124,18 @@ class _Search:
         finally:
             if last_visible:
                 self._last_visible = Position(mount.path, last_visible)
+
+
+def _matches_patterns(path: str, patterns: list[list[str]]) -> bool:
+    """Return whether a path contains the pieces of each pattern in their order. This never backtracks."""
+    for pieces in patterns:
+        end = 0
+        for piece in pieces:
+            start = path.find(piece, end)
+            if start < 0:
+                return False
+            end = start + len(piece)
+    return True
 
 
 def _describe_match(
@@ -184,7 +198,10 @@ PATHS: Final = (
     Path(
         "search",
         fields={
-            "text": Text("Words that the secret's path must all contain, in any case.", max_length=TEXT_CHARACTERS_MAX),
+            "text": Text(
+                "Words that the secret's path must all contain, in any case. * matches any text.",
+                max_length=TEXT_CHARACTERS_MAX,
+            ),
             "path": Text("Search only this mount or folder, such as secret/team/.", max_length=1024),
             "where": KeyValue("Custom metadata that the secret must have.", max_items=WHERE_ITEMS_MAX),
             "limit": Int(f"Maximum number of results, up to {RESULTS_MAX}.", default=RESULTS_DEFAULT),

@@ -122,8 +122,7 @@ class FolderUndo:
         await self._scans.run_steps(self._scan())
         warnings = self._list_warnings()
         if not self._secret_count and self._start is None:
-            hint = "" if location.is_folder else "; the path of a folder ends with a slash"
-            raise NotFound("; ".join([f"there is no secret at {location.path}{hint}", *warnings]))
+            raise NotFound("; ".join([location.describe_absence(), "undo does not reverse a move", *warnings]))
         if not request.get("dry_run"):
             if not request.get("partial"):
                 self._require_no_problems()

@@ -78,6 +78,23 @@ async def test_a_deny_that_the_caller_has_through_a_group_of_a_namespace_applies
     assert list_paths(await find(node, "a/secret/*", auth.client_token)) == ["a/secret/data/db"]
 
 
+async def test_callers_have_the_names_of_their_lease_owners(tmp_path):
+    async with run_audited_node(tmp_path) as node:
+        await node.ask("update", "sys/auth/ci/up", type="userpass")
+        await node.ask("update", "auth/ci/up/users/ann-b", password="pw")
+        await node.ask("update", "sys/auth/approle", type="approle")
+        await node.ask(
+            "update", "auth/approle/role/web", role_id="id", bind_secret_id=False, token_bound_cidrs="127.0.0.1"
+        )
+        logins = (("auth/ci/up/login/ann-b", {"password": "pw"}), ("auth/approle/login", {"role_id": "id"}))
+        tokens = [(await node.ask("update", path, "", **fields)).auth.client_token for path, fields in logins]
+        for token in (*tokens, await node.token("app", display_name="job"), "root"):
+            await node.refusal("read", "secret/data/db", token)
+        await wait_for_entries(node, tmp_path)
+        owners = (await node.ask("list", "sys/leases/owners")).data["key_info"].values()
+        assert {one["caller"] for one in (await find(node, "secret/db"))["entries"]} == {one["name"] for one in owners}
+
+
 async def test_a_denied_prefix_of_a_secret_is_named_in_a_warning(node):
     token = await create_token(node, AUDITOR | {"secret/destroy/*": "deny"})
     response = await node.ask("update", "sys/audit-find", token, path="secret/db")

@@ -133,7 +133,7 @@ def test_a_batched_copy_shows_its_progress_on_a_terminal(cluster, strongroom):
         assert strongroom("kv", "move", "-yes", f"secret/b/{number}/", f"secret/b/{number + 1}/move/")[0] == 0
     command = ("kv", "copy", "-batched", "-yes", "secret/b/9/", "secret/b/10/")
     code, text = strongroom(*command, stderr_type=Terminal)
-    assert (code, "Copied 512 secrets with 512 versions" in text, "Copying: " in text) == (0, True, True)
+    assert (code, "Copied 512 secrets with 512 versions" in text, "0 of 512 secrets" in text) == (0, True, True)
     assert "Copied earlier: 512 secrets." in strongroom(*command)[1]
 
 
@@ -158,7 +158,20 @@ def test_an_undo_lists_its_problems_and_needs_partial_or_a_snapshot(cluster, str
     )
     assert (code, [change["path"] for change in json.loads(text)["changes"]]) == (0, ["secret/u/destroyed"])
     assert cluster.root(cluster.leader(), "GET", "secret/data/u/destroyed").data["data"] == {"password": MARKED}
-    assert strongroom("kv", "undo", to, "secret/u/changed", token=token) == (0, "Nothing to change.\n")
+    code, text = strongroom("kv", "undo", to, "secret/u/changed", token=token)
+    assert (code, text.startswith("Nothing to change.\nUndo does not reverse a move.")) == (0, True)
+
+
+def test_the_mount_flag_applies_to_each_path(cluster, strongroom):
+    to = f"-to={datetime.now(UTC).isoformat()}"
+    put(cluster, "flag/a/db")
+    assert (
+        "from secret/flag/a/ to secret/flag/b/"
+        in strongroom("kv", "move", "-mount=secret", "-yes", "flag/a/", "flag/b")[1]
+    )
+    assert strongroom("kv", "copy", "-mount=secret/", "-yes", "flag/b/db", "flag/c/")[0] == 0
+    assert "secret/flag/c/db" in strongroom("kv", "find", "-mount=secret", "-path=flag", "c/*b")[1]
+    assert "Changed 2 secrets" in strongroom("kv", "undo", "-mount=secret", to, "-yes", "flag/")[1]
 
 
 @pytest.mark.parametrize(
@@ -170,6 +183,9 @@ def test_an_undo_lists_its_problems_and_needs_partial_or_a_snapshot(cluster, str
         ("kv undo -from=/none.snap secret/", 2, "no such file"),
         (f"kv undo -from={os.devnull} secret/", 2, "no snapshot provided"),
         ("kv copy secret/none secret/other", 2, "there is no secret at secret/none"),
+        ("kv move secret/data/dev/ secret/prod/", 2, 'write the path without "data/": secret/dev/'),
+        ("kv undo -to=1s secret/metadata/dev/", 2, 'write the path without "metadata/": secret/dev/'),
+        ("kv find -path=secret/data/dev", 2, "Write -path without data/"),
         ("secrets restore -yes", 1, "Give the PATH"),
         ("secrets restore none", 2, "the trash has no mount from none/"),
     ],

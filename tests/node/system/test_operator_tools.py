@@ -5,6 +5,7 @@ import json
 
 import pytest
 from support.cluster import SHAMIR, running_cluster
+from support.kv_tools import build_policy
 from support.working import only_workers, workers
 
 from strongroom_node.cli.main import run
@@ -97,6 +98,12 @@ def test_revoke_owner_prints_its_plan_and_acts_only_with_yes(cluster, strongroom
     code, text = strongroom("lease", "revoke-owner", owner["id"])
     assert (code, "3 tokens" in text) == (2, True)
     assert strongroom("kv", "find", "api", token=tokens[0])[0] == 0
+    rules = build_policy({"sys/*": "update list sudo", "sys/leases/lookup/*": "deny"})
+    cluster.root(cluster.leader(), "POST", "sys/policies/acl/denied", {"policy": rules})
+    denied = cluster.root(cluster.leader(), "POST", "auth/token/create", {"policies": ["denied"]}).body["auth"]
+    code, text = strongroom("lease", "revoke-owner", "-yes", owner["id"], token=denied["client_token"])
+    assert (code, "Skipped 3 leases" in text, "Success" in text) == (2, True, False)
+    assert strongroom("lease", "owners", token=denied["client_token"])[1].startswith("There are no leases that")
     assert strongroom("lease", "revoke-owner", "-yes", owner["id"])[0] == 0
     assert "invalid token" in strongroom("kv", "find", "api", token=tokens[0])[1]
     assert "leaky" not in strongroom("lease", "owners")[1]

@@ -57,6 +57,13 @@ async def test_finds_words_in_both_versions_and_never_values(node):
     assert await find_paths(node, path="v1/" + "x" * 600) == []
 
 
+async def test_an_asterisk_in_a_word_matches_any_text(node):
+    await write_v1_secrets(node, ["prod/eu/db", "prod/db", "db/prod/x", "prod/us/1/DB", "a*b"])
+    assert await find_paths(node, text="prod/*/db") == ["v1/prod/eu/db", "v1/prod/us/1/DB"]
+    assert await find_paths(node, text="prod/*/db eu") == ["v1/prod/eu/db"]
+    assert await find_paths(node, text="a*b") == ["v1/a*b"]
+
+
 async def test_finds_secrets_of_an_unfinished_upgrade(node):
     await write_v1_secrets(node, ["a", "b"])
     await node.ask("update", "sys/mounts/v1/tune", options={"version": "2"})

@@ -6,8 +6,9 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.output import print_value
+from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.times import parse_time_flag
 
@@ -24,28 +25,38 @@ def _find_entries(context: Context) -> int:
         "device": flags.get_string("device"),
         "limit": min(limit or PAGE_ENTRIES, PAGE_ENTRIES),
     }
-    entries, nodes, is_truncated = _fetch_entries(context, body, limit)
+    report = _fetch_entries(context, body, limit)
+    entries, nodes = report["entries"], report["nodes"]
     if context.format != "table":
-        print_value(context, {"entries": entries, "nodes": nodes, "truncated": is_truncated})
+        print_value(context, report)
     else:
         _print_entries(context, entries, nodes)
-        if is_truncated:
-            context.streams.print_stderr(f"Stopped after {limit} entries. Use -limit=0 to see all.")
+        if report["truncated"]:
+            context.streams.print_stderr(
+                f"Stopped after {format_count(limit, 'entry', 'entries')}. Use -limit=0 to see all."
+            )
+    if report["hidden"]:
+        skipped = format_count(report["hidden"], "entry", "entries")
+        context.streams.print_stderr(
+            f"WARNING! Skipped {skipped} in the searched folders that this token's policies deny."
+        )
     return SERVER_ERROR if any(node["error"] for node in nodes) else OK
 
 
-def _fetch_entries(
-    context: Context, body: dict[str, Any], limit: int
-) -> tuple[list[dict[str, Any]], list[dict[str, Any]], bool]:
-    """Return the newest `limit` entries (0: all), the status of each node, and whether there may be more entries."""
+def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[str, Any]:
+    """Follow the cursors to the newest `limit` entries (0: all), and return the report for `-format=json`."""
     entries: dict[tuple[str, str], dict[str, Any]] = {}
     nodes: dict[str, dict[str, Any]] = {}
-    cursor = ""
+    cursor, hidden_count = "", 0
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            data = context.call(
-                "Error searching the audit log", "PUT", "sys/audit-find", {**body, "after": cursor}
-            ).data()
+            progress.show_count("Searching", len(entries), "entries")
+            response = context.call("Error searching the audit log", "PUT", "sys/audit-find", {**body, "after": cursor})
+            if not cursor:
+                progress.clear()
+                print_response_warnings(context, response)
+            data = response.data()
+            hidden_count += data.get("hidden", 0)
             entries |= {(entry["time"], entry["request_id"]): entry for entry in data["entries"]}
             nodes |= {node["node_id"]: node for node in data["nodes"]}
             cursor = data["next"]
@@ -55,9 +66,14 @@ def _fetch_entries(
                 and _have_all_nodes_searched_to(sorted(entries)[-limit][0], data["nodes"])
             ):
                 break
-            progress.show_count("Searching", len(entries), "entries")
     newest = [entries[key] for key in sorted(entries, reverse=True)]
-    return newest[: limit or None], list(nodes.values()), bool(cursor) or 0 < limit < len(newest)
+    is_truncated = bool(cursor) or 0 < limit < len(newest)
+    return {
+        "entries": newest[: limit or None],
+        "nodes": list(nodes.values()),
+        "truncated": is_truncated,
+        "hidden": hidden_count,
+    }
 
 
 def _have_all_nodes_searched_to(oldest_time: str, nodes: list[dict[str, Any]]) -> bool:
@@ -82,7 +98,7 @@ def _print_entries(context: Context, entries: list[dict[str, Any]], nodes: list[
 
 
 def _format_entry(entry: dict[str, Any]) -> list[str]:
-    caller = entry["display_name"] + (f" (role {entry['role']})" if entry["role"] else "")
+    caller = entry.get("caller", entry["display_name"])  # an older server has no `caller`
     result = "denied" if not entry["allowed"] else "failed" if entry["error"] else "ok"
     return [f"{entry['time'][:19]}Z", entry["operation"], entry["path"], caller, entry["remote_address"], result]
 
@@ -91,8 +107,8 @@ FIND: Final = Command(
     "[options] PATH",
     """Shows who accessed a path, when and from where, newest first. It searches the current
 file of a file audit device on every node. PATH is an API path, a KV secret, or a prefix
-that ends with "*". The exit code is 2 if a node could not be searched. Needs sudo on
-sys/audit-find.
+that ends with "*", from the root namespace. The exit code is 2 if a node could not be
+searched. Needs sudo on sys/audit-find.
 
     $ vault audit find -from=24h secret/team/db""",
     _find_entries,

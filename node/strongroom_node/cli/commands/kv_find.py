@@ -3,9 +3,11 @@
 from typing import Any, Final
 
 from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.commands.kv_path import prepend_mount
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
@@ -16,7 +18,8 @@ PAGE_RESULTS: Final = 1000
 
 def _find_secrets(context: Context) -> int:
     flags = context.flags
-    query = {"text": " ".join(context.arguments), "path": flags.get_string("path"), "where": flags.get_pairs("where")}
+    path = prepend_mount(context, flags.get_string("path"))
+    query = {"text": " ".join(context.arguments), "path": path, "where": flags.get_pairs("where")}
     if not any(query.values()):
         raise UsageFailed("Nothing to search for: give a word, -where or -path")
     results, is_truncated = _fetch_results(context, query, flags.get_int("limit"))
@@ -25,9 +28,10 @@ def _find_secrets(context: Context) -> int:
     elif results:
         context.streams.print_table(("Path", "Version", "Updated"), [_format_result(result) for result in results])
     if is_truncated:
-        context.streams.print_stderr(f"Stopped after {len(results)} results. Use -limit=0 to see all.")
+        context.streams.print_stderr(f"Stopped after {format_count(len(results), 'result')}. Use -limit=0 to see all.")
     if not results:
-        raise CommandFailed("No secret that this token may see matches")
+        hint = "\nWrite -path without data/ or metadata/." if {"data", "metadata"} & {*path.split("/")[1:]} else ""
+        raise CommandFailed(f"No secret that this token may see matches{hint}")
     return OK
 
 
@@ -37,6 +41,7 @@ def _fetch_results(context: Context, query: dict[str, Any], limit: int) -> tuple
     cursor = ""
     with ProgressLine(context.streams.stderr) as progress:
         while True:
+            progress.show_count("Searching", len(results), "results")
             page_size = min(PAGE_RESULTS, limit - len(results)) if limit else PAGE_RESULTS
             body = {**query, "after": cursor, "limit": page_size}
             data = context.call("Error searching secrets", "PUT", "sys/search", body).data()
@@ -44,7 +49,6 @@ def _fetch_results(context: Context, query: dict[str, Any], limit: int) -> tuple
             cursor = data.get("next", "")
             if not cursor or 0 < limit <= len(results):
                 return results, bool(cursor)
-            progress.show_count("Searching", len(results), "results")
 
 
 def _format_result(result: dict[str, Any]) -> list[str]:
@@ -56,14 +60,16 @@ def _format_result(result: dict[str, Any]) -> list[str]:
 FIND: Final = Command(
     "[options] [WORD...]",
     """Finds the secrets whose path contains all the words, in any case, in every KV mount.
-It shows the secrets whose folder the token may list, and never
-searches values. The exit code is 2 if nothing matches.
+A "*" in a word matches any text. It shows the secrets whose folder the token may list,
+and never searches values. The exit code is 2 if nothing matches.
 
     $ vault kv find stripe
+    $ vault kv find 'prod/*/db'
     $ vault kv find -path=secret/shop -where=owner=payments""",
     _find_secrets,
     flags=(
         FORMAT,
+        Flag("mount", "Search only this mount; -path is then a folder in it."),
         Flag("limit", "Maximum number of results; 0 for all.", kind="uint", default="1000"),
         Flag("path", "Search only this mount or folder."),
         Flag("where", "KEY=VALUE that the custom metadata must contain. Can be repeated.", kind="key=value"),

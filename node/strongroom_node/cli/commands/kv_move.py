@@ -4,25 +4,22 @@ from functools import partial
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.kv_path import MOUNT, prepend_mount
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
 
-def format_count(count: int, noun: str) -> str:
-    """Format a count with its noun, such as `1 secret` or `2,000 secrets`."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
 def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
-    source, target = context.arguments
+    source, target = (prepend_mount(context, path) for path in context.arguments)
     body = {"from": source, "to": target, "copy": is_copy, "batched": context.flags.get_bool("batched")}
     verb, doing, done = ("copy", "Copying", "Copied") if is_copy else ("move", "Moving", "Moved")
     with ProgressLine(context.streams.stderr) as progress:
-        progress.show_bar("Checking", 0)
+        progress.show_wait("Checking")
         plan = context.call(f"Error {doing.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}).data()
     is_table, is_confirmed = context.format == "table", context.flags.get_bool("yes")
     if is_table:
@@ -48,7 +45,7 @@ def _run_batches(context: Context, doing: str, body: dict[str, Any], total: int)
     counts, cursor = {"secrets": 0, "versions": 0}, ""
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            progress.show_bar(doing, counts["secrets"] / max(total, 1))
+            progress.show_count(doing, counts["secrets"], "secrets", total)
             try:
                 data = context.call(
                     f"Error {doing.lower()} secrets", "PUT", "sys/move", {**body, "after": cursor}
@@ -84,12 +81,14 @@ def _declare_command(verb: str, text: str) -> Command:
         "[options] SOURCE DESTINATION",
         f"""{text}
 The path of a folder ends with a slash. If a secret is denied or its destination exists,
-nothing changes. Without -yes, the command prints its plan and exits with 2.
+nothing changes. Without -yes, the command prints its plan and exits with 2. -mount
+applies to both paths.
 
     $ vault kv {verb} -yes secret/team/ secret/shop/""",
         partial(_transfer_secrets, is_copy=verb == "copy"),
         flags=(
             FORMAT,
+            MOUNT,
             Flag("batched", "Use several transactions, for a large folder. Repeat the command to resume.", kind="bool"),
             Flag("yes", f"{verb.capitalize()} the secrets after printing the plan.", kind="bool"),
         ),

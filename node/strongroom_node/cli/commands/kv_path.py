@@ -56,6 +56,12 @@ def resolve_kv_path(context: Context) -> KVPath:
     return KVPath(mount, key, version)
 
 
+def prepend_mount(context: Context, path: str) -> str:
+    """Return a path with the value of `-mount`, if given, before it. A trailing slash still marks a folder."""
+    mount = clean_path(context.flags.get_string("mount"))
+    return f"{mount}/{path.lstrip('/')}" if mount else path
+
+
 def find_kv_mount(context: Context, path: str) -> tuple[str, int]:
     """Return the mount that contains a path, and its KV version. On a 404, as from old servers, assume version 1.
 

@@ -1,23 +1,24 @@
 """`kv undo`."""
 
 import json
-import os
 from typing import Any, Final
 
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun, SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.kv_move import format_count
+from strongroom_node.cli.commands.kv_path import MOUNT, prepend_mount
 from strongroom_node.cli.commands.snapshot import CHUNK_BYTES, TRANSFER_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import CountingReader, ProgressLine
+from strongroom_node.cli.progress import ProgressLine, track_upload
 from strongroom_node.cli.times import parse_time_flag
 
 _FAILED: Final = "Error undoing changes"
+_MOVES: Final = "Undo does not reverse a move. To do that, move the secrets back."
 _ACTIONS: Final = {
     "roll_back": "write version {version}{source} again, as version {new_version}",
     "undelete": "undelete version {version}",
@@ -27,11 +28,12 @@ _ACTIONS: Final = {
 
 def _undo_changes(context: Context) -> int:
     flags, is_table = context.flags, context.format == "table"
-    fields = {"path": context.arguments[0], "to": parse_time_flag(flags, "to"), "partial": flags.get_bool("partial")}
+    path = prepend_mount(context, context.arguments[0])
+    fields = {"path": path, "to": parse_time_flag(flags, "to"), "partial": flags.get_bool("partial")}
     if not fields["to"] and not flags.get_string("from"):
         raise UsageFailed("Give a time with -to, a snapshot with -from, or both")
     with ProgressLine(context.streams.stderr) as progress:
-        progress.show_bar("Planning", 0)
+        progress.show_wait("Planning")
         plan, warnings = _send_request(context, {**fields, "dry_run": True}, progress)
     if is_table:
         _print_plan(context, plan)
@@ -41,7 +43,9 @@ def _undo_changes(context: Context) -> int:
     is_applied = flags.get_bool("yes") and bool(plan["changes"]) and not is_blocked
     result = _apply_plan(context, fields, plan) if is_applied else plan
     if not is_table:
-        print_value(context, {**result, "applied": is_applied})
+        print_value(
+            context, {name: value for name, value in result.items() if name != "next"} | {"applied": is_applied}
+        )
     if is_blocked:
         reason = "some secrets cannot return" if plan["problems"] else "the changes exceed one transaction"
         raise CommandFailed(f"Nothing was changed, because {reason}. To change what can be changed, add -partial.")
@@ -51,18 +55,20 @@ def _undo_changes(context: Context) -> int:
 
 
 def _apply_plan(context: Context, fields: dict[str, Any], plan: dict[str, Any]) -> dict[str, Any]:
-    """Repeat the request until no change remains, and return the last response with the changes of all."""
-    changes: list[dict[str, Any]] = []
+    """Follow the cursors to the end. Return the first response, which has all problems, with the changes of all."""
+    total, results = len(plan["changes"]) + plan["remaining"], list[dict[str, Any]]()
     with ProgressLine(context.streams.stderr) as progress:
-        while True:
-            progress.show_bar("Undoing", len(changes) / (len(plan["changes"]) + plan["remaining"]))
-            result, _ = _send_request(context, fields, progress)
-            changes += result["changes"]
-            if not result["remaining"]:
-                return {**result, "changes": changes}
+        while not results or results[-1]["remaining"]:
+            progress.show_count("Undoing", sum(len(result["changes"]) for result in results), "secrets", total)
+            cursor = {"after": results[-1]["next"]} if results and results[-1].get("next") else {}
+            results.append(_send_request(context, fields | cursor)[0])
+    changes = [change for result in results for change in result["changes"]]
+    return {**results[0], "changes": changes, "remaining": 0}
 
 
-def _send_request(context: Context, fields: dict[str, Any], progress: ProgressLine) -> tuple[dict[str, Any], list[str]]:
+def _send_request(
+    context: Context, fields: dict[str, Any], progress: ProgressLine | None = None
+) -> tuple[dict[str, Any], list[str]]:
     """Send one request, with the snapshot if there is one. Return the response's data and warnings."""
     path = context.flags.get_string("from")
     if not path:
@@ -75,12 +81,7 @@ def _send_request(context: Context, fields: dict[str, Any], progress: ProgressLi
         client = SyncClient(client.settings._replace(namespace=""), client.token, is_dry=client.is_dry)
     try:
         with open(path, "rb") as file:  # noqa: PTH123
-            size = os.fstat(file.fileno()).st_size
-
-            def show_sent(sent: int) -> None:
-                progress.show_bar("Sending" if sent < size else "Sent, the server is reading", sent / max(size, 1))
-
-            upload: Any = CountingReader(file, show_sent)
+            upload: Any = file if progress is None else track_upload(file, progress, "The server is reading")
             with client.open(
                 "PUT", "sys/undo/snapshot", upload, query, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
             ) as reply:
@@ -123,7 +124,7 @@ def _format_conclusion(result: dict[str, Any], *, is_applied: bool) -> str:
     skipped = f" Skipped {format_count(result['problem_count'], 'problem')}." if result["problem_count"] else ""
     if is_applied:
         return f"Success! Changed {format_count(len(result['changes']), 'secret')}.{skipped}"
-    return "To do it, repeat the command with -yes." if result["changes"] else f"Nothing to change.{skipped}"
+    return "To do it, repeat the command with -yes." if result["changes"] else f"Nothing to change.{skipped}\n{_MOVES}"
 
 
 UNDO: Final = Command(
@@ -138,6 +139,7 @@ soft-deletes newer secrets. It needs no read access and never prints a value. Wi
     _undo_changes,
     flags=(
         FORMAT,
+        MOUNT,
         Flag("from", "A snapshot file to return to. With -to, it supplies only what the history lacks."),
         Flag("partial", "Skip the secrets that have problems, and use as many transactions as needed.", kind="bool"),
         Flag("to", "The time to return to: RFC 3339, a local time such as 14:00, or a duration before now."),

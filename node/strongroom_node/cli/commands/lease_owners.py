@@ -6,8 +6,9 @@ from typing import Any, Final
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, PENDING, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.formats.usage_reports import format_owner_name, format_time
 from strongroom_node.cli.output import print_response_warnings, print_value
@@ -23,20 +24,29 @@ _COUNTS: Final = {
 
 def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator[dict[str, Any]]:
     """Yield the data of each response until the server has scanned all leases."""
-    cursor, pages = "", 0
+    cursor, lease_count, hidden_count = "", 0, 0
     with ProgressLine(context.streams.stderr) as progress:
         while True:
+            progress.show_count("Scanning", lease_count, "leases")
             try:
                 data = context.call("Error scanning leases", "GET", path, query={**query, "after": cursor}).data()
             except CommandFailed as error:
                 if error.is_not_found:
-                    return
+                    break
                 raise
             yield data
-            cursor, pages = data.get("next", ""), pages + 1
-            if not cursor:
-                return
-            progress.show_count("Scanning leases", pages, "pages")
+            lease_count += len(data.get("leases", ())) + sum(one["leases"] for one in data.get("key_info", {}).values())
+            hidden_count += data.get("hidden", 0)
+            if not (cursor := data.get("next", "")):
+                break
+    _report_hidden(context, hidden_count)
+
+
+def _report_hidden(context: Context, count: int) -> None:
+    if count:
+        context.streams.print_stderr(
+            f"WARNING! Skipped {format_count(count, 'lease')} that this token's policies deny."
+        )
 
 
 def _fetch_owners(context: Context) -> list[dict[str, Any]]:
@@ -51,7 +61,7 @@ def _fetch_owners(context: Context) -> list[dict[str, Any]]:
             for name in ("leases", *_COUNTS.values()):
                 total[name] += owner[name]
             total["paths"] = dict(Counter(total["paths"]) + Counter(owner["paths"]))
-    return sorted(owners.values(), key=lambda owner: -owner["leases"])
+    return sorted((owner for owner in owners.values() if owner["leases"]), key=lambda owner: -owner["leases"])
 
 
 def _parse_owner_id(context: Context) -> str:
@@ -68,7 +78,7 @@ def _list_owners(context: Context) -> int:
     if context.format != "table":
         return print_value(context, owners)
     if not owners:
-        context.streams.print_line("There are no leases.")
+        context.streams.print_line("There are no leases that this token may see.")
         return OK
     rows = [
         [owner["id"], format_owner_name(owner), *(f"{owner[name]:,}" for name in _COUNTS.values())] for owner in owners
@@ -100,26 +110,28 @@ def _revoke_owner(context: Context) -> int:
     owner_id, keeps_tokens = _parse_owner_id(context), context.flags.get_bool("keep-tokens")
     if not context.flags.get_bool("yes"):
         return _print_plan(context, owner_id, keeps_tokens=keeps_tokens)
-    totals, cursor = {"tokens": 0, "secrets": 0}, ""
+    totals, cursor = {"tokens": 0, "secrets": 0, "hidden": 0}, ""
     with ProgressLine(context.streams.stderr) as progress:
         while True:
+            progress.show_count("Revoking", totals["tokens"] + totals["secrets"], "leases")
             body = {"after": cursor, "keep_tokens": keeps_tokens}
             response = context.call("Error revoking leases", "PUT", f"sys/leases/revoke-owner/{owner_id}", body)
-            print_response_warnings(context, response)
+            if response.json().get("warnings"):
+                progress.clear()
+                print_response_warnings(context, response)
             data = response.data()
-            totals, cursor = {name: count + data[name] for name, count in totals.items()}, data["next"]
+            totals, cursor = {name: count + data.get(name, 0) for name, count in totals.items()}, data["next"]
             if not cursor:
                 break
-            progress.show_count("Revoking", sum(totals.values()), "leases")
     if context.format != "table":
-        return print_value(context, totals)
-    if not any(totals.values()):
+        print_value(context, totals)
+    elif not any(totals.values()):
         context.streams.print_line(f"The owner {owner_id} has no leases to revoke.")
     else:
-        context.streams.print_line(
-            f"Success! Revoked {totals['tokens']:,} tokens and queued {totals['secrets']:,} secrets."
-        )
-    return OK
+        tokens, secrets = format_count(totals["tokens"], "token"), format_count(totals["secrets"], "secret")
+        context.streams.print_line(f"{'' if totals['hidden'] else 'Success! '}Revoked {tokens} and queued {secrets}.")
+    _report_hidden(context, totals["hidden"])
+    return SERVER_ERROR if totals["hidden"] else OK
 
 
 def _print_plan(context: Context, owner_id: str, *, keeps_tokens: bool) -> int:
@@ -129,8 +141,9 @@ def _print_plan(context: Context, owner_id: str, *, keeps_tokens: bool) -> int:
     if context.format != "table":
         print_value(context, owner)
         return PENDING
-    tokens = "" if keeps_tokens else f"{owner['tokens']:,} tokens with their child tokens, and "
-    context.streams.print_line(f"This would revoke {tokens}{owner['secrets']:,} secrets of {format_owner_name(owner)}.")
+    tokens = "" if keeps_tokens else f"{format_count(owner['tokens'], 'token')} with all child tokens, and "
+    secrets = format_count(owner["secrets"], "secret")
+    context.streams.print_line(f"This would revoke {tokens}{secrets} of {format_owner_name(owner)}.")
     context.streams.print_line("To do it, repeat the command with -yes.")
     return PENDING
 
@@ -148,7 +161,8 @@ owner's ID, lists that owner's leases. Needs sudo on sys/leases/owners.
 REVOKE_OWNER: Final = Command(
     "[options] ID",
     """Revokes the tokens and leased secrets of one application. Without -yes, it prints what
-it would revoke and exits with 2. The application can still log in again.
+it would revoke and exits with 2. It also exits with 2 if a deny made it skip a lease.
+The application can still log in again.
 
     $ vault lease revoke-owner -yes 3f1c9a7be0d24c55""",
     _revoke_owner,

@@ -6,6 +6,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
@@ -14,9 +15,10 @@ from strongroom_node.cli.formats.usage_reports import (
     format_owner_name,
     format_period,
     format_time,
+    print_report_warnings,
     read_period,
 )
-from strongroom_node.cli.output import print_response_warnings, print_value
+from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
 PAGE_RESULTS: Final = 1000
@@ -40,7 +42,9 @@ def _report_callers(context: Context) -> int:
     if context.format != "table":
         return print_value(context, data)
     callers = data["callers"]
-    context.streams.print_line(f"{len(callers):,} of {data['total_callers']:,} callers{format_period(data)}:\n")
+    context.streams.print_line(
+        f"{len(callers):,} of {format_count(data['total_callers'], 'caller')}{format_period(data)}:\n"
+    )
     rows = [[one["id"], format_owner_name(one), *(f"{one[name]:,}" for name in _COUNTS.values())] for one in callers]
     context.streams.print_table(("ID", "Caller", *_COUNTS), rows)
     for caller in callers:
@@ -83,7 +87,7 @@ def _report_stale(context: Context) -> int:
     else:
         context.streams.print_line("No secret that this token may see is stale.")
     if data["truncated"]:
-        context.streams.print_stderr(f"Stopped after {limit} results. Use -limit=0 to see all.")
+        context.streams.print_stderr(f"Stopped after {format_count(limit, 'result')}. Use -limit=0 to see all.")
     return OK
 
 
@@ -93,15 +97,16 @@ def _fetch_stale_secrets(context: Context) -> dict[str, Any]:
     query = {"days": str(context.flags.get_int("days")), "path": "".join(context.arguments)}
     with ProgressLine(context.streams.stderr) as progress:
         while True:
+            progress.show_count("Scanning secrets", len(results), "stale")
             page = {"after": cursor, "limit": str(min(PAGE_RESULTS, limit - len(results)) if limit else PAGE_RESULTS)}
             response = context.call("Error listing stale secrets", "GET", "sys/usage/stale", query=query | page)
             if not cursor:
-                print_response_warnings(context, response)
+                progress.clear()
+                print_report_warnings(context, response)
             data = response.data()
             results, cursor = results + data["results"], data["next"]
             if not cursor or 0 < limit <= len(results):
                 return {"counting_began": data["counting_began"], "results": results, "truncated": bool(cursor)}
-            progress.show_count("Scanning secrets", len(results), "stale")
 
 
 CALLERS: Final = Command(
