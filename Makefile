@@ -150,7 +150,7 @@ INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_cont
 
 .PHONY: interop-ci
 interop-ci: $(READY) ## The part of `make interop` that CI runs
-	@$(BIN)/pytest -n 2 --dist worksteal -m "interop and not reference" -rs $(ARGS) $(INTEROP_CI)
+	@$(BIN)/pytest -n 2 --dist worksteal -m "interop and not reference and not slow" -rs $(ARGS) $(INTEROP_CI)
 
 ACME := .cache/acme-clients
 
