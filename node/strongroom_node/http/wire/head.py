@@ -29,6 +29,14 @@ _VERB_BYTES_MAX: Final = 24
 _CONTENT_LENGTH_DIGITS_MAX: Final = 15
 
 _MALFORMED: Final = "malformed HTTP request"
+_BARE_LINE_FEED: Final = f"{_MALFORMED}: lines must end in CRLF"
+_TLS_RECEIVED: Final = "this listener serves HTTP without TLS; use an http:// address"
+
+_TLS_HANDSHAKE: Final = b"\x16"
+"""The first byte of a ClientHello's record (RFC 8446, section 5.1)."""
+
+_METHOD_START: Final = re.compile(rb"(?:\r\n)*+([A-Z]{1,%d} |[A-Z]{0,%d}\Z|\r\Z)" % ((_VERB_BYTES_MAX - 1,) * 2))
+"""Empty lines, and then a method or the part of one that has arrived."""
 
 _OLD_WEBSOCKET: Final = "Sec-WebSocket-Key1"
 """A client that sends this header sends eight more bytes after the head, which no length accounts for."""
@@ -203,6 +211,26 @@ class _HeadCallbacks:
         """Record whether the connection is keep-alive now, because the parser resets that state later."""
         self.is_whole = True
         self.keeps_alive = self.parser is not None and self.parser.should_keep_alive()
+
+
+def check_incomplete_head(buffer: bytes, start: int) -> None:
+    """Raise WireError if the bytes from `start` on cannot become a request head.
+
+    A client that speaks another protocol, or ends its lines with a bare LF, never sends `HEAD_END`. It would otherwise
+    get no response until the timeout.
+    """
+    method = _METHOD_START.match(buffer, start)
+    if method is None:
+        raise WireError(400, _TLS_RECEIVED if buffer.startswith(_TLS_HANDSHAKE, start) else _MALFORMED)
+    start = method.start(1)
+    line_end = buffer.find(b"\n", start)
+    if line_end < 0:
+        return
+    _read_method(buffer[start:line_end])
+    if buffer.count(b"\n", start) != buffer.count(b"\r\n", start):
+        raise WireError(400, _BARE_LINE_FEED)
+    if buffer.find(b" HTTP/", start, line_end) < 0:
+        raise WireError(400, _MALFORMED)
 
 
 def _read_method(data: bytes) -> bytes:

@@ -6,7 +6,7 @@ from strongroom_node.http.errors import WireError
 from strongroom_node.http.settings import HEADERS_MAX
 from strongroom_node.http.upload import IncomingUpload, is_upload
 from strongroom_node.http.wire.body import BODY_TOO_LARGE, ChunkedBodyParser, SizedBodyParser
-from strongroom_node.http.wire.head import HEAD_END, HeadParser, RequestHead
+from strongroom_node.http.wire.head import HEAD_END, HeadParser, RequestHead, check_incomplete_head
 
 _CHUNKED_BYTES_PER_ITERATION: Final = 8 << 10
 """Chunked bytes parsed before yielding to other connections: at most about 1,400 chunks at 1 to 1.5 us each."""
@@ -116,6 +116,7 @@ class MessageReader:
         if end < 0:
             if len(buffer) - at >= bytes_max:
                 raise WireError(431, "request head is too large")
+            check_incomplete_head(buffer, at)
             self.has_begun = len(buffer) > start
             return None
         end += len(HEAD_END)

@@ -94,3 +94,36 @@ def test_an_upload_is_given_before_its_body():
     assert messages.read_message(1000, 1).length == 5
     assert messages.body is None
     assert messages.waiting == 2
+
+
+def test_request_that_arrives_byte_by_byte_is_not_rejected():
+    messages, found = MessageReader(), []
+    for byte in STREAM:
+        messages.add(bytes([byte]))
+        found += read(messages)
+    assert [method for method, _ in found] == ["LIST", "POST", "POST", "GET"]
+
+
+@pytest.mark.parametrize(
+    ("data", "status", "text"),
+    [
+        (b"\x16", 400, "http://"),
+        (b"\x00\x00\x00\x08\x04\xd2\x16\x2f", 400, "malformed"),  # PostgreSQL
+        (b"SSH-2.0-OpenSSH_9", 400, "malformed"),
+        (b"*1\r\n$4\r\nPING\r\n", 400, "malformed"),
+        (b"PING\r\n", 400, "malformed"),
+        (b"A" * 24, 400, "malformed"),
+        (b"\r\n\rGET", 400, "malformed"),
+        (b"GET key\r\n", 400, "malformed"),
+        (b"EHLO example.com\r\n", 405, ""),
+        (b"GET /v1/a HTTP/1.1\nHost: a\n\n", 400, "CRLF"),
+        (b"GET /v1/a HTTP/1.1\r\nHost: a\r\n\n", 400, "CRLF"),
+    ],
+)
+def test_bytes_that_cannot_become_a_head_are_rejected_without_waiting_for_more(data, status, text):
+    messages = MessageReader()
+    messages.add(data)
+    with pytest.raises(WireError) as caught:
+        read(messages)
+    assert caught.value.status == status
+    assert text in str(caught.value)
