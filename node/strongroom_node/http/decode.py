@@ -13,6 +13,7 @@ from strongroom_node.http.fields import decode_small_body, is_form, is_other_med
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead, RequestOptions
+from strongroom_node.namespaces.names import normalize_header
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import VERBS
 from strongroom_node.sdk.request import LISTS, Operation, Request, is_object
@@ -93,11 +94,11 @@ def parse_query(query: str) -> dict[str, Any]:
 def parse_request_options(headers: CIMultiDictProxy[str]) -> RequestOptions:
     """Read the token, the namespace and the response-wrapping options from the headers. Raises WireError 400."""
     _reject_snapshot_access(SNAPSHOT_HEADERS, headers)
-    namespace = headers.get("X-Vault-Namespace", "").strip("/")
+    namespace = headers.get("X-Vault-Namespace")
     wrap = headers.get("X-Vault-Wrap-TTL")
     return RequestOptions(
         extract_token(headers),
-        "" if namespace == "root" else namespace,
+        normalize_header(namespace) if namespace else "",
         0.0 if wrap is None else _parse_wrap_ttl(wrap),
         "" if wrap is None else headers.get("X-Vault-Wrap-Format", ""),
     )

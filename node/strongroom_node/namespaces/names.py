@@ -45,3 +45,9 @@ def parse_suffix(text: str) -> str:
         return ""
     suffix = text[-ID_CHARACTERS:]
     return suffix if suffix.isascii() and suffix.isalnum() else ""
+
+
+def normalize_header(text: str) -> str:
+    """Return a namespace's path without empty segments, or "" for root. Tools append `/child` to `team/`."""
+    path = "/".join(filter(None, text.split("/")))
+    return "" if path == "root" else path

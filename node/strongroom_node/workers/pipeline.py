@@ -32,6 +32,7 @@ from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.upload import UPLOAD_PATHS as SNAPSHOTS
 from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.namespaces.names import normalize_header
 from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.engine import EngineType
@@ -197,8 +198,8 @@ class WorkerResponder(Responder):
     def _is_tenant_watch(self, head: RequestHead, path: str) -> bool:
         """Return whether the segments before `sys/watch` are namespaces, rather than a mount and a folder."""
         self._look()
-        named = head.headers.get(NAMESPACE_HEADER, "").strip("/")
-        header = f"{self.settings.chroot_namespace}/{'' if named == 'root' else named}".strip("/")
+        named = normalize_header(head.headers.get(NAMESPACE_HEADER, ""))
+        header = f"{self.settings.chroot_namespace}/{named}".strip("/")
         try:
             return self._namespaces.resolve(header, unquote(path).removeprefix(API_PREFIX))[1] == WATCH_PATH
         except (NotFound, StorageError):  # the pipeline reports it

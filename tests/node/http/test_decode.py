@@ -287,6 +287,7 @@ async def test_headers():
     assert (made.wrap_ttl, made.wrap_format) == (300, "jwt")
     assert request_of("GET", headers=[("X-Vault-Namespace", "/root/")]).namespace == ""
     assert request_of("GET", headers=[("X-Vault-Namespace", "/n/m/")]).namespace == "n/m"
+    assert request_of("GET", headers=[("X-Vault-Namespace", "n//m///o/")]).namespace == "n/m/o"
 
 
 def expect_400(refusal):

@@ -91,6 +91,7 @@ async def test_a_chroot_listener_confines_its_clients(node):
         reply = await get("kv/x", "X-Vault-Namespace: /c/")
         assert (reply.data, reply["X-Vault-Namespace"]) == ({"owner": "a/c/"}, "/c/")
         assert (await get("kv/x", "X-Vault-Namespace: b")).status == 404
+        assert (await get("kv/x", "X-Vault-Namespace: //c//")).data == {"owner": "a/c/"}
         assert (await get(f"auth/token/lookup?token={outsider}", "X-Strongroom-Chroot-Namespace: b")).status == 403
         for token, status in ((outsider, 403), ("root", 200), (await create_token(node, "a/c/"), 200)):
             assert (await client.get("/v1/auth/token/lookup-self", f"X-Vault-Token: {token}")).status == status
