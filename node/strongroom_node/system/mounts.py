@@ -125,7 +125,7 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
             raise BadRequest(f'cannot remount "{path}"' if word == "from" else f'cannot remount to "{path}"')
     mount = parts.mounts.get(source)
     if mount is None:
-        raise BadRequest(f'no matching mount at "{source}"')
+        raise BadRequest(f'no matching mount at "{source}"{_explain_remount_in_child(engine, source, target)}')
     if source.startswith("auth/") != target.startswith("auth/"):
         raise BadRequest("cannot remount between auth methods and secrets engines")
     parts.mounts.check_free(target)
@@ -137,6 +137,19 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
         "tagged with the returned migration_id"
     )
     return response
+
+
+def _explain_remount_in_child(engine: "SystemEngine", source: str, target: str) -> str:
+    """Return advice if the source is in a descendant, whose own policies, lock and limits have to decide the move."""
+    namespace_id, relative = engine.parts.descendants.locate(source)
+    if relative in {source, ""}:
+        return ""
+    prefix = source.removesuffix(relative)
+    target_id, relative_target = engine.parts.descendants.locate(target)
+    if target_id != namespace_id:
+        return f': the path is in the namespace "{prefix}", and a mount cannot move to another namespace'
+    option = f"-namespace={engine.parts.namespace.path}{prefix}".removesuffix("/")
+    return f': the path is in a child namespace; use {option}, and move "{relative}" to "{relative_target}"'
 
 
 def _normalize_remount_path(path: str) -> str:
