@@ -16,6 +16,7 @@ from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
@@ -45,6 +46,9 @@ _NAMING_FIELDS: Final = {
 _NAMING_PREFIXES: Final = ("sys/leases/renew/", "sys/leases/revoke/", "sys/renew/", "sys/revoke/")
 """Paths that end in a lease ID."""
 
+_PREFLIGHT: Final = "sys/internal/ui/mounts/"
+"""Followed by a path whose mount the caller looks up. That path may start with the home of the caller's token."""
+
 _REROUTED: Final = _CALLER_PATHS.union(_NAMING_FIELDS)
 
 
@@ -60,7 +64,7 @@ class Boundary:
         if request.namespace:
             return True
         path = request.path
-        if path in _CALLER_PATHS:
+        if path in _CALLER_PATHS or path.startswith(_PREFLIGHT):
             return request.token.count(".") > 1
         is_candidate = request.mount is None or path in _NAMING_FIELDS or path.startswith(_NAMING_PREFIXES)
         return is_candidate and self._store.is_in_use
@@ -79,6 +83,8 @@ class Boundary:
         if (path in _REROUTED or path.startswith(_NAMING_PREFIXES)) and not lineage.locked_path:
             lineage = await self._reroute(request)
             request.namespace = lineage.header
+        elif path.startswith(_PREFLIGHT) and (home := self._find_preflight_home(request, lineage)) is not None:
+            return await self._handle_preflight(request, lineage, home)
         request.resolved_namespace = lineage.namespace
         runtime = self._tree.open(lineage.namespace.id)
         if runtime.guard is None:
@@ -92,6 +98,27 @@ class Boundary:
             CURRENT_REQUEST.reset(before)
             CURRENT_NAMESPACE_ID.reset(namespace_before)
             runtime.release()
+
+    def _find_preflight_home(self, request: Request, addressed: Lineage) -> Lineage | None:
+        """Return the home of the caller's token if it is a descendant, and the preflight's path leads into it."""
+        home = self._store.find_by_suffix(request.token)
+        if home is None or addressed.namespace not in home.chain[:-1] or request.wrap_ttl:
+            return None
+        start = _PREFLIGHT + addressed.namespace.build_prefix(home.namespace)
+        return home if request.path.startswith(start) and request.path != start else None
+
+    async def _handle_preflight(self, request: Request, addressed: Lineage, home: Lineage) -> Response | None:
+        """Look up a mount in the caller's home, and return its path relative to the namespace that was addressed."""
+        path, prefix = request.path, addressed.namespace.build_prefix(home.namespace)
+        request.namespace, request.path = home.header, _PREFLIGHT + path.removeprefix(_PREFLIGHT + prefix)
+        try:
+            response = await self.handle(request)
+        except NotActive:
+            request.namespace, request.path = addressed.header, path  # the active node has to add the prefix too
+            raise
+        if response is not None and response.data is not None and "path" in response.data:
+            response.data["path"] = prefix + response.data["path"]
+        return response
 
     async def _reroute(self, request: Request) -> Lineage:
         """Return the namespace for a request that concerns the caller's token, or names a token or a lease."""

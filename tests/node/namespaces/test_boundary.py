@@ -171,3 +171,41 @@ async def test_a_tenant_has_no_reference_to_the_node(node):
         for outside in ("root", node.ids["b"]):
             with pytest.raises(NotFound), runtime.parts.descendants.keep_open(outside):
                 pass
+
+
+@pytest.mark.parametrize(
+    ("home", "header", "mount"),
+    [("a/", "", "a/kv/"), ("a/", "", "a/c/kv/"), ("a/c/", "", "a/c/kv/"), ("a/c/", "a", "c/kv/")],
+)
+async def test_preflight_accepts_a_path_that_leads_into_the_home_of_the_token(node, home, header, mount):
+    token = await create_token(node, home)
+    response = await ask_in(node, header, "read", f"sys/internal/ui/mounts/{mount}db", token)
+    assert (response.data["path"], response.data["type"]) == (mount, "kv")
+
+
+@pytest.mark.parametrize("path", ["kv/x", "a/kv/x", "b/kv/x", "a/cc/kv/x", "a/c", "a/c/accounts/x", "a/c/absent/x"])
+async def test_preflight_reveals_no_mount_outside_the_home_or_the_policies_of_the_token(node, path):
+    token = await create_token(node, "a/c/", 'path "kv/*" { capabilities = ["read"] }')
+    assert isinstance(await node.refusal("read", f"sys/internal/ui/mounts/{path}", token), PermissionDenied)
+
+
+async def test_preflight_in_the_home_needs_a_valid_token_and_honors_the_lock(node):
+    token, path = await create_token(node, "a/"), "sys/internal/ui/mounts/a/kv/x"
+    assert isinstance(await node.refusal("read", path, f"hvs.{'x' * 24}.{node.ids['a']}"), PermissionDenied)
+    await node.ask("update", "sys/namespaces/api-lock/lock/a")
+    assert isinstance(await node.refusal("read", path, token), NamespaceLocked)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "source", "target", "advice"),
+    [
+        ("", "a/kv", "a/new", 'use -namespace=a, and move "kv/" to "new/"'),
+        ("a/", "c/auth/old", "c/auth/new", 'use -namespace=a/c, and move "auth/old/" to "auth/new/"'),
+        ("", "a/kv", "b/new", "cannot move to another namespace"),
+        ("", "absent", "new", 'no matching mount at "absent/"'),
+    ],
+)
+async def test_remount_inside_a_child_names_the_namespace_option(node, prefix, source, target, advice):
+    error = await node.refusal("update", f"{prefix}sys/remount", **{"from": source, "to": target})
+    assert isinstance(error, BadRequest)
+    assert error.messages[0].endswith(advice)
