@@ -16,6 +16,7 @@ from ipaddress import (
 from typing import Final
 
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.memo import memoize
 
 CIDRS_MAX: Final = 256
 """Every block is checked on each login and request."""
@@ -74,7 +75,7 @@ def _contains_network(outer: _Network, inner: _Network) -> bool:
     return outer.version == inner.version and outer.prefixlen <= inner.prefixlen and inner.network_address in outer
 
 
-@lru_cache(maxsize=1024)
+@memoize
 def _parse_network(cidr: str) -> _Network:
     """Parse a CIDR block and drop its host bits: `10.1.2.3/24` means `10.1.2.0/24`. Raises ValueError."""
     return ip_network(cidr.strip(), strict=False)

@@ -5,7 +5,6 @@ Source: https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/instance-identity-do
 
 import re
 from dataclasses import replace
-from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
@@ -19,6 +18,7 @@ from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.keys import load_subject_key
+from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
@@ -117,7 +117,7 @@ def _load_trusted_certificates(engine: AWSAuthEngine, kind: str) -> list[x509.Ce
     return [load_certificate(pem) for pem in [*pems, *([COMMERCIAL] if kind == PKCS7 else [])]]
 
 
-@lru_cache(maxsize=256)
+@memoize
 def load_certificate(pem: str) -> x509.Certificate:
     """Parse a PEM certificate. Raise one of the UNREADABLE errors if it is invalid."""
     return x509.load_pem_x509_certificate(pem.encode())

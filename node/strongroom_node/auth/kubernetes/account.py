@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -18,6 +17,7 @@ from strongroom_node.sdk.certificates import read_public_key
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.memo import memoize
 
 TOKEN_CHARACTERS_MAX: Final = 1 << 14
 """Several times the size of a token with long names and many audiences."""
@@ -140,7 +140,7 @@ def _is_signed(token: str, pem_keys: tuple[str, ...]) -> bool:
     return False
 
 
-@lru_cache(maxsize=64)
+@memoize
 def load_public_key(pem: str) -> RSAKey | ECKey:
     """Load the RSA or ECDSA key from a PEM public key or certificate. Raise ValueError for anything else."""
     key = read_public_key(pem)

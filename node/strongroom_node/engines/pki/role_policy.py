@@ -4,7 +4,6 @@ Every issuance path calls `evaluate_request`, which collects all violations in t
 """
 
 from collections.abc import Callable, Iterator
-from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -35,6 +34,7 @@ from strongroom_node.engines.pki.x509.validity import (
 )
 from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.globs import GlobIndex, matches_any
+from strongroom_node.sdk.memo import memoize
 
 NAMES_MAX: Final = 100
 """Maximum names per certificate. Each name adds an entry to the inventory."""
@@ -52,7 +52,6 @@ _INLINE_COMPARISONS_MAX: Final = 500
 """Comparisons of a name with a pattern that take about a millisecond at worst."""
 _INLINE_IDNA_CHARACTERS_MAX: Final = 128
 """Characters whose conversion to Punycode takes about a millisecond."""
-_INDEXES_MAX: Final = 128
 
 _LOCAL: Final = ("localhost", "localdomain")
 _BELOW_LOCAL: Final = tuple(f".{domain}" for domain in _LOCAL)
@@ -361,7 +360,7 @@ def _matches_display_name(role: Role, name: ParsedName, display_name: str) -> bo
     return name.host.endswith(f".{display_name}") or (bool(name.wildcard) and name.host == display_name)
 
 
-@lru_cache(maxsize=_INDEXES_MAX)
+@memoize
 def _index_domains(allowed_domains: tuple[str, ...]) -> tuple[frozenset[str], GlobIndex]:
     domains = [domain.lower() for domain in allowed_domains if domain]
     return frozenset(domains), GlobIndex(domain for domain in domains if "*" in domain)

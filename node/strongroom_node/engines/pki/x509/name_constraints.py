@@ -3,7 +3,6 @@
 import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from ipaddress import ip_network
 from typing import Any, Final, NamedTuple
 
@@ -25,12 +24,12 @@ from strongroom_node.engines.pki.x509.extensions import (
 from strongroom_node.engines.pki.x509.name_syntax import is_mailbox, parse_ip_address
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList
+from strongroom_node.sdk.memo import memoize
 
 SUBTREES_MAX: Final = 1000
 """Items of all constraint fields of one request together."""
 _COMPARISONS_MAX: Final = 2500
 """Pairs of permitted subtrees that are intersected, which takes about five milliseconds."""
-_INDEXES_MAX: Final = 64
 
 _NAME_TYPES: Final = {
     "dns_domains": (DNS, "DNS domains"),
@@ -69,7 +68,7 @@ def _is_below(host: str, domains: tuple[str, ...]) -> bool:
     return any(".".join(labels[start:]) in suffixes for start in range(len(labels) + 1))
 
 
-@lru_cache(maxsize=_INDEXES_MAX)
+@memoize
 def _index_domains(domains: tuple[str, ...]) -> frozenset[str]:
     return frozenset(domain.removeprefix(".") for domain in domains)
 

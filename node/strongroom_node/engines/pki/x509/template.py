@@ -1,7 +1,6 @@
 """Build the subject and the extensions of a certificate, in the order and encoding that Vault uses. Pure."""
 
 from collections.abc import Collection, Iterable
-from functools import lru_cache
 from ipaddress import ip_address
 from typing import Final
 
@@ -27,9 +26,7 @@ from strongroom_node.engines.pki.x509.extensions import (
 from strongroom_node.engines.pki.x509.policies import parse_oid, parse_policy
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, encode_rdn
 from strongroom_node.sdk.errors import BadRequest
-
-ENCODED_MAX: Final = 512
-"""Number of roles and URL sets whose encoding is cached: at most 1 MB. A mount has few in active use."""
+from strongroom_node.sdk.memo import memoize
 
 _USAGES: Final = {name.lower(): name for name in KEY_USAGES}
 _EXTENDED: Final = {
@@ -157,7 +154,7 @@ def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
     return x509.ExtendedKeyUsage(dict.fromkeys(usages)) if usages else None
 
 
-@lru_cache(maxsize=ENCODED_MAX)
+@memoize
 def encode_url_extensions(addresses: CertificateURLs) -> Extensions:
     """Encode the AIA, CRL distribution points and freshest CRL extensions. The result is cached: do not modify it."""
     places = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
@@ -188,7 +185,7 @@ def list_country_warnings(role: Role) -> list[str]:
     return ["country should contain two-letter codes, such as DE (RFC 5280); strict clients reject other values"]
 
 
-@lru_cache(maxsize=ENCODED_MAX)
+@memoize
 def _encode_role_rdns_and_extensions(role: Role) -> tuple[bytes, Extensions]:
     """Encode the RDNs and the extensions that all certificates of a role share. Raises BadRequest."""
     rdns = b"".join(encode_rdn(oid, set(getattr(role, field)) - {""}) for field, oid in _SUBJECT.items())
