@@ -122,7 +122,7 @@ async def _renew_token(engine: ConsulEngine, request: Request) -> Response:
     return Response(secret=Secret(TOKEN.name, ttl=role.ttl, max_ttl=role.max_ttl))
 
 
-TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token)
+TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token, account_field="accessor")
 
 PATHS = (
     Path(
