@@ -17,6 +17,7 @@ CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
         ("sys/auth/aws", "auth/aws/config/certificate/a", [CERTIFICATE], CERTIFICATE),
         ("sys/auth/aws", "auth/aws/config/tidy/roletag-denylist", [{}], {"safety_buffer": 180 * 86400}),
         ("sys/auth/radius", "auth/radius/config", [{"host": "h", "secret": "s", "port": 0}], {"port": 1812}),
+        ("sys/mounts/pki", "pki/roles/a", [{"not_before_bound": None}], {"not_before_bound": "permit"}),
         ("sys/mounts/ssh", "ssh/roles/a", [{**OTP, "port": None}], {"port": 22}),
         ("sys/mounts/ssh", "ssh/roles/a", [{**CA, "algorithm_signer": ""}], {"algorithm_signer": "default"}),
         ("", "identity/group/name/a", [{"policies": ["b", "A", "b"]}], {"policies": ["A", "b"]}),

@@ -179,13 +179,17 @@ _FIELDS: Final[dict[str, Field]] = {
     "max_ttl": Duration("Maximum TTL of certificates.", common=True),
     "not_before_duration": Duration("How far certificates are backdated, to allow for clock skew.", default=30),
     "not_before": Text("Fixed start of the validity period for all certificates."),
-    "not_before_bound": Text("Limit on a request's `not_before`: permit, duration or forbid.", default="permit"),
+    "not_before_bound": Text(
+        "Limit on a request's `not_before`: permit, duration or forbid.", default="permit", ignores_null=True
+    ),
     "allow_backdating": Bool(
         "Whether a request's `not_before` may precede `not_before_duration`. Writing `not_before_bound=permit` sets it."
     ),
     "not_after": Text("Fixed expiry time for all certificates."),
     "not_after_bound": Text(
-        "Limit on a request's `not_after`: permit, ttl-limited, forbid or a timestamp.", default="permit"
+        "Limit on a request's `not_after`: permit, ttl-limited, forbid or a timestamp.",
+        default="permit",
+        ignores_null=True,
     ),
     # --- keys and usages
     "key_type": Text("Key type: rsa, ec, ed25519, or any to accept every type in CSRs.", default="rsa", common=True),
