@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
-from strongroom_node.agent.proxy.messages import ProxyRequest
+from strongroom_node.agent.proxy.messages import ProxyRequest, normalize_namespace
 
 EvictionKind = Literal["all", "request_path", "lease", "lease_prefix", "token", "token_accessor"]
 
@@ -36,10 +36,10 @@ def parse_cache_clear(body: Mapping[str, Any]) -> Eviction:
     kind = next((name for name in _CLEAR_TYPES if name == body.get("type")), None)
     if kind is None:
         raise ValueError(f'the body must be a JSON object whose "type" is one of {", ".join(_CLEAR_TYPES)}')
-    value, namespace = _get_string(body, "value"), _get_string(body, "namespace").strip("/")
+    value = _get_string(body, "value")
     if not value and kind != "all":
         raise ValueError(f'type "{kind}" needs a "value"')
-    return Eviction(kind, value, "" if namespace == "root" else namespace)
+    return Eviction(kind, value, normalize_namespace(_get_string(body, "namespace")))
 
 
 def find_revocation(request: ProxyRequest) -> Eviction | None:

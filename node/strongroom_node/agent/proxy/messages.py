@@ -61,9 +61,8 @@ class ProxyRequest:
 
     @property
     def namespace(self) -> str:
-        """The namespace in the header, without surrounding slashes; empty for root."""
-        namespace = self.get_header(NAMESPACE_HEADER).strip("/")
-        return "" if namespace == "root" else namespace
+        """The namespace in the header, normalized."""
+        return normalize_namespace(self.get_header(NAMESPACE_HEADER))
 
     @property
     def is_read(self) -> bool:
@@ -127,3 +126,9 @@ def mark_hit(response: Response, age_seconds: float) -> Response:
     pairs = [pair for pair in response.header_pairs if pair[0].lower() != "date"]
     headers = {"X-Cache": "HIT", "Age": str(max(int(age_seconds), 0))}
     return set_headers(response._replace(header_pairs=tuple(pairs)), headers)
+
+
+def normalize_namespace(namespace: str) -> str:
+    """Remove empty segments as the server does, so that an eviction finds every spelling. The root is ""."""
+    namespace = "/".join(filter(None, namespace.split("/")))
+    return "" if namespace == "root" else namespace

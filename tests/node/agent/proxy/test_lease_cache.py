@@ -201,3 +201,13 @@ async def test_orphan_is_not_served_to_its_revoked_creator(app, revocation):
             assert (await proxy.call("PUT", f"auth/token/{path}", body, app.root_token)).status < 300
         assert (await proxy.call(*create)).status == 403
         assert (await proxy.get("auth/token/lookup-self", orphan)).status == 200
+
+
+@pytest.mark.parametrize(("header", "cleared"), [("team//child", "team/child"), ("team/child", "/team//child/")])
+async def test_cache_clear_finds_every_spelling_of_a_namespace(proxy, header, cleared):
+    for is_cached in (False, True):
+        assert is_hit(await proxy.call(*REQUESTS["parent"], X_Vault_Namespace=header)) == is_cached
+    await proxy.call(
+        "PUT", "/agent/v1/cache-clear", {"type": "request_path", "value": "/v1/auth", "namespace": cleared}
+    )
+    assert not is_hit(await proxy.call(*REQUESTS["parent"], X_Vault_Namespace=header))
