@@ -7,7 +7,9 @@ from strongroom_node.agent.template.functions import PURE_FUNCTIONS
 from strongroom_node.gotemplate.signatures import read_signature
 
 # These have no single result in Go (map order, capacities), or are documented to differ.
-_EXCLUDED = {"spew_dump", "spew_printf", "spew_sdump", "spew_sprintf", "sprig_keys", "call"}
+_EXCLUDED = {"spew_dump", "spew_printf", "spew_sdump", "spew_sprintf", "sprig_keys", "sprig_values", "call"}
+# OpenBao has an older Sprig; and only JSON has a notation for a version.
+_EXCLUDED |= {"sprig_sha512sum", "sprig_camelcase", "sprig_semver"}
 _FUNCTIONS = sorted(PURE_FUNCTIONS.keys() - _EXCLUDED)
 _STRINGS = [
     *("", " ", "a", "b", ",", "=", "a,b", "a=1,b=2", " x y ", "é", "ÉCole Straße", "fooBar2", "a/b", "l1\nl2\n", "<&'\">"),

@@ -70,6 +70,12 @@ class IntList(list[int]):
     go_type = "[]int"
 
 
+class NestedList(list[list[Any]]):
+    """A `[][]interface {}`."""
+
+    go_type = "[][]interface {}"
+
+
 class StringMap(dict[str, str]):
     """A `map[string]string`."""
 

@@ -5,10 +5,12 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from itertools import islice, starmap
+from types import MethodType
 from typing import Any, Final
 
 from strongroom_node.agent.template.dependencies import Dependency, FileWrite, PKICertificate
-from strongroom_node.agent.template.functions import FUNCTION_NAMES, PURE_FUNCTIONS
+from strongroom_node.agent.template.functions import CONTEXT_FUNCTIONS, FUNCTION_NAMES, PURE_FUNCTIONS
+from strongroom_node.agent.template.functions.context import FunctionContext
 from strongroom_node.agent.template.functions.external import ExternalFunctions
 from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
 from strongroom_node.agent.template.responses import PEMBundle
@@ -66,7 +68,9 @@ class Template:
         functions = dict(PURE_FUNCTIONS)
         missing_key = MissingKey.ERROR if self.options.error_on_missing_key else MissingKey.ZERO
         evaluator = Evaluator(self._tree, functions, budget, missing_key)
-        external = ExternalFunctions(values, inputs, self.options, evaluator, budget)
+        external = ExternalFunctions(values, inputs, self.options, evaluator)
+        context = FunctionContext(inputs, budget)
+        functions.update({name: MethodType(function, context) for name, function in CONTEXT_FUNCTIONS.items()})
         functions.update(external.bind())
         functions.update(
             {name: _deny for pattern in self.options.function_denylist for name in match_functions(pattern)}

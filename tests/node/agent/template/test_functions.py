@@ -30,8 +30,8 @@ def test_the_corpus_calls_every_function():
 
 def test_the_reference_page_lists_every_function():
     page = (Path(__file__).parents[4] / "docs/reference/templates.md").read_text()
-    main, _, sprig = page.partition("## Errors")[0].partition("### Sprig")
-    assert {f"sprig_{name}" for name in re.findall(r" `([a-zA-Z0-9]+)`", sprig)} == {
+    main, _, sprig = page.partition("### Addresses")[0].partition("### Sprig")
+    assert {f"sprig_{name}" for name in re.findall(r" `(\w+)(?<!_)`", sprig)} == {
         name for name in FUNCTION_NAMES if name.startswith("sprig_")
     }
     assert {name for name in FUNCTION_NAMES if not name.startswith("sprig_")} <= set(re.findall(r"`(\w+)`", main))
@@ -111,4 +111,6 @@ def test_heavy_libraries_are_imported_on_first_use():
         "print(*sys.modules)"
     )
     modules = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
-    assert {"yaml", "cryptography", "msgspec", "strongroom_storage", "strongroom_cluster"}.isdisjoint(modules)
+    assert {"yaml", "re2", "bcrypt", "cryptography", "msgspec", "strongroom_storage", "strongroom_cluster"}.isdisjoint(
+        modules
+    )

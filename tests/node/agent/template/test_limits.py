@@ -5,7 +5,7 @@ from support.template_values import INPUTS, render
 
 from strongroom_node.agent.template import TemplateError, parse_template
 from strongroom_node.agent.template.functions import PURE_FUNCTIONS
-from strongroom_node.agent.template.regex.matcher import Regex
+from strongroom_node.agent.template.regex import Regex
 from strongroom_node.gotemplate import Budget, Evaluator, FunctionError, parse
 
 MEBIBYTE = '(sprig_repeat 1048576 "a")'
@@ -30,8 +30,13 @@ YAML_BOMB = "a0: &a0 [x]\\n" + "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 30}]
         ('{{ printf "%9999999d" (sprig_until 1000) }}', "larger than 16 MiB"),
         (f'{{{{ printf (sprig_repeat 1000 "%[1]s") {MEBIBYTE} }}}}', "larger than 16 MiB"),
         (f'{{{{ regexReplaceAll "" {MEBIBYTE} {LINES} }}}}', "larger than 16 MiB"),
-        ('{{ regexMatch "((a{1000}){1000}){1000}" "a" }}', "expression too large"),
-        ('{{ regexMatch (sprig_repeat 1000 "(") "a" }}', "nests too deeply"),
+        ('{{ regexMatch "((a{1000}){1000}){1000}" "a" }}', "invalid repeat count"),
+        ('{{ regexMatch (sprig_repeat 1000 "a{1000}") "a" }}', "expression too large"),
+        ("{{ sprig_seq 9223372036854775807 }}", "larger than 16 MiB"),
+        ("{{ sprig_untilStep 0 -9223372036854775807 -1 }}", "larger than 16 MiB"),
+        (f"{{{{ sprig_wrapWith 1 {MEBIBYTE} {LINES} }}}}", "larger than 16 MiB"),
+        ("{{ sprig_mulf" + " 1e300" * 9 + " }}", "too large"),
+        (CYCLE + "{{ sprig_deepCopy $d }}", "nested more than 100"),
         (f"{{{{ $s := {MEBIBYTE} }}}}{{{{ range 17 }}}}{{{{ $s }}}}{{{{ end }}}}", "output is larger than 16 MiB"),
         (f"{{{{ $s := {MEBIBYTE} }}}}{{{{ range 99 }}}}{{{{ $s = slice $s 1 }}}}{{{{ end }}}}", "1,000,000 steps"),
         ('{{ $s := "a" }}{{ range 99 }}{{ $s = print $s $s }}{{ end }}', "larger than 16 MiB|1,000,000 steps"),
@@ -75,9 +80,9 @@ def test_every_iteration_is_a_step(text):
 
 
 def test_a_regular_expression_is_linear_and_charged():
-    assert Regex("^(a+)+$", Budget(20_000)).search("a" * 1000 + "!") is None
+    assert Regex("^(a+)+$", Budget(20_000)).matches("a" * 1000 + "!") is False
     with pytest.raises(FunctionError, match="more than 20,000 steps"):
-        Regex("^(a+)+$", Budget(20_000)).search("a" * 100_000 + "!")
+        Regex("^(a+)+$", Budget(20_000)).matches("a" * 1_000_000 + "!")
 
 
 @pytest.mark.integration

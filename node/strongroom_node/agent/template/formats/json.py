@@ -37,6 +37,8 @@ def escape_character(match: re.Match[str]) -> str:
 
 
 def _encode(value: Any, special: re.Pattern[str], indent: str, margin: str) -> str:
+    if isinstance(value, Struct) and not isinstance(value, Time) and "String" in value.methods:  # a semantic version
+        value = format_value(value)
     if isinstance(value, (Nil, Time)) or not isinstance(value, (list, dict, Struct)):
         return _encode_scalar(value, special)
     inner = margin + indent

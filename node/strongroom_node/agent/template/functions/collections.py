@@ -1,19 +1,22 @@
 """Functions on lists and maps, and those that choose between values."""
 
 from collections.abc import Hashable
+from functools import reduce
 from typing import Any, Final
 
+from strongroom_node.agent.template.functions.numbers import cast_int
+from strongroom_node.agent.template.functions.reflection import name_kind
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.formatting import format_value
 from strongroom_node.gotemplate.limits import DEPTH_MAX, check_items
 from strongroom_node.gotemplate.signatures import shallow
 from strongroom_node.gotemplate.values import (
+    NestedList,
     NilList,
     NilMap,
     StringList,
     Unsigned,
     is_integer,
-    name_type,
     sort_items,
 )
 
@@ -98,6 +101,14 @@ def _merge_map_with_override(target: dict[str, Any], source: dict[str, Any]) -> 
     return _merge(_make_writable(target), source, override=True)
 
 
+def _merge_maps(target: dict[str, Any], *sources: dict[str, Any]) -> dict[str, Any]:
+    return reduce(_merge_map, sources, target)
+
+
+def _merge_maps_with_override(target: dict[str, Any], *sources: dict[str, Any]) -> dict[str, Any]:
+    return reduce(_merge_map_with_override, sources, target)
+
+
 def _build_dict(*items: Any) -> dict[str, Any]:
     return dict(zip(map(format_value, items[::2]), (*items[1::2], ""), strict=False))
 
@@ -124,6 +135,36 @@ def _list_keys(*mappings: dict[str, Any]) -> StringList:
     return StringList(key for mapping in mappings for key, _ in sort_items(mapping))
 
 
+@shallow
+def _unset(mapping: dict[str, Any], key: str) -> dict[str, Any]:
+    mapping.pop(key, None)
+    return mapping
+
+
+def _list_values(mapping: dict[str, Any]) -> list[Any]:
+    return [value for _, value in sort_items(mapping)]
+
+
+def _pluck(key: str, *mappings: dict[str, Any]) -> list[Any]:
+    return [mapping[key] for mapping in mappings if key in mapping]
+
+
+@shallow
+def _dig(*arguments: Any) -> Any:
+    """Follow keys through nested maps. The last two arguments are the default and the map."""
+    if len(arguments) < 3:
+        raise FunctionError("dig needs at least three arguments")
+    *keys, default, value = arguments
+    has_string_keys = all(type(key) is str for key in keys)
+    for key in keys:
+        if type(value) not in (dict, NilMap) or not has_string_keys:
+            raise FunctionError("interface conversion: dig needs string keys and nested maps")
+        if key not in value:
+            return default
+        value = value[key]
+    return value
+
+
 def _pick(mapping: dict[str, Any], *keys: str) -> dict[str, Any]:
     return {key: mapping[key] for key in keys if key in mapping}
 
@@ -137,8 +178,7 @@ def _check_list(value: Any, action: str) -> list[Any]:
         return value
     if value is None:
         raise FunctionError("runtime error: invalid memory address or nil pointer dereference")
-    kind = "string" if isinstance(value, str) else "map" if isinstance(value, dict) else name_type(value)
-    raise FunctionError(f"Cannot {action} on type {kind}")
+    raise FunctionError(f"Cannot {action} on type {name_kind(value)}")
 
 
 def _build_deep_key(value: Any) -> Hashable:
@@ -168,6 +208,38 @@ def _take_rest(items: Any) -> list[Any]:
 
 def _append(items: Any, item: Any) -> list[Any]:
     return [*_check_list(items, "push"), item]
+
+
+def _prepend(items: Any, item: Any) -> list[Any]:
+    return [item, *_check_list(items, "prepend")]
+
+
+def _take_initial(items: Any) -> list[Any]:
+    return _check_list(items, "find initial")[:-1] if items != [] else NilList()
+
+
+def _slice(items: Any, *bounds: Any) -> Any:
+    if not _check_list(items, "slice"):
+        return None
+    start = cast_int(bounds[0]) if bounds else 0
+    end = cast_int(bounds[1]) if len(bounds) > 1 else len(items)
+    if not 0 <= start <= end <= len(items):
+        raise FunctionError("reflect.Value.Slice: slice index out of bounds")
+    return type(items)(items[start:end])
+
+
+def _concatenate(*lists: Any) -> list[Any]:
+    return [item for items in lists for item in _check_list(items, "concat")] or NilList()
+
+
+def _chunk(size: int, items: Any) -> NestedList:
+    if size < 1:
+        raise FunctionError("the size of a chunk must be positive")
+    return NestedList(items[start : start + size] for start in range(0, len(_check_list(items, "chunk")), size))
+
+
+def _is_deeply_equal(left: Any, right: Any) -> bool:
+    return _build_deep_key(left) == _build_deep_key(right)
 
 
 def _reverse(items: Any) -> list[Any]:
@@ -207,9 +279,39 @@ def _is_empty(value: Any) -> bool:
 
 
 @shallow
+def _are_all_set(*values: Any) -> bool:
+    return all(values)
+
+
+@shallow
+def _is_any_set(*values: Any) -> bool:
+    return any(values)
+
+
+@shallow
 def _choose(if_true: Any, if_false: Any, condition: bool) -> Any:
     return if_true if condition else if_false
 
+
+_WITH_MUST_VARIANT: Final[dict[str, Function]] = {
+    "append": _append,
+    "chunk": _chunk,
+    "compact": _drop_empty,
+    "first": _take_first,
+    "has": _has_item,
+    "initial": _take_initial,
+    "last": _take_last,
+    "merge": _merge_maps,
+    "mergeOverwrite": _merge_maps_with_override,
+    "prepend": _prepend,
+    "push": _append,
+    "rest": _take_rest,
+    "reverse": _reverse,
+    "slice": _slice,
+    "uniq": _drop_duplicates,
+    "without": _drop_items,
+}
+"""Sprig's `mustFirst` returns an error where `first` panics. A template cannot tell the difference."""
 
 COLLECTION_FUNCTIONS: Final[dict[str, Function]] = {
     "contains": _contains,
@@ -221,25 +323,27 @@ COLLECTION_FUNCTIONS: Final[dict[str, Function]] = {
     "in": _is_in,
     "mergeMap": _merge_map,
     "mergeMapWithOverride": _merge_map_with_override,
-    "sprig_append": _append,
+    "sprig_all": _are_all_set,
+    "sprig_any": _is_any_set,
     "sprig_coalesce": _coalesce,
-    "sprig_compact": _drop_empty,
+    "sprig_concat": _concatenate,
+    "sprig_deepEqual": _is_deeply_equal,
     "sprig_default": _default,
     "sprig_dict": _build_dict,
+    "sprig_dig": _dig,
     "sprig_empty": _is_empty,
-    "sprig_first": _take_first,
     "sprig_get": _get,
-    "sprig_has": _has_item,
     "sprig_hasKey": _has_key,
     "sprig_keys": _list_keys,
-    "sprig_last": _take_last,
     "sprig_list": _build_list,
     "sprig_omit": _omit,
     "sprig_pick": _pick,
-    "sprig_rest": _take_rest,
-    "sprig_reverse": _reverse,
+    "sprig_pluck": _pluck,
     "sprig_set": _set,
     "sprig_ternary": _choose,
-    "sprig_uniq": _drop_duplicates,
-    "sprig_without": _drop_items,
+    "sprig_tuple": _build_list,
+    "sprig_unset": _unset,
+    "sprig_values": _list_values,
+    **{f"sprig_{name}": function for name, function in _WITH_MUST_VARIANT.items()},
+    **{f"sprig_must{name[0].upper()}{name[1:]}": function for name, function in _WITH_MUST_VARIANT.items()},
 }

@@ -4,6 +4,7 @@ import base64
 import hashlib
 import hmac
 import re
+import zlib
 from contextlib import suppress
 from typing import Any, Final
 
@@ -45,7 +46,8 @@ def _decode(text: str, symbols: str, prefix: str) -> str:
     return from_bytes(base64.b64decode(text.replace("\r", "").replace("\n", ""), symbols))
 
 
-def _decode_base64(text: str) -> str:
+def decode_base64(text: str) -> str:
+    """Decode standard Base64 with padding. Raises FunctionError."""
     return _decode(text, "+/", "base64Decode: ")
 
 
@@ -59,6 +61,24 @@ def _decode_base64_or_describe(text: str) -> str:
         return _decode(text, "+/", "")
     except FunctionError as error:
         return str(error)
+
+
+def _encode_base32(text: str) -> str:
+    return base64.b32encode(to_bytes(text)).decode()
+
+
+def _decode_base32_or_describe(text: str) -> str:
+    text = text.replace("\r", "").replace("\n", "")
+    with suppress(ValueError):
+        return from_bytes(base64.b32decode(text))
+    invalid = re.search("[^A-Z2-7]", text)
+    offset = invalid.start() if invalid else len(text) - len(text) % 8
+    lacks_padding = text[offset:].startswith("=") and offset % 8 >= 2 and len(text) < offset - offset % 8 + 8
+    return f"illegal base32 data at input byte {len(text) if lacks_padding else offset}"
+
+
+def _compute_adler32(text: str) -> str:
+    return str(zlib.adler32(to_bytes(text)))
 
 
 def _build_hash(algorithm: str) -> Function:
@@ -133,7 +153,7 @@ def _discard(*_values: Any) -> str:
 
 
 ENCODING_FUNCTIONS: Final[dict[str, Function]] = {
-    "base64Decode": _decode_base64,
+    "base64Decode": decode_base64,
     "base64Encode": _encode_base64,
     "base64URLDecode": _decode_base64_url,
     "base64URLEncode": _encode_base64_url,
@@ -152,11 +172,19 @@ ENCODING_FUNCTIONS: Final[dict[str, Function]] = {
     "spew_printf": _discard,
     "spew_sdump": _dump,
     "spew_sprintf": sprintf,
+    "sprig_adler32sum": _compute_adler32,
+    "sprig_b32dec": _decode_base32_or_describe,
+    "sprig_b32enc": _encode_base32,
     "sprig_b64dec": _decode_base64_or_describe,
     "sprig_b64enc": _encode_base64,
     "sprig_fromJson": _parse_json_or_nil,
     "sprig_sha1sum": _build_hash("sha1"),
     "sprig_sha256sum": _build_hash("sha256"),
+    "sprig_sha512sum": _build_hash("sha512"),
+    "sprig_mustFromJson": parse_json,
+    "sprig_mustToJson": _build_json_encoder("mustToJson"),
+    "sprig_mustToPrettyJson": _build_json_encoder("mustToPrettyJson", indent="  "),
+    **dict.fromkeys(("sprig_toRawJson", "sprig_mustToRawJson"), _build_json_encoder("toRawJson", escape_html=False)),
     "sprig_toJson": _build_lenient_json_encoder(""),
     "sprig_toPrettyJson": _build_lenient_json_encoder("  "),
 }

@@ -1,11 +1,10 @@
-"""The functions that need the state of an evaluation: dependencies, environment, time, randomness or step budget."""
+"""The functions that need the state of an evaluation: its dependencies, environment or scratch pad."""
 
 import posixpath
 import re
-import string
 from collections.abc import Mapping
 from types import MethodType
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
 
 from strongroom_node.agent.template.dependencies import (
@@ -23,18 +22,12 @@ from strongroom_node.agent.template.dependencies import (
 from strongroom_node.agent.template.functions.scratch import Scratch
 from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
 from strongroom_node.agent.template.responses import PEMBundle, Secret
-from strongroom_node.gotemplate import Budget, Evaluator, Function, FunctionError
+from strongroom_node.gotemplate import Evaluator, Function, FunctionError
 from strongroom_node.gotemplate.signatures import shallow
-from strongroom_node.gotemplate.times import RFC3339, Time
-from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, is_integer, to_bytes
-
-if TYPE_CHECKING:
-    from strongroom_node.agent.template.regex.matcher import Regex
+from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, to_bytes
 
 DEPENDENCIES_MAX: Final = 10_000
 """Each dependency is a request, and each `writeToFile` a file, so a loop must not create a million of them."""
-
-_ALPHANUMERIC: Final = string.ascii_letters + string.digits
 
 
 def _parse_path(path: str, operation: str) -> str:
@@ -69,17 +62,14 @@ class ExternalFunctions:
         inputs: Inputs,
         options: Options,
         evaluator: Evaluator,
-        budget: Budget,
     ) -> None:
         self._values = values
         self._inputs = inputs
         self._options = options
         self._evaluator = evaluator
-        self._budget = budget
         self._scratch = Scratch()
         self._used: dict[Dependency, Any] = {}
         self._is_read_missing = False
-        self._regexes: dict[str, Regex] = {}
         self.writes: list[FileWrite] = []
         self.certificates: dict[PKICertificate, tuple[PEMBundle, set[str]]] = {}
         """Each certificate so far, with the names of the fields that the template has read."""
@@ -102,7 +92,7 @@ class ExternalFunctions:
 
     def bind(self) -> dict[str, Function]:
         """Return the functions of this evaluation by name."""
-        return {name: MethodType(method, self) for name, method in EXTERNAL_FUNCTIONS.items()}
+        return {name: MethodType(method, self) for name, method in DEPENDENCY_FUNCTIONS.items()}
 
     def _recall(self, dependency: Dependency) -> Any:
         if dependency not in self._used:
@@ -183,58 +173,6 @@ class ExternalFunctions:
             return value
         raise FunctionError("required environment variable {} is empty", name)
 
-    def read_time(self) -> Time:
-        """Return the current time in UTC."""
-        return Time(round(self._inputs.now * 1e6) * 1000)
-
-    def format_timestamp(self, *layouts: str) -> str:
-        """Format the current time with a Go layout or "unix". The default is RFC 3339."""
-        if len(layouts) > 1:
-            raise FunctionError(f"timestamp: wrong number of arguments, expected 0 or 1, but got {len(layouts)}")
-        layout = layouts[0] if layouts else RFC3339
-        return str(int(self._inputs.now)) if layout == "unix" else self.read_time().format(layout)
-
-    def choose_integer(self, low: int, high: int) -> int:
-        """Return a random integer from `low` up to but excluding `high`."""
-        if high <= low:
-            raise FunctionError("invalid argument to Intn")
-        return low + self._inputs.random_below(high - low)
-
-    def generate_alphanumeric(self, length: int) -> str:
-        """Return random letters and digits."""
-        self._budget.spend(max(length, 0))
-        return "".join(_ALPHANUMERIC[self._inputs.random_below(len(_ALPHANUMERIC))] for _ in range(length))
-
-    def format_date(self, layout: str, date: Any) -> str:
-        """Format a time or Unix seconds in UTC. As in Sprig, any other value means the current time."""
-        if isinstance(date, Time):
-            return date.format(layout)
-        return (Time(date * 1_000_000_000) if is_integer(date) else self.read_time()).format(layout)
-
-    def match_regex(self, pattern: str, text: str) -> bool:
-        """Return whether a regular expression matches anywhere in the text."""
-        return self._compile_regex(pattern).search(text) is not None
-
-    def replace_regex(self, pattern: str, replacement: str, text: str) -> str:
-        """Replace every match. `$1` and `${name}` in the replacement refer to groups."""
-        return self._compile_regex(pattern).replace_all(text, replacement)
-
-    def replace_regex_in(self, pattern: str, text: str, replacement: str) -> str:
-        """Replace every match, with the arguments in Sprig's order."""
-        return self.replace_regex(pattern, replacement, text)
-
-    def find_regex(self, pattern: str, text: str) -> str:
-        """Return the first match, or ""."""
-        spans = self._compile_regex(pattern).search(text)
-        return text[spans[0] : spans[1]] if spans else ""
-
-    def _compile_regex(self, pattern: str) -> "Regex":
-        from strongroom_node.agent.template.regex.matcher import Regex  # noqa: PLC0415 - few templates need it
-
-        if pattern not in self._regexes:
-            self._regexes[pattern] = Regex(pattern, self._budget)
-        return self._regexes[pattern]
-
     @shallow
     def get_scratch(self) -> Struct:
         """Return the scratch pad of this evaluation."""
@@ -247,7 +185,7 @@ class ExternalFunctions:
         return self._evaluator.render_template(name, data[0] if data else None)
 
 
-EXTERNAL_FUNCTIONS: Final[dict[str, Function]] = {
+DEPENDENCY_FUNCTIONS: Final[dict[str, Function]] = {
     "secret": ExternalFunctions.read_secret,
     "secrets": ExternalFunctions.list_secrets,
     "pkiCert": ExternalFunctions.issue_certificate,
@@ -258,16 +196,7 @@ EXTERNAL_FUNCTIONS: Final[dict[str, Function]] = {
     "env": ExternalFunctions.read_variable,
     "envOrDefault": ExternalFunctions.read_variable_or_default,
     "mustEnv": ExternalFunctions.require_variable,
-    "timestamp": ExternalFunctions.format_timestamp,
     "scratch": ExternalFunctions.get_scratch,
     "executeTemplate": ExternalFunctions.execute_template,
-    "regexMatch": ExternalFunctions.match_regex,
-    "regexReplaceAll": ExternalFunctions.replace_regex,
-    "sprig_regexFind": ExternalFunctions.find_regex,
-    "sprig_regexReplaceAll": ExternalFunctions.replace_regex_in,
-    "sprig_date": ExternalFunctions.format_date,
-    "sprig_randAlphaNum": ExternalFunctions.generate_alphanumeric,
     "sprig_env": ExternalFunctions.read_variable,
-    "sprig_now": ExternalFunctions.read_time,
-    "sprig_randInt": ExternalFunctions.choose_integer,
 }

@@ -5,12 +5,13 @@ import operator
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from fractions import Fraction
 from functools import reduce
 from typing import Any, Final
 
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.errors import Excerpt
-from strongroom_node.gotemplate.formatting import sprintf
+from strongroom_node.gotemplate.formatting import format_value, sprintf
 from strongroom_node.gotemplate.limits import check_items
 from strongroom_node.gotemplate.literals import parse_integer
 from strongroom_node.gotemplate.values import (
@@ -32,6 +33,8 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "True", "TRUE"), True),
     **dict.fromkeys(("", "0", "f", "F", "false", "False", "FALSE"), False),
 }
+_DECIMAL_BITS_MAX: Final = 4096
+"""Four times the range of a float. It keeps a long product from taking quadratic time."""
 _DECIMAL_FLOAT: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 _SPECIAL_FLOAT: Final = re.compile(r"[+-]?inf(?:inity)?|nan", re.IGNORECASE | re.ASCII)
 
@@ -127,8 +130,36 @@ def _loop(*bounds: Any) -> Channel:
 
 
 def _count_until(stop: int) -> IntList:
-    check_items(abs(stop))
-    return IntList(range(0, stop, -1 if stop < 0 else 1))
+    return _count_by_step(0, stop, -1 if stop < 0 else 1)
+
+
+def _count_by_step(start: int, stop: int, step: int) -> IntList:
+    if not step:
+        return IntList()
+    check_items((stop - start) // step)
+    return IntList(range(start, stop, step))
+
+
+def _format_sequence(*bounds: int) -> str:
+    """Count as the program `seq` does, with an end, a start and an end, or a step between the two."""
+    if not 1 <= len(bounds) <= 3:
+        return ""
+    start, end = bounds[0] if len(bounds) > 1 else 1, bounds[-1]
+    direction = -1 if end < start else 1
+    return " ".join(map(str, _count_by_step(start, end + direction, bounds[1] if len(bounds) == 3 else direction)))
+
+
+def parse_int_or_zero(text: str) -> int:
+    """Parse a decimal integer as Go does if the error is ignored: invalid text is 0, and a large number is clamped."""
+    with suppress(FunctionError):
+        return int(_parse_int(text))
+    return (INT_MIN if text[0] == "-" else INT_MAX) if re.fullmatch("[+-]?[0-9]+", text) else 0
+
+
+def _parse_octal(value: Any) -> Int64:
+    text = format_value(value)
+    number = int(text, 8) if re.fullmatch("[+-]?[0-7]{1,64}", text) else 0
+    return Int64(number if INT_MIN <= number <= INT_MAX else 0)
 
 
 def _cast_int64(value: Any) -> Int64:
@@ -142,7 +173,8 @@ def _cast_int64(value: Any) -> Int64:
     return Int64(0)
 
 
-def _cast_int(value: Any) -> int:
+def cast_int(value: Any) -> int:
+    """Convert any value to an `int`, as Sprig does."""
     return int(_cast_int64(value))
 
 
@@ -169,6 +201,68 @@ def _build_fold(operate: Callable[[int, int], int]) -> Function:
     return lambda first, *others: reduce(_build_binary(operate), others, _cast_int64(first))
 
 
+def _build_decimal_fold(operate: Callable[[Fraction, Fraction], Fraction]) -> Function:
+    """Build an operator that calculates with the decimal notation of its operands, so that 0.1 + 0.2 is 0.3."""
+
+    def operate_within_limit(left: Fraction, right: Fraction) -> Fraction:
+        if max(left.numerator.bit_length(), left.denominator.bit_length()) > _DECIMAL_BITS_MAX:
+            raise OverflowError
+        return operate(left, right)
+
+    def calculate(first: Any, *others: Any) -> float:
+        try:
+            return float(
+                reduce(operate_within_limit, (Fraction(repr(_cast_float(value))) for value in (first, *others)))
+            )
+        except ZeroDivisionError:
+            raise FunctionError("decimal division by 0") from None
+        except (ValueError, OverflowError):
+            raise FunctionError("a number is not finite, or too large") from None
+
+    return calculate
+
+
+def _divide_decimals(dividend: Fraction, divisor: Fraction) -> Fraction:
+    """Divide to 16 decimal places, and round a half away from zero."""
+    scaled = dividend / divisor * 10**16
+    return Fraction(math.floor(abs(scaled) + Fraction(1, 2)) * (-1 if scaled < 0 else 1), 10**16)
+
+
+def _sum_floats(*values: Any) -> Any:
+    return _build_decimal_fold(operator.add)(0, *values)
+
+
+def _increment_float(value: Any) -> Any:
+    return _sum_floats(value, 1)
+
+
+def _build_float_choice(choose: Callable[[list[float]], float]) -> Function:
+    def calculate(first: Any, *others: Any) -> float:
+        numbers = [_cast_float(value) for value in (first, *others)]
+        return math.nan if any(map(math.isnan, numbers)) else choose(numbers)
+
+    return calculate
+
+
+def _round_down(value: Any) -> float:
+    number = _cast_float(value)
+    return math.copysign(math.floor(number), number) if math.isfinite(number) else number
+
+
+def _round_up(value: Any) -> float:
+    return -_round_down(-_cast_float(value))
+
+
+def _round(value: Any, places: int, *thresholds: Any) -> float:
+    """Round as Sprig does: up if the fraction reaches the threshold, so a negative number is always rounded down."""
+    if not all(type(threshold) is float for threshold in thresholds):
+        raise FunctionError("wrong type for value; expected float64")
+    scale = 10.0 ** min(max(places, -308), 308)
+    scaled = scale * _cast_float(value)
+    is_up = math.modf(scaled)[0] >= (thresholds[0] if thresholds else 0.5)
+    return (_round_up(scaled) if is_up else _round_down(scaled)) / scale
+
+
 NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
     "add": _build_arithmetic("add", operator.add),
     "subtract": _build_arithmetic("subtract", operator.sub),
@@ -188,10 +282,24 @@ NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_div": _build_binary(_divide),
     "sprig_mod": _build_binary(_take_remainder),
     "sprig_mul": _build_fold(operator.mul),
-    "sprig_max": _build_fold(max),
+    **dict.fromkeys(("sprig_max", "sprig_biggest"), _build_fold(max)),
     "sprig_min": _build_fold(min),
     "sprig_float64": _cast_float,
-    "sprig_int": _cast_int,
+    "sprig_int": cast_int,
     "sprig_int64": _cast_int64,
+    "sprig_atoi": parse_int_or_zero,
+    "sprig_toDecimal": _parse_octal,
     "sprig_until": _count_until,
+    "sprig_untilStep": _count_by_step,
+    "sprig_seq": _format_sequence,
+    "sprig_addf": _sum_floats,
+    "sprig_add1f": _increment_float,
+    "sprig_subf": _build_decimal_fold(operator.sub),
+    "sprig_mulf": _build_decimal_fold(operator.mul),
+    "sprig_divf": _build_decimal_fold(_divide_decimals),
+    "sprig_maxf": _build_float_choice(max),
+    "sprig_minf": _build_float_choice(min),
+    "sprig_ceil": _round_up,
+    "sprig_floor": _round_down,
+    "sprig_round": _round,
 }

@@ -26,11 +26,13 @@ def _map_case(text: str, convert: Callable[[str], str]) -> str:
     return text.translate(table)
 
 
-def _to_upper(text: str) -> str:
+def to_upper(text: str) -> str:
+    """Convert to upper case, one character to one."""
     return _map_case(text, str.upper)
 
 
-def _to_lower(text: str) -> str:
+def to_lower(text: str) -> str:
+    """Convert to lower case, one character to one."""
     return _map_case(text, lambda part: part.lower()[: len(part)])
 
 
@@ -65,7 +67,7 @@ def _join_words(text: str, connector: str) -> str:
         if kind not in "_." and previous not in "_." and not is_attached:
             words.append(connector)
         is_in_number = kind == "0" or (is_in_number and kind == "l")
-        words.append(connector * len(word) if kind == "_" else _to_lower(word))
+        words.append(connector * len(word) if kind == "_" else to_lower(word))
     return "".join(words)
 
 
@@ -165,7 +167,19 @@ def _split_to_map(entry_separator: str, key_separator: str, text: str) -> String
 
 
 def _split_to_numbered_map(separator: str, text: str) -> StringMap:
-    return StringMap((f"_{index}", part) for index, part in enumerate(_split_exactly(separator, text)))
+    return _split_to_limited_map(separator, -1, text)
+
+
+def _split_to_limited_map(separator: str, count: int, text: str) -> StringMap:
+    """Split into at most `count` parts, or into all if it is negative."""
+    parts = _split_exactly(separator, text) if count else StringList()
+    if 0 < count < len(parts):
+        parts[count - 1 :] = [separator.join(parts[count - 1 :])]
+    return StringMap((f"_{index}", part) for index, part in enumerate(parts))
+
+
+def _quote_pattern(text: str) -> str:
+    return replace_matches(re.compile(r"[][\\.+*?()|{}^$]"), lambda match: "\\" + match[0], text)
 
 
 def _join(separator: str, items: list[str]) -> str:
@@ -208,9 +222,9 @@ TEXT_FUNCTIONS: Final[dict[str, Function]] = {
     "replaceAll": _replace,
     "split": _split,
     "splitToMap": _split_to_map,
-    "toLower": _to_lower,
+    "toLower": to_lower,
     "toTitle": _to_title,
-    "toUpper": _to_upper,
+    "toUpper": to_upper,
     "trim": _trim,
     "trimPrefix": _trim_prefix,
     "trimSpace": _trim_space,
@@ -223,23 +237,25 @@ TEXT_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_indent": _indent_every_line,
     "sprig_join": _join_values,
     "sprig_kebabcase": _to_kebab_case,
-    "sprig_lower": _to_lower,
+    "sprig_lower": to_lower,
     "sprig_nindent": _indent_on_new_line,
     "sprig_quote": _quote,
+    "sprig_regexQuoteMeta": _quote_pattern,
     "sprig_repeat": _repeat,
     "sprig_replace": _replace,
     "sprig_snakecase": _to_snake_case,
     "sprig_sortAlpha": _sort_strings,
     "sprig_split": _split_to_numbered_map,
     "sprig_splitList": _split_exactly,
+    "sprig_splitn": _split_to_limited_map,
     "sprig_squote": _quote_single,
     "sprig_substr": _cut_substring,
     "sprig_toString": format_value,
     "sprig_toStrings": _to_strings,
     "sprig_trim": _trim_space,
-    "sprig_trimAll": _trim,
+    **dict.fromkeys(("sprig_trimAll", "sprig_trimall"), _trim),
     "sprig_trimPrefix": _trim_prefix,
     "sprig_trimSuffix": _trim_suffix,
     "sprig_trunc": _truncate,
-    "sprig_upper": _to_upper,
+    "sprig_upper": to_upper,
 }

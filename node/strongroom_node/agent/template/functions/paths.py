@@ -1,0 +1,109 @@
+"""Sprig's functions on file paths and URLs, which follow Go's packages `path` and `net/url`."""
+
+import posixpath
+import re
+from typing import Any, Final
+from urllib.parse import quote, unquote_to_bytes
+
+from strongroom_node.gotemplate import Function, FunctionError
+from strongroom_node.gotemplate.limits import check_items
+from strongroom_node.gotemplate.values import from_bytes, to_bytes
+
+_URL_PARTS: Final = ("scheme", "userinfo", "host", "hostname", "path", "query", "opaque", "fragment")
+_SCHEME: Final = re.compile("[A-Za-z][A-Za-z0-9+.-]*:")
+_HOST: Final = re.compile(
+    r"(?:\[([0-9A-Fa-f.:]*+(?:%25[^\]]*+)?)\]|((?:[^\0- #%/:?@[\\^`{|}]|%[89A-Fa-f].|%25)*+))(?::[0-9]*)?"
+)
+_USERINFO: Final = re.compile("[A-Za-z0-9._:~!$&'()*+,;=%@-]*")
+
+
+def _clean(path: str) -> str:
+    check_items(path.count("/"))
+    return posixpath.normpath(path).replace("//", "/")  # POSIX keeps two leading slashes
+
+
+def _take_base(path: str) -> str:
+    return path.rstrip("/").rpartition("/")[2] or ("/" if path else ".")
+
+
+def _take_directory(path: str) -> str:
+    return _clean(path[: path.rfind("/") + 1])
+
+
+def _take_extension(path: str) -> str:
+    _, dot, extension = path.rpartition("/")[2].rpartition(".")
+    return dot and dot + extension
+
+
+def _is_absolute(path: str) -> bool:
+    return path.startswith("/")
+
+
+def _unescape(text: str) -> str:
+    if re.search("%(?![0-9A-Fa-f]{2})", text):
+        raise FunctionError("unable to parse url: invalid URL escape")
+    return from_bytes(unquote_to_bytes(to_bytes(text)))
+
+
+def _escape(text: str, safe: str) -> str:
+    check_items(len(text))
+    return quote(to_bytes(text), safe)
+
+
+def _normalize_userinfo(userinfo: str) -> str:
+    if not _USERINFO.fullmatch(userinfo):
+        raise FunctionError("unable to parse url: invalid userinfo")
+    return ":".join(_escape(_unescape(part), "$&+,;=") for part in userinfo.split(":", 1))
+
+
+def _parse_url(url: str) -> dict[str, Any]:
+    check_items(len(url))
+    parts: dict[str, Any] = dict.fromkeys(_URL_PARTS, "")
+    rest, _, fragment = url.partition("#")
+    if re.search("[\0-\x1f\x7f]", rest):
+        raise FunctionError("unable to parse url: invalid control character in URL")
+    if scheme := _SCHEME.match(rest):
+        parts["scheme"], rest = scheme[0][:-1].lower(), rest[scheme.end() :]
+    rest, _, parts["query"] = rest.partition("?")
+    parts["fragment"] = _unescape(fragment)
+    if scheme and not rest.startswith("/"):
+        return parts | {"opaque": rest}
+    if ":" in rest.partition("/")[0]:
+        raise FunctionError("unable to parse url: first path segment in URL cannot contain colon")
+    if rest.startswith("//") and (scheme or not rest.startswith("///")):
+        authority, slash, path = rest[2:].partition("/")
+        userinfo, _, host = authority.rpartition("@")
+        if (match := _HOST.fullmatch(host)) is None:
+            raise FunctionError("unable to parse url: invalid host or port")
+        parts["userinfo"] = _normalize_userinfo(userinfo)
+        parts |= {"host": _unescape(host), "hostname": _unescape(match[1] or match[2] or "")}
+        rest = slash + path
+    return parts | {"path": _unescape(rest)}
+
+
+def _join_url(parts: dict[str, Any]) -> str:
+    values = [parts.get(name, "") for name in _URL_PARTS]
+    if not all(isinstance(value, str) for value in values):
+        raise FunctionError("unable to parse a key, must be of type string")
+    scheme, userinfo, host, _, path, query, opaque, fragment = values
+    authority = (userinfo and _normalize_userinfo(userinfo) + "@") + _escape(host, "!$&'()*+,;=:[]<>\"")
+    path = path if path == "*" else _escape(path, "$&+,/:;=@")
+    if host and path and not path.startswith("/"):
+        path = f"/{path}"
+    if authority or (scheme and path):
+        path = f"//{authority}{path}"
+    elif ":" in path.partition("/")[0]:
+        path = f"./{path}"
+    suffix = (query and f"?{query}") + (fragment and "#" + _escape(fragment, "$&+,/:;=?@!()*"))
+    return f"{scheme and scheme + ':'}{opaque or path}{suffix}"
+
+
+PATH_FUNCTIONS: Final[dict[str, Function]] = {
+    **dict.fromkeys(("sprig_base", "sprig_osBase"), _take_base),
+    **dict.fromkeys(("sprig_clean", "sprig_osClean"), _clean),
+    **dict.fromkeys(("sprig_dir", "sprig_osDir"), _take_directory),
+    **dict.fromkeys(("sprig_ext", "sprig_osExt"), _take_extension),
+    **dict.fromkeys(("sprig_isAbs", "sprig_osIsAbs"), _is_absolute),
+    "sprig_urlJoin": _join_url,
+    "sprig_urlParse": _parse_url,
+}
