@@ -1,4 +1,4 @@
-"""Loads the dependencies that need no server. This is the only module of the package that performs I/O."""
+"""Loads the dependencies that need no server. In this package, only this module performs I/O or calls for it."""
 
 import os
 import selectors
@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import IO, Final
 
 from strongroom_node.agent.template.dependencies import FileContents, LocalDependency, PluginOutput
-from strongroom_node.config.address_templates import render_address
 from strongroom_node.gotemplate.limits import OUTPUT_BYTES_MAX
 from strongroom_node.gotemplate.values import from_bytes
 
@@ -30,13 +29,19 @@ def load_local(dependency: LocalDependency, timeout_seconds: float = PLUGIN_TIME
             return from_bytes(_read_file(dependency))
         if isinstance(dependency, PluginOutput):
             return from_bytes(_run_plugin(dependency, timeout_seconds)).strip()
-        return render_address("{{ " + dependency.expression + " }}", must_exist=False)
+        return _select_addresses(dependency.expression)
     except OSError as error:
         raise LocalError(f"{dependency}: {error.strerror}") from None
     except subprocess.TimeoutExpired:
         raise LocalError(f"{dependency}: did not finish in {timeout_seconds:g}s") from None
     except ValueError as error:
         raise LocalError(f"{dependency}: {error}") from None
+
+
+def _select_addresses(expression: str) -> str:
+    from strongroom_node.agent.template.sockaddr import functions, interfaces  # noqa: PLC0415 - loads RE2 and ctypes
+
+    return functions.evaluate_expression(expression, interfaces.list_interface_addresses())
 
 
 def _check_size(contents: bytes | bytearray) -> None:

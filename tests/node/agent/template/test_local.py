@@ -34,8 +34,8 @@ def test_only_a_regular_file_within_the_limit_is_read(tmp_path):
 
 
 def test_an_unknown_address_function_is_named():
-    with pytest.raises(LocalError, match='function "GetAllInterfaces" not defined'):
-        load_local(HostAddress("GetAllInterfaces"))
+    with pytest.raises(LocalError, match='function "GetMood" not defined'):
+        load_local(HostAddress("GetMood"))
 
 
 @pytest.mark.integration

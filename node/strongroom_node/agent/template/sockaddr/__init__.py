@@ -1,0 +1,1 @@
+"""The expressions of `sockaddr`: HashiCorp's go-sockaddr templates, which select addresses of this host."""

@@ -1,0 +1,236 @@
+"""The functions of go-sockaddr: https://pkg.go.dev/github.com/hashicorp/go-sockaddr/template. No I/O."""
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from ipaddress import ip_network
+from itertools import groupby
+from typing import Any, Final
+
+from strongroom_node.agent.template.regex import Regex
+from strongroom_node.agent.template.sockaddr.addresses import (
+    FLAGS,
+    NOT_FORWARDABLE_RFC,
+    SPECIAL_PURPOSE_RFC,
+    InterfaceAddress,
+)
+from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, Function, FunctionError, MissingKey, Syntax, parse
+
+_Predicate = Callable[[InterfaceAddress], bool]
+
+_INTERFACE_FLAGS: Final = {**FLAGS, "point-to-point": FLAGS["pointtopoint"], "down": 0}
+_ADDRESS_FLAGS: Final[dict[str, _Predicate]] = {
+    "forwardable": lambda each: not each.is_in_rfc(NOT_FORWARDABLE_RFC),
+    "global unicast": lambda each: (
+        not any(
+            getattr(each.address.ip, f"is_{kind}") for kind in ("unspecified", "loopback", "multicast", "link_local")
+        )
+    ),
+    "interface-local multicast": lambda each: _is_in_any(each, "ff01::/16"),
+    "link-local multicast": lambda each: _is_in_any(each, "224.0.0.0/24", "ff02::/16"),
+    "link-local unicast": lambda each: each.address.ip.is_link_local,
+    "loopback": lambda each: each.address.ip.is_loopback,
+    "multicast": lambda each: each.address.ip.is_multicast,
+    "unspecified": lambda each: each.address.ip.is_unspecified,
+}
+_SORT_KEYS: Final[dict[str, Callable[[InterfaceAddress], Any]]] = {
+    "address": lambda each: int(each.address.ip),
+    "default": lambda each: not each.has_default_route,
+    "name": lambda each: each.name,
+    "port": lambda _: 0,
+    "private": lambda each: not each.is_in_rfc(SPECIAL_PURPOSE_RFC),
+    "size": lambda each: each.address.network.prefixlen,
+    "type": lambda each: each.address.version,
+}
+
+
+class _Addresses(list[InterfaceAddress]):
+    go_type = "sockaddr.IfAddrs"
+
+
+def evaluate_expression(expression: str, addresses: Sequence[InterfaceAddress]) -> str:
+    """Evaluate an expression on the addresses of a host. Raises TemplateError."""
+    host = _Addresses(addresses)
+    functions: dict[str, Function] = {
+        **BUILTINS,
+        "GetAllInterfaces": lambda: host,
+        "GetDefaultInterfaces": lambda: _Addresses(each for each in host if each.has_default_route),
+        "GetPrivateInterfaces": lambda: _rank_routable(host, is_private=True),
+        "GetPublicInterfaces": lambda: _rank_routable(host, is_private=False),
+        "GetPrivateIP": lambda: _read_first("address", _rank_routable(host, is_private=True)),
+        "GetPublicIP": lambda: _read_first("address", _rank_routable(host, is_private=False)),
+        "GetPrivateIPs": lambda: _join_ips(_select_routable(host, is_private=True)),
+        "GetPublicIPs": lambda: _join_ips(_select_routable(host, is_private=False)),
+        "GetInterfaceIP": lambda pattern: _find_interface_ip(_include("name", str(pattern), host)),
+        "GetInterfaceIPs": lambda pattern: _join_ips(_include("name", str(pattern), host)),
+        "attr": _read_first,
+        "exclude": _exclude,
+        "include": _include,
+        "join": _join,
+        "limit": _limit,
+        "math": _calculate,
+        "offset": _skip,
+        "sort": _sort,
+        "unique": _drop_repeats,
+    }
+    tree = parse("{{ " + expression + " }}", functions, syntax=Syntax(is_lenient=True))
+    return Evaluator(tree, functions, Budget(), MissingKey.ERROR).render(host)
+
+
+def _check_addresses(value: Any) -> _Addresses:
+    if not isinstance(value, _Addresses):
+        raise FunctionError("wrong type for value; expected sockaddr.IfAddrs")
+    return value
+
+
+def _select_routable(addresses: _Addresses, *, is_private: bool) -> _Addresses:
+    return _filter("rfc", SPECIAL_PURPOSE_RFC, _include("flag", "forwardable", addresses), keeps=is_private)
+
+
+def _rank_routable(addresses: _Addresses, *, is_private: bool) -> _Addresses:
+    return _sort("default,type,size", _include("flag", "up", _select_routable(addresses, is_private=is_private)))
+
+
+def _join_ips(addresses: _Addresses) -> str:
+    return _join("address", " ", _sort("type,size", addresses))
+
+
+def _find_interface_ip(addresses: _Addresses) -> str:
+    """Return the first forwardable address. Unlike go-sockaddr, fall back to a loopback address."""
+    candidates = _include("flag", "forwardable", addresses) or _include("flag", "loopback", addresses)
+    return _read_first("address", _sort("type,size", candidates))
+
+
+def _read_first(attribute: str, value: Any) -> str:
+    addresses = [value] if isinstance(value, InterfaceAddress) else _check_addresses(value)
+    return addresses[0].read_attribute(attribute) if addresses else ""
+
+
+def _join(attribute: str, separator: str, addresses: Any) -> str:
+    return separator.join(each.read_attribute(attribute) for each in _check_addresses(addresses))
+
+
+def _limit(count: int, addresses: Any) -> _Addresses:
+    if count < 0:
+        raise FunctionError("the limit must not be negative")
+    return _Addresses(_check_addresses(addresses)[:count])
+
+
+def _skip(count: int, addresses: Any) -> _Addresses:
+    if abs(count) > len(_check_addresses(addresses)):
+        raise FunctionError("unable to seek past the end of the interface array")
+    return _Addresses(addresses[count:])
+
+
+def _drop_repeats(attribute: str, addresses: Any) -> _Addresses:
+    name = {"address": "string", "name": "name"}.get(attribute.lower())
+    if name is None:
+        raise FunctionError('unsupported unique constraint "{}"', attribute)
+    runs = groupby(_check_addresses(addresses), lambda each: each.read_attribute(name))
+    return _Addresses(next(run) for _, run in runs)
+
+
+def _include(selector: str, values: str, addresses: Any) -> _Addresses:
+    return _filter(selector, values, addresses, keeps=True)
+
+
+def _exclude(selector: str, values: str, addresses: Any) -> _Addresses:
+    return _filter(selector, values, addresses, keeps=False)
+
+
+def _filter(selector: str, values: str, addresses: Any, *, keeps: bool) -> _Addresses:
+    """Select addresses. As in go-sockaddr, each of several networks, RFCs or types contributes its own selection."""
+    predicates = _build_predicates(selector, values)
+    pairs = [(each, predicate) for predicate in predicates for each in _check_addresses(addresses)]
+    if selector.lower() == "type":
+        pairs = [(each, predicate) for each in addresses for predicate in predicates]
+    return _Addresses(each for each, predicate in pairs if predicate(each) == keeps)
+
+
+def _build_predicates(selector: str, values: str) -> list[_Predicate]:
+    match selector.lower():
+        case "address" | "name" | "port" as name:
+            regex = Regex(values, Budget())
+            return [lambda each: regex.matches(each.read_attribute("string" if name == "address" else name))]
+        case "flag" | "flags":
+            return [_build_flag_predicate(values)]
+        case "network":
+            return [partial(InterfaceAddress.is_in, network=_parse_network(text)) for text in values.split("|")]
+        case "rfc" | "rfcs":
+            return [partial(InterfaceAddress.is_in_rfc, number=number) for number in values.split("|")]
+        case "size" if re.fullmatch("[0-9]{1,3}", values):
+            return [lambda each: each.address.network.prefixlen == int(values)]
+        case "type" if set(values.lower().split("|")) <= {"ip", "ipv4", "ipv6", "unix"}:
+            return [partial(_has_type, name) for name in values.lower().split("|")]
+    raise FunctionError('invalid selector "{}" or value "{}"', selector, values)
+
+
+def _has_type(name: str, address: InterfaceAddress) -> bool:
+    return name in ("ip", f"ipv{address.address.version}")
+
+
+def _is_in_any(address: InterfaceAddress, *networks: str) -> bool:
+    return any(address.address.ip in ip_network(network) for network in networks)
+
+
+def _parse_network(text: str) -> Any:
+    try:
+        return ip_network(text.replace("[", "").replace("]", ""), strict=False)
+    except ValueError:
+        raise FunctionError('invalid network "{}"', text) from None
+
+
+def _build_flag_predicate(values: str) -> _Predicate:
+    """Match an address whose interface has all the interface flags, or which has any of the address flags."""
+    names = set(values.lower().split("|"))
+    if not names <= {*_INTERFACE_FLAGS, *_ADDRESS_FLAGS}:
+        raise FunctionError('unknown interface flag in "{}"', values)
+    bits = {_INTERFACE_FLAGS[name] for name in names if name in _INTERFACE_FLAGS}
+    predicates = [_ADDRESS_FLAGS[name] for name in names if name in _ADDRESS_FLAGS]
+    return lambda each: (bool(bits) and each.flags & sum(bits) == sum(bits)) or any(test(each) for test in predicates)
+
+
+def _sort(criteria: str, addresses: Any) -> _Addresses:
+    """Sort by insertion, as Go does for a short list. The order is partial, so the algorithm matters."""
+    clauses = [clause.strip() for clause in criteria.lower().split(",")]
+    if not all(re.sub("^[+-]", "", clause) in _SORT_KEYS for clause in clauses):
+        raise FunctionError('unknown sort type in "{}"', criteria)
+    result = _Addresses()
+    for each in _check_addresses(addresses):
+        index = len(result)
+        while index and _precedes(each, result[index - 1], clauses):
+            index -= 1
+        result.insert(index, each)
+    return result
+
+
+def _precedes(left: InterfaceAddress, right: InterfaceAddress, clauses: Iterable[str]) -> bool:
+    for clause in clauses:
+        name = clause.lstrip("+-")
+        left_key, right_key = _SORT_KEYS[name](left), _SORT_KEYS[name](right)
+        if left.address.version != right.address.version:
+            if name in ("address", "size"):
+                continue
+            right_key = right_key or name == "private"  # an address of the other family never counts as private
+        if left_key != right_key:
+            return bool(left_key < right_key) != clause.startswith("-")
+    return False
+
+
+def _calculate(operation: str, value: str, addresses: Any) -> _Addresses:
+    name = operation.lower()
+    pattern = {"address": "[+-][0-9]{1,19}", "network": "[+-][0-9]{1,19}", "mask": "[0-9]{1,3}"}.get(name)
+    if pattern is None or not re.fullmatch(pattern, value):
+        raise FunctionError('invalid math operation "{}" or value "{}"; an offset needs a sign', operation, value)
+    return _Addresses(_move(each, name, int(value)) for each in _check_addresses(addresses))
+
+
+def _move(address: InterfaceAddress, operation: str, number: int) -> InterfaceAddress:
+    ip, network, bits = int(address.address.ip), address.address.network, address.address.max_prefixlen
+    if operation == "address":
+        return address.move_to((ip + number) % (1 << bits), network.prefixlen)
+    if operation == "network":
+        return address.move_to(int(network.network_address) + number % network.num_addresses, network.prefixlen)
+    if number > bits:
+        raise FunctionError(f"the mask must be between 0 and {bits}")
+    return address.move_to(ip >> bits - number << bits - number, min(number, network.prefixlen))
