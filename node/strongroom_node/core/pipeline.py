@@ -27,6 +27,7 @@ from strongroom_node.sdk.errors import (
 )
 from strongroom_node.sdk.fields import Field, coerce_fields
 from strongroom_node.sdk.help import path_help
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import VERBS, Handler, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse, Response
@@ -54,8 +55,8 @@ class NamespaceBoundary(Protocol):
     async def handle(self, request: Request) -> Response | None:
         """Handle a request in its namespace."""
 
-    def is_tenant_token(self, token: str) -> bool:
-        """Return whether a token's suffix names an existing namespace."""
+    def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
+        """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
 
 
 class Pipeline:
@@ -174,7 +175,7 @@ class Pipeline:
         """Return the error for a token that is not valid here. An agent logs in again only after InvalidToken."""
         if not token:
             return PermissionDenied()
-        return PolicyDenied() if self._boundary.is_tenant_token(token) else InvalidToken()
+        return PolicyDenied() if self._boundary.is_foreign_token(token, self._parts.namespace) else InvalidToken()
 
     def _resolve_identity(self, request: Request) -> None:
         entry = request.auth

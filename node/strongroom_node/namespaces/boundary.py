@@ -12,7 +12,7 @@ from strongroom_node.namespaces.ledger import CURRENT_REQUEST
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
 from strongroom_node.sdk.errors import NotFound, RequestError
-from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
+from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID, Namespace
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -69,9 +69,10 @@ class Boundary:
         is_candidate = request.mount is None or path in _NAMING_FIELDS or path.startswith(_NAMING_PREFIXES)
         return is_candidate and self._store.is_in_use
 
-    def is_tenant_token(self, token: str) -> bool:
-        """Return whether a token's suffix names an existing namespace."""
-        return self._store.find_by_suffix(token) is not None
+    def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
+        """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
+        home = self._store.find_by_suffix(token)
+        return home is not None and not namespace.path.startswith(home.namespace.path)
 
     async def handle(self, request: Request) -> Response | None:
         """Handle a request in its namespace. Raises NotFound for an unknown one.

@@ -209,3 +209,10 @@ async def test_remount_inside_a_child_names_the_namespace_option(node, prefix, s
     error = await node.refusal("update", f"{prefix}sys/remount", **{"from": source, "to": target})
     assert isinstance(error, BadRequest)
     assert error.messages[0].endswith(advice)
+
+
+@pytest.mark.parametrize("path", ["a/kv/x", "a/c/kv/x", "auth/token/lookup-self"])
+async def test_revoked_token_of_a_tenant_is_reported_as_invalid_so_that_its_agent_logs_in_again(node, path):
+    token = await create_token(node, "a/")
+    await node.ask("update", "a/auth/token/revoke-self", token)
+    assert isinstance(await node.refusal("read", path, token), InvalidToken)
