@@ -89,6 +89,6 @@ def get_folder(path: str) -> str:
 
 
 def is_explicitly_denied(acl: ACL, path: str) -> bool:
-    """Return whether the deciding rule is a `deny`. A path that ends with a slash stands for its listing."""
+    """Return whether the deciding rule is a `deny`. A path that ends with a slash is checked as a listing."""
     operation = Operation.LIST if path.endswith("/") else _READ
     return bool(acl.check(operation, path).capability_bits & capability.DENY)

@@ -27,7 +27,7 @@ class AuditFilter:
     """The filter of one request. All paths start at the root namespace."""
 
     def __init__(self, engine: "SystemEngine", request: Request, patterns: tuple[str, ...]) -> None:
-        """Set up the filter for the patterns that the caller asked for."""
+        """Set up the filter for the patterns of the request."""
         self.denied_patterns: list[str] = []
         self.hidden_count = 0
         self._engine, self._request, self._patterns = engine, request, patterns
@@ -60,7 +60,7 @@ class AuditFilter:
             by_namespace.setdefault(namespace_id, {})[path] = relative
         denied: set[str] = set()
         for namespace_id, relatives in by_namespace.items():
-            denied.update(relatives)  # stays so if the namespace is deleted meanwhile
+            denied.update(relatives)  # fail closed if the namespace is deleted during the request
             with suppress(NotFound), descendants.keep_open(namespace_id) as parts:
                 path_filter = PathFilter(parts, (await load_caller(parts, self._request)).acl)
                 async for path, relative in iter_in_slices(engine, relatives.items()):

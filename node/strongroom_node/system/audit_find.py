@@ -191,7 +191,9 @@ PATHS: Final = (
             "from": Text("Earliest time, in RFC 3339 format.", max_length=64),
             "to": Text("Latest time, in RFC 3339 format.", max_length=64),
             "device": Text("The file audit device to search; by default the first one."),
-            "limit": Int(f"Maximum number of entries per node, up to {ENTRIES_MAX}.", default=ENTRIES_DEFAULT),
+            "limit": Int(
+                f"Maximum number of entries per node, up to {ENTRIES_MAX}.", default=ENTRIES_DEFAULT, ignores_null=True
+            ),
             "after": Text("The `next` cursor of the previous response.", max_length=16 << 10),
         },
         update=find_entries,

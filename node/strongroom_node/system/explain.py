@@ -334,7 +334,9 @@ def _build_hints(acl: ACL, target: Target, decisions: dict[str, bool]) -> list[s
 
 REQUEST_FIELDS: Final = {
     "path": Text("API path of the request, below /v1/.", required=True, max_length=PATH_CHARACTERS_MAX),
-    "operation": Text("Operation of the request; write is create and update.", "read", choices=_OPERATIONS),
+    "operation": Text(
+        "Operation of the request; write is create and update.", "read", choices=_OPERATIONS, ignores_null=True
+    ),
 }
 
 PATHS: Final = (
@@ -344,14 +346,17 @@ PATHS: Final = (
             **REQUEST_FIELDS,
             "parameters": Map("Parameters of the request, for rules that constrain them.", secret=True),
             "wrap_ttl": Duration("TTL of the request's response wrapping."),
-            "token": Text("Explain for this token. Needs sudo.", secret=True),
-            "accessor": Text("Explain for the token with this accessor. Needs sudo."),
-            "policies": StringList("Explain for a token with these policies. Needs sudo."),
-            "entity_id": Text("Explain for a token of this entity. Needs sudo."),
-            "remote_address": Text("Client address to check against the token's bound CIDRs. Needs sudo."),
+            "token": Text("Explain for this token. Needs sudo.", secret=True, ignores_null=True),
+            "accessor": Text("Explain for the token with this accessor. Needs sudo.", ignores_null=True),
+            "policies": StringList("Explain for a token with these policies. Needs sudo.", ignores_null=True),
+            "entity_id": Text("Explain for a token of this entity. Needs sudo.", ignores_null=True),
+            "remote_address": Text(
+                "Client address to check against the token's bound CIDRs. Needs sudo.", ignores_null=True
+            ),
             "proposed_policies": Map(
                 "Policy texts by name, which replace or join the token's policies for this request only.",
                 max_items=PROPOSED_POLICIES_MAX,
+                ignores_null=True,
                 max_length=BULK_LENGTH_MAX,
             ),
         },

@@ -356,7 +356,7 @@ PATHS: Final = (
                 max_items=GIVEN_REQUESTS_MAX,
                 max_length=BULK_LENGTH_MAX,
             ),
-            "limit": Int(f"Maximum number of changes, up to {RESULTS_MAX}.", default=100),
+            "limit": Int(f"Maximum number of changes, up to {RESULTS_MAX}.", default=100, ignores_null=True),
         },
         update=try_policies,
         sudo=True,

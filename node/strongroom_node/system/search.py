@@ -204,7 +204,9 @@ PATHS: Final = (
             ),
             "path": Text("Search only this mount or folder, such as secret/team/.", max_length=1024),
             "where": KeyValue("Custom metadata that the secret must have.", max_items=WHERE_ITEMS_MAX),
-            "limit": Int(f"Maximum number of results, up to {RESULTS_MAX}.", default=RESULTS_DEFAULT),
+            "limit": Int(
+                f"Maximum number of results, up to {RESULTS_MAX}.", default=RESULTS_DEFAULT, ignores_null=True
+            ),
             "after": Text("The `next` cursor of the previous response."),
         },
         update=search_secrets,

@@ -70,7 +70,7 @@ class _Continuation(NamedTuple):
     name: str
     remaining: int
     needs_trash: int
-    """Nonzero if a later name is in the trash, which has no index by path and is therefore read in full."""
+    """Nonzero if a later name is in the trash, which is read in full unless this node has saved its keys."""
 
 
 class FolderUndo:
@@ -92,7 +92,7 @@ class FolderUndo:
         self._problems: list[dict[str, str]] = []
         self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
         self._key = parts.tokens.derive_key(KEY_PURPOSE)
-        self._binding = msgspec.json.encode([caller.request.token, "undo", location.path, time])
+        self._binding = msgspec.json.encode([caller.request.token, location.engine.mount.uuid, location.path, time])
         self._start = self._parse_cursor()
         if location.is_folder:
             caller.require(Operation.LIST, location.build_api_path("metadata", location.name))
@@ -113,8 +113,12 @@ class FolderUndo:
         if not self._remaining_count or request.get("dry_run"):
             return ""
         name = self._changes[-1].name
-        needs_trash = max(self._trash_keys, default="") > name
-        return encrypt_cursor(self._key, self._binding, Position("", name, (self._remaining_count, needs_trash)))
+        later_trash = {path: key for path, key in self._trash_keys.items() if path > name}
+        position = Position("", name, (self._remaining_count, bool(later_trash)))
+        cursor = encrypt_cursor(self._key, self._binding, position)
+        if later_trash:
+            self._scans.save_index(cursor, later_trash)
+        return cursor
 
     async def run(self) -> Response:
         """Plan the undo, and carry it out unless this is a dry run."""
@@ -145,7 +149,11 @@ class FolderUndo:
         location, start, has_hidden = self._location, self._start, False
         after = "" if start is None else start.name
         if self._time is not None and (start is None or start.needs_trash):
-            yield from self._scan_trash(self._time, after)
+            # Each plan reads its trash entry again, so saved keys cannot be stale.
+            if (saved := self._scans.take_index(self._caller.request.get("after", ""))) is None:
+                yield from self._scan_trash(self._time, after)
+            else:
+                self._trash_keys.update(saved)
         archived = self.archive.names[bisect_right(self.archive.names, after) :]
         for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived)):
             yield

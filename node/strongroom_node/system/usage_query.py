@@ -28,7 +28,9 @@ PERIOD_ANSWER: Final[dict[str, Field]] = {
 
 def declare_since(default_seconds: float, *, query: bool = False) -> Field:
     """Declare the field that selects the period."""
-    return Duration("Length of the period, at most 30 days.", default=float(default_seconds), query=query)
+    return Duration(
+        "Length of the period, at most 30 days.", default=float(default_seconds), query=query, ignores_null=True
+    )
 
 
 def format_time(seconds: float) -> str | None:

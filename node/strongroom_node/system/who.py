@@ -177,7 +177,9 @@ PATHS: Final = (
         fields={
             **REQUEST_FIELDS,
             "since": declare_since(RETENTION_SECONDS),
-            "limit": Int(f"Maximum number of holders and of callers, up to {RESULTS_MAX}.", default=100),
+            "limit": Int(
+                f"Maximum number of holders and of callers, up to {RESULTS_MAX}.", default=100, ignores_null=True
+            ),
         },
         update=find_holders,
         sudo=True,

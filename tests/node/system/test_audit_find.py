@@ -1,4 +1,4 @@
-"""`sys/audit-find` tells namespaces apart, and shows nothing that a `deny` of its caller covers."""
+"""`sys/audit-find` distinguishes namespaces, and shows nothing that a `deny` of its caller covers."""
 
 import msgspec
 import pytest
@@ -11,6 +11,7 @@ from strongroom_node.audit import search
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.namespaces.names import DEPTH_MAX
 from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.request import Operation
 from strongroom_node.system import audit_find
 
 AUDITOR = {"sys/audit-find": "update sudo"}
@@ -114,3 +115,20 @@ async def test_the_entries_of_a_node_that_ignores_namespaces_are_not_used(node, 
     monkeypatch.setattr(type(node.core.cluster), "list_peers", lambda _: {"peer": FakePeer()})
     errors = {one["node_id"]: one["error"] for one in (await find(node, "secret/db"))["nodes"]}
     assert ("older version" in errors["peer"]) == is_older
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("sys/audit-find", {"path": "secret/db"}),
+        ("sys/search", {}),
+        ("sys/explain", {"path": "secret/data/db"}),
+        ("sys/who", {"path": "secret/data/none"}),
+        ("sys/policies/try", {"proposed_policies": {"app": ""}}),
+        ("sys/move", {"from": "secret/db", "to": "secret/other", "dry_run": True}),
+    ],
+)
+async def test_a_null_field_of_a_tool_counts_as_omitted(node, path, body):
+    declaration, _ = node.core.parts.router.find(path).match(path.removeprefix("sys/"), Operation.UPDATE)
+    expected = (await node.ask("update", path, "root", body)).data
+    assert (await node.ask("update", path, "root", dict.fromkeys(declaration.fields) | body)).data == expected

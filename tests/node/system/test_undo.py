@@ -11,6 +11,7 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.undo import SecretUndoer
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system import scans
 from strongroom_node.system import undo as undo_module
 
 WINDOW_SECONDS = 72 * 3600.0
@@ -229,7 +230,9 @@ async def test_more_changes_than_one_transaction_need_partial(node, mistake, mon
     assert [(len(result["changes"]), result["remaining"]) for result in results] == [(3, 1), (1, 0), (0, 0)]
 
 
-async def test_a_partial_undo_with_its_cursor_plans_each_secret_a_bounded_number_of_times(node, monkeypatch):
+@pytest.mark.parametrize(("saved_entries", "scan_count"), [(1, 1), (0, 2)])
+async def test_a_partial_undo_with_its_cursor_takes_linear_work(node, monkeypatch, saved_entries, scan_count):
+    monkeypatch.setattr(scans, "SAVED_ENTRIES_MAX", saved_entries)
     await put(node, "secret/team/05-removed", "restored")
     before = mark(node)
     await node.ask("delete", "secret/metadata/team/05-removed")
@@ -243,7 +246,7 @@ async def test_a_partial_undo_with_its_cursor_plans_each_secret_a_bounded_number
     while results[-1]["next"]:
         results.append(await undo(node, before, partial=True, after=results[-1]["next"]))
     assert [result["remaining"] for result in results] == list(range(36, -1, -4))
-    assert (len(planned) < 3 * 40, len(trash_scans)) == (True, 2)
+    assert (len(planned) < 3 * 40, len(trash_scans)) == (True, scan_count)
     assert (await undo(node, before, dry_run=True))["changes"] == []
     assert await get(node, "secret/team/05-removed") == "restored"
     assert "not a cursor" in await reject(node, BadRequest, before, "secret/", partial=True, after=results[0]["next"])
