@@ -84,7 +84,7 @@ async def _renew_lease(engine: RabbitMQEngine, _request: Request) -> Response:
     return Response(secret=Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl))
 
 
-USER: Final = SecretType("creds", _revoke_lease, renew=_renew_lease)
+USER: Final = SecretType("creds", _revoke_lease, renew=_renew_lease, account_field="username")
 
 PATHS = (
     Path(
