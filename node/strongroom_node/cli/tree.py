@@ -200,6 +200,43 @@ _PRINT = CommandGroup(
     "Prints the values that commands would use, from the environment and the token helper.",
     {"token": _make_leaf("print_token:TOKEN", "Prints the token in use")},
 )
+_REPLICATION = CommandGroup(
+    "Replicate to a second site, and fail over",
+    "Links a secondary site to a primary, shows their status, and changes their roles.",
+    {
+        "config": _make_leaf("replication:CONFIG", "Configures reads on a secondary"),
+        "demote": _make_leaf("replication_failover:DEMOTE", "Makes a primary stop accepting writes"),
+        "disable": _make_leaf("replication_link:DISABLE", "Ends replication on a site"),
+        "link": _make_leaf("replication_link:LINK", "Makes a site follow a primary"),
+        "lost": _make_leaf("replication:LOST", "Lists the writes that a promotion lost"),
+        "promote": _make_leaf("replication_failover:PROMOTE", "Makes a secondary the primary"),
+        "status": _make_leaf("replication:STATUS", "Prints a site's role, state and lag"),
+        "switchover": _make_leaf("replication_failover:SWITCHOVER", "Exchanges the roles without losing a write"),
+        "unlink": _make_leaf("replication_link:UNLINK", "Revokes a secondary"),
+    },
+)
+_SYNC_DESTINATION = CommandGroup(
+    "Manage sync destinations",
+    "A destination is a cloud's secret store, named TYPE/NAME. The types are aws-sm, azure-kv and gcp-sm.",
+    {
+        "delete": _make_leaf("sync_destinations:DELETE", "Deletes a destination"),
+        "list": _make_leaf("sync_destinations:LIST", "Lists the destinations"),
+        "read": _make_leaf("sync_destinations:READ", "Prints a destination's settings"),
+        "write": _make_leaf("sync_destinations:WRITE", "Creates or changes a destination"),
+    },
+)
+_SYNC = CommandGroup(
+    "Sync secrets to a cloud's secret store",
+    "Copies KV v2 secrets to AWS Secrets Manager, Azure Key Vault or GCP Secret Manager, and keeps them current.",
+    {
+        "add": _make_leaf("sync:ADD", "Starts syncing secrets to a destination"),
+        "destination": _SYNC_DESTINATION,
+        "pause": _make_leaf("sync:PAUSE", "Pauses all deliveries"),
+        "remove": _make_leaf("sync:REMOVE", "Stops syncing secrets, and deletes their copies"),
+        "resume": _make_leaf("sync:RESUME", "Resumes the deliveries"),
+        "status": _make_leaf("sync:STATUS", "Prints the status of the synced secrets"),
+    },
+)
 _SECRETS = CommandGroup(
     "Interact with secrets engines",
     "Enables, tunes, moves, lists and disables secrets engines.",
@@ -258,8 +295,10 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "policy": _POLICY,
     "print": _PRINT,
     "proxy": _make_leaf("agent:PROXY", "Start an API proxy with a cache"),
+    "replication": _REPLICATION,
     "secrets": _SECRETS,
     "ssh": _make_leaf("ssh:SSH", "Opens an SSH session"),
+    "sync": _SYNC,
     "token": _TOKEN,
     "transit": _TRANSIT,
     "usage": _USAGE,

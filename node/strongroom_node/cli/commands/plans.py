@@ -1,0 +1,38 @@
+"""The confirmation of a command that prints its plan, and carries it out only with `-yes`."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from strongroom_client.response import Body
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, PENDING, CommandFailed
+from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_value
+
+YES: Final = Flag("yes", "Carry out the plan. Without it, print the plan and exit with 2.", kind="bool")
+
+
+def confirm_plan(context: Context, steps: Sequence[str]) -> None:
+    """Print a plan. Raises CommandFailed without a message unless `-yes` confirms it, or this is a dry run."""
+    flags, streams = context.flags, context.streams
+    if flags.get_bool("output-curl-string") or flags.get_bool("output-policy"):
+        return
+    if context.format == "table":
+        streams.print_line("Plan:" + "".join(f"\n  - {escape_controls(step)}" for step in steps))
+        streams.flush()
+    if flags.get_bool("yes"):
+        return
+    if context.format == "table":
+        streams.print_line("To do it, repeat the command with -yes.")
+    else:
+        print_value(context, {"applied": False, "plan": list(steps)})
+    raise CommandFailed("", PENDING)
+
+
+def report_success(context: Context, message: str, data: Body | None = None) -> int:
+    """Print a sentence about a completed change, or its `data` in the requested format."""
+    if context.format != "table":
+        return print_value(context, {"applied": True, **(data or {})})
+    context.streams.print_line(f"Success! {escape_controls(message)}")
+    return OK

@@ -1,0 +1,200 @@
+"""`replication link`, `unlink` and `disable`."""
+
+from contextlib import suppress
+from typing import Final
+
+from strongroom_client.environment import variable
+from strongroom_client.response import Body
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
+from strongroom_node.cli.commands.replication_site import STREAMING, TIMEOUT, Site
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.progress import ProgressLine
+
+
+def require_secondary_address(context: Context) -> str:
+    """Return the value of `-secondary`. Raises UsageFailed if it is missing or is the primary's."""
+    address = context.flags.get_string("secondary")
+    if not address:
+        raise UsageFailed("-secondary is required: the address of the secondary site. -address is the primary's")
+    if Site(context, address).address.rstrip("/") == Site(context).address.rstrip("/"):
+        raise UsageFailed("-secondary and -address are the same; -address or VAULT_ADDR must name the primary")
+    return address
+
+
+def _link(context: Context) -> int:
+    name, flags, address = context.arguments[0], context.flags, require_secondary_address(context)
+    primary = Site(context)
+    primary_status, secondary_status = primary.read_status(), Site(context, address, token="").read_status()
+    confirm_plan(context, _plan_link(context, primary_status, secondary_status))
+    is_new = secondary_status["mode"] == "disabled"
+    secondary = Site(context, address, _resolve_secondary_token(context, is_new=is_new))
+    with ProgressLine(context.streams.stderr) as progress:
+        progress.start_step(1, 2)
+        progress.show_wait("Linking the sites")
+        if primary_status["mode"] == "disabled":
+            primary.write("enabling the primary", "primary/enable")
+        response = primary.write(
+            "creating the link",
+            "primary/secondary-token",
+            id=name,
+            secondary_api_addr=flags.get_string("secondary-api-addr"),
+            ca_file=flags.get_string("secondary-ca-file"),
+        )
+        envelope = response.envelope()
+        if envelope is None or envelope.wrap_info is None:
+            raise CommandFailed(f"Error creating the link: {primary.address} returned no activation token")
+        try:
+            secondary.write(
+                f"activating {secondary.address}",
+                "secondary/enable" if is_new else "secondary/update-primary",
+                token=envelope.wrap_info["token"],
+                primary_api_addr=flags.get_string("primary-api-addr"),
+                ca_file=flags.get_string("primary-ca-file"),
+                force=flags.get_bool("force"),
+            )
+        except CommandFailed as error:
+            raise CommandFailed(f"{error}\n\n{_clean_up_link(context, primary, error)}") from None
+        progress.start_step(2, 2)
+        status = secondary.wait_for_state(progress, STREAMING)
+    return report_success(context, f"{secondary.address} follows {primary.address}.", status)
+
+
+def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -> list[str]:
+    """Return the steps of `link`. Raises CommandFailed if the roles of the sites do not allow it."""
+    primary, secondary = Site(context).address, Site(context, context.flags.get_string("secondary")).address
+    if primary_status["mode"] == "secondary":
+        raise CommandFailed(
+            f"{primary} is a secondary, in the state {primary_status['state']}. -address must name the primary"
+        )
+    if secondary_status["mode"] == "primary":
+        raise CommandFailed(
+            f"{secondary} is a primary. If it was replaced, let the new primary reach it, and wait until it is fenced."
+            f' To discard it, first run "{context.program} replication disable" there'
+        )
+    steps = [f"Make {primary} a primary."] if primary_status["mode"] == "disabled" else []
+    steps.append(f'Link {secondary} to {primary} as "{context.arguments[0]}". It receives all data, and the keys.')
+    if secondary_status["mode"] == "disabled":
+        return [*steps, f"Replace all data of {secondary}, including its tokens."]
+    if secondary_status["cluster_id"] != primary_status.get("cluster_id"):
+        raise CommandFailed(
+            f"{secondary} is the secondary of another cluster."
+            f' To discard its data, first run "{context.program} replication disable" there'
+        )
+    return [
+        *steps,
+        f"Unless {secondary} can continue from its position, save a snapshot there, and replace its data.",
+    ]
+
+
+def _resolve_secondary_token(context: Context, *, is_new: bool) -> str | None:
+    """Return the token for the secondary, or None for the user's own, which an unlinked cluster must not get."""
+    if token := variable(context.environment, "SECONDARY_TOKEN"):
+        return token
+    if not is_new:
+        return None
+    if context.streams.stdin.isatty() and not context.flags.get_bool("non-interactive"):
+        token = context.streams.prompt_hidden("Token of the secondary (will be hidden): ").strip()
+    if not token:
+        raise UsageFailed(
+            "The secondary still has its own tokens. Set VAULT_SECONDARY_TOKEN to one. Nothing was changed"
+        )
+    return token
+
+
+def _clean_up_link(context: Context, primary: Site, error: CommandFailed) -> str:
+    """Revoke a link that the secondary has certainly rejected, so that its name is free again. Return what to do."""
+    name = context.arguments[0]
+    if 400 <= error.status < 500:
+        with suppress(CommandFailed):
+            primary.write("revoking the link", "primary/revoke-secondary", id=name)
+            hint = " Use -force for force=true." if "force=true" in str(error) else ""
+            return f"The secondary is unchanged, and the link was removed again.{hint}"
+    return (
+        f'Check "{context.program} replication status" at the secondary. Unless it follows the primary,'
+        f' run "{context.program} replication unlink {name}" at the primary, and link the sites again.'
+    )
+
+
+def _unlink(context: Context) -> int:
+    site, name = Site(context), context.arguments[0]
+    status = site.read_status()
+    if status["mode"] != "primary":
+        raise CommandFailed(f"{site.address} is not a primary; its mode is {status['mode']}")
+    if name not in status["known_secondaries"]:
+        known = ", ".join(status["known_secondaries"]) or "none"
+        raise CommandFailed(f'{site.address} has no secondary "{name}". Its secondaries: {known}')
+    confirm_plan(
+        context,
+        [
+            f'Stop replicating from {site.address} to "{name}". That site keeps the data that it has.',
+            "Rotate the barrier key, if that site has received it.",
+        ],
+    )
+    site.write("revoking the secondary", "primary/revoke-secondary", id=name)
+    return report_success(context, f'Unlinked "{name}".')
+
+
+def _disable(context: Context) -> int:
+    site = Site(context)
+    mode = site.read_status()["mode"]
+    if mode == "disabled":
+        raise CommandFailed(f"Replication is not enabled on {site.address}")
+    steps = [f"End replication on the {mode} {site.address}. It keeps its data, and accepts writes."]
+    if mode == "secondary":
+        steps.append(
+            "It then revokes its copies of the primary's leases as they expire, and rotates the same passwords."
+        )
+    confirm_plan(context, steps)
+    site.write("disabling replication", f"{mode}/disable")
+    return report_success(context, f"Disabled replication on {site.address}.")
+
+
+SECONDARY: Final = Flag("secondary", "The address of the secondary site. The TLS options apply to both sites.")
+
+LINK: Final = Command(
+    "[options] NAME",
+    """Makes the site at -secondary follow the primary at -address, under a new NAME, and waits
+until it has caught up. This replaces the secondary's data. It also links a site again that
+was fenced or unlinked. The activation token is never shown.
+
+A site that is linked for the first time needs one of its own tokens. The command reads it
+from VAULT_SECONDARY_TOKEN, or prompts for it.
+
+    $ vault replication link -secondary=https://west.example.com:8200 -yes west""",
+    _link,
+    flags=(
+        FORMAT,
+        SECONDARY,
+        Flag("force", "Discard a new secondary's mounts and policies, or a linked one's later timeline.", kind="bool"),
+        Flag("primary-api-addr", "Where the secondary reaches the primary. Default: the api_addr of its nodes."),
+        Flag("secondary-api-addr", "Where the primary reaches the secondary. Default: the api_addr of its nodes."),
+        Flag("primary-ca-file", "A file on the secondary's nodes with the CA of the primary's listeners."),
+        Flag("secondary-ca-file", "A file on the primary's nodes with the secondary's CA. Default: the primary's CA."),
+        TIMEOUT,
+        YES,
+    ),
+    arguments_min=1,
+    arguments_max=1,
+)
+UNLINK: Final = Command(
+    "[options] NAME",
+    """Revokes a secondary of the primary at -address, and rotates the barrier key.
+
+    $ vault replication unlink -yes west""",
+    _unlink,
+    flags=(FORMAT, YES),
+    arguments_min=1,
+    arguments_max=1,
+)
+DISABLE: Final = Command(
+    "[options]",
+    """Ends replication on a site, which keeps its data and accepts writes. To take over from a
+primary, use "replication promote" instead.
+
+    $ vault replication disable -yes""",
+    _disable,
+    flags=(FORMAT, YES),
+)

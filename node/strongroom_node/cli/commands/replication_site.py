@@ -1,0 +1,99 @@
+"""The replication API of one site, for the `replication` commands, some of which talk to two sites."""
+
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+from strongroom_client.durations import SECOND
+from strongroom_client.response import Body, Response
+from strongroom_client.settings import redact_address
+from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import CommandFailed
+from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.http_flags import build_client_settings
+from strongroom_node.cli.progress import ProgressLine, format_seconds
+
+POLL_INTERVAL_SECONDS: Final = 0.25
+LAG_SECONDS_MAX: Final = 10.0
+"""A secondary that keeps up lags by about a second. With a larger lag, a switchover would interrupt writes for long."""
+
+STREAMING: Final = "stream-wals"
+
+TIMEOUT: Final = Flag("timeout", "How long to wait; 0 for no limit.", kind="duration", default="1h")
+
+_API_PATH: Final = "sys/replication/dr/"
+_TRANSIENT_STATUSES: Final = frozenset({0, 502, 503, 504})
+"""No response, or none from an active node, as during an election or while a full copy is installed."""
+
+
+def has_caught_up(status: Body) -> bool:
+    """Return whether a secondary's status shows that it replicates, with a small lag."""
+    return not status["last_error"] and status["lag_seconds"] is not None and status["lag_seconds"] <= LAG_SECONDS_MAX
+
+
+class Site:
+    """One cluster: that of `-address` with the user's token, unless `address` or `token` name others."""
+
+    def __init__(self, context: Context, address: str = "", token: str | None = None) -> None:
+        flags, self._context = context.flags, context
+        settings = build_client_settings(flags, context.environment)
+        # Replication belongs to the root namespace, and a wrapped response could not be read.
+        settings = settings._replace(address=address or settings.address, namespace="", wrap_ttl="")
+        is_dry = flags.get_bool("output-curl-string") or flags.get_bool("output-policy")
+        self._client = SyncClient(settings, context.resolve_token() if token is None else token, is_dry=is_dry)
+        self.address = redact_address(settings.address)
+
+    def read(self, doing: str, path: str, *, is_lookup: bool = False) -> Body:
+        """Return the data of a path. A lookup that a command needs for its plan is also sent in a dry run."""
+        return self._context.attempt(
+            f"Error {doing}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=is_lookup)
+        ).data()
+
+    def write(self, doing: str, path: str, **fields: Any) -> Response:
+        """Write the fields that are not empty strings to a path."""
+        body = {name: value for name, value in fields.items() if value != ""}
+        return self._context.attempt(f"Error {doing}", lambda: self._client.call("PUT", _API_PATH + path, body))
+
+    def read_status(self, *, is_lookup: bool = True) -> Body:
+        """Return the site's replication status."""
+        return self.read(f"reading the replication status of {self.address}", "status", is_lookup=is_lookup)
+
+    def wait_for_state(self, progress: ProgressLine, state: str) -> Body:
+        """Return the status once the site is in a state, and has caught up if that is `stream-wals`."""
+
+        def is_reached(status: Body) -> bool:
+            return status.get("state") == state and (state != STREAMING or has_caught_up(status))
+
+        def describe(status: Body) -> str:
+            error = f" ({status['last_error']})" if status.get("last_error") else ""
+            return f"its state is {status.get('state', 'disabled')}{error}"
+
+        return self.poll(progress, f"{self.address} to reach {state}", self.read_status, is_reached, describe)
+
+    def poll(
+        self,
+        progress: ProgressLine,
+        awaited: str,
+        read: Callable[[], Body],
+        is_done: Callable[[Body], bool],
+        describe: Callable[[Body], str],
+    ) -> Body:
+        """Repeat `read` until its result is done, through outages. Raises CommandFailed after `-timeout`."""
+        seconds = self._context.flags.get_int("timeout") / SECOND
+        deadline = time.monotonic() + seconds
+        while True:
+            try:
+                data = read()
+            except CommandFailed as error:
+                if error.status not in _TRANSIENT_STATUSES:
+                    raise
+                phase, reason = "it does not respond", str(error)
+            else:
+                if is_done(data):
+                    return data
+                phase = reason = describe(data)
+            if seconds and time.monotonic() >= deadline:
+                raise CommandFailed(f"Timed out after {format_seconds(seconds)} waiting for {awaited}: {reason}")
+            progress.show_wait(f"Waiting for {awaited}; {phase}")
+            time.sleep(POLL_INTERVAL_SECONDS)

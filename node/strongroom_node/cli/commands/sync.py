@@ -1,0 +1,180 @@
+"""`sync add`, `remove`, `status`, `pause` and `resume`."""
+
+from functools import partial
+from typing import Final
+
+from strongroom_client.request import clean_path
+from strongroom_client.response import Body
+from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.commands.kv_path import MOUNT, resolve_kv_path
+from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
+from strongroom_node.cli.commands.sync_destinations import (
+    API_PATH,
+    is_failed,
+    list_destinations,
+    parse_destination,
+    read_associations,
+)
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_value, print_warnings
+from strongroom_node.cli.progress import ProgressLine
+
+
+def _resolve_secret(context: Context, argument: str) -> dict[str, str]:
+    """Return the fields that name a secret. With `-mount`, the mount need not be enabled any more."""
+    if argument.endswith("/"):
+        raise UsageFailed(f"{argument} is a folder; name each secret")
+    if mount := clean_path(context.flags.get_string("mount")):
+        return {"mount": mount, "secret_name": clean_path(argument)}
+    path = resolve_kv_path(context._replace(arguments=[argument]))
+    return {"mount": path.mount, "secret_name": path.key}
+
+
+def _format_secret(secret: Body) -> str:
+    return f"{secret['mount']}/{secret['secret_name']}"
+
+
+def _print_entries(context: Context, entries: list[Body]) -> int:
+    """Print the status of secrets at their destinations. Return 2 if a delivery has failed."""
+    if context.format != "table":
+        print_value(context, entries)
+    elif entries:
+        rows = [
+            [
+                one["destination"],
+                _format_secret(one),
+                one.get("external_name", "-"),
+                one["sync_status"],
+                f"{one['updated_at'][:19]}Z",
+            ]
+            for one in entries
+        ]
+        header = ("Destination", "Secret", "Remote Name", "Status", "Updated")
+        context.streams.print_table(header, [[escape_controls(cell) for cell in row] for row in rows])
+        errors = (
+            f"{_format_secret(one)} at {one['destination']}: {one['error']}" for one in entries if one.get("error")
+        )
+        for error in dict.fromkeys(errors):
+            context.streams.print_stderr(escape_controls(error))
+    else:
+        context.streams.print_line("No secrets are synced.")
+    return SERVER_ERROR if any(map(is_failed, entries)) else OK
+
+
+def _change_associations(context: Context, action: str) -> int:
+    destination = parse_destination(context.arguments[0])
+    secrets = [_resolve_secret(context, argument) for argument in context.arguments[1:]]
+    if action == "remove":
+        confirm_plan(
+            context, [f"Stop syncing {_format_secret(one)}, and delete its copy at {destination}." for one in secrets]
+        )
+    entries: list[Body] = []
+    warnings: list[str] = []
+    failures: list[CommandFailed] = []
+    with ProgressLine(context.streams.stderr) as progress:
+        for count, secret in enumerate(secrets):
+            progress.show_count("Syncing" if action == "set" else "Removing", count, "secrets", len(secrets))
+            name, path = _format_secret(secret), f"{API_PATH}/{destination}/associations/{action}"
+            try:
+                response = context.call(
+                    f"Error {'adding' if action == 'set' else 'removing'} {name}", "PUT", path, secret
+                )
+            except CommandFailed as error:
+                failures.append(error)
+                if error.status not in {400, 403}:  # it would be the same for the other secrets
+                    break
+                continue
+            described = list(response.data()["associated_secrets"].values())
+            if not described:
+                failures.append(CommandFailed(f"{name} is not synced to {destination}"))
+            entries += [entry | {"destination": destination} for entry in described]
+            if (envelope := response.envelope()) is not None and not any(map(is_failed, described)):
+                warnings += envelope.warnings or ()
+    print_warnings(context, list(dict.fromkeys(warnings)))
+    code = _print_entries(context, entries) if entries else OK
+    for failure in failures[:-1]:
+        context.streams.print_stderr(str(failure))
+    if failures:
+        raise failures[-1]
+    return code
+
+
+def _show_status(context: Context) -> int:
+    selected = [parse_destination(argument) for argument in context.arguments]
+    if argument := context.flags.get_string("secret"):
+        secret = _resolve_secret(context, argument)
+        doing = f"Error reading the status of {_format_secret(secret)}"
+        data = context.call(doing, "GET", "sys/sync/associations/destinations", query={**secret}).data()
+        statuses = data["associated_destinations"]
+        return _print_entries(
+            context,
+            [{"destination": key, **secret, **one} for key, one in statuses.items() if key in (selected or statuses)],
+        )
+    destinations = selected or list_destinations(context)
+    entries: list[Body] = []
+    with ProgressLine(context.streams.stderr) as progress:
+        for count, destination in enumerate(destinations):
+            progress.show_count("Reading", count, "destinations", len(destinations))
+            entries += [entry | {"destination": destination} for entry in read_associations(context, destination)]
+    return _print_entries(context, entries)
+
+
+def _set_paused(context: Context, *, is_paused: bool) -> int:
+    context.call(
+        f"Error {'pausing' if is_paused else 'resuming'} sync", "PUT", "sys/sync/config", {"disabled": is_paused}
+    )
+    message = "Paused sync in all namespaces. Changes stay queued." if is_paused else "Resumed sync."
+    return report_success(context, message, {"disabled": is_paused})
+
+
+_MOUNT: Final = MOUNT._replace(
+    help="Where the KV engine is mounted. Without it, a secret's path starts with its mount."
+)
+
+ADD: Final = Command(
+    "[options] TYPE/NAME SECRET...",
+    """Syncs KV v2 secrets to a destination from now on, or sends them again. The token must be able
+to read them. Prints their status, and exits with 2 if one has failed.
+
+    $ vault sync add aws-sm/shop secret/shop/db secret/shop/api""",
+    partial(_change_associations, action="set"),
+    flags=(FORMAT, _MOUNT),
+    arguments_min=2,
+    arguments_max=MANY,
+)
+REMOVE: Final = Command(
+    "[options] TYPE/NAME SECRET...",
+    """Stops syncing secrets to a destination, and deletes their copies there.
+
+    $ vault sync remove -yes aws-sm/shop secret/shop/db""",
+    partial(_change_associations, action="remove"),
+    flags=(FORMAT, _MOUNT, YES),
+    arguments_min=2,
+    arguments_max=MANY,
+)
+STATUS: Final = Command(
+    "[options] [TYPE/NAME...]",
+    """Prints the status of the synced secrets, at the given destinations or at all of them.
+Exits with 2 if a delivery has failed, and prints its cause.
+
+    $ vault sync status aws-sm/shop
+    $ vault sync status -secret=secret/shop/db""",
+    _show_status,
+    flags=(FORMAT, _MOUNT, Flag("secret", "Print only this secret's status.")),
+    arguments_max=MANY,
+)
+PAUSE: Final = Command(
+    "[options]",
+    "Pauses sync in all namespaces. Changes stay queued. Run it in the root namespace.",
+    partial(_set_paused, is_paused=True),
+    flags=(FORMAT,),
+)
+RESUME: Final = Command(
+    "[options]",
+    "Resumes sync, and sends the queued changes. Run it in the root namespace.",
+    partial(_set_paused, is_paused=False),
+    flags=(FORMAT,),
+)

@@ -1,0 +1,209 @@
+"""The `sync destination` commands."""
+
+import re
+import time
+from typing import Final
+
+from strongroom_client.decoding import decode_document
+from strongroom_client.response import Body
+from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.data_input import parse_data
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_map, print_response_warnings, print_value
+from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.streams import read_file
+
+API_PATH: Final = "sys/sync/destinations"
+TYPES: Final = ("aws-sm", "azure-kv", "gcp-sm")
+CREDENTIAL_FIELDS: Final = frozenset({"secret_access_key", "client_secret", "credentials"})
+
+POLL_INTERVAL_SECONDS: Final = 2.0
+"""Each poll of a deletion lists the remaining associations, which can be 5 MB."""
+
+STALL_SECONDS: Final = 90.0
+"""Longer than a failover, and than the longest retry delay of an unreachable cloud."""
+
+_DESTINATION: Final = re.compile(rf"({'|'.join(TYPES)})/\w([\w.-]*\w)?", re.ASCII)
+
+
+def parse_destination(argument: str) -> str:
+    """Return an argument that names a destination. Raises UsageFailed."""
+    if not _DESTINATION.fullmatch(argument):
+        raise UsageFailed(f"A destination is TYPE/NAME, such as aws-sm/shop. The types are {', '.join(TYPES)}")
+    return argument
+
+
+def list_destinations(context: Context) -> list[str]:
+    """Return all destinations of the namespace as TYPE/NAME."""
+    response = context.call(
+        "Error listing the sync destinations", "GET", API_PATH, query={"list": "true"}, not_found_ok=True
+    )
+    return [kind + name for kind, names in sorted(response.data().get("key_info", {}).items()) for name in names]
+
+
+def read_associations(context: Context, destination: str, *, is_lookup: bool = False) -> list[Body]:
+    """Return a destination's entries: one for each secret, or for each of its keys."""
+    doing, path = f"Error reading the secrets of {destination}", f"{API_PATH}/{destination}/associations"
+    return list(context.call(doing, "GET", path, ignore_dry_run=is_lookup).data()["associated_secrets"].values())
+
+
+def is_failed(entry: Body) -> bool:
+    """Return whether the latest delivery of a secret has failed."""
+    return str(entry["sync_status"]).endswith("_ERROR")
+
+
+def _list(context: Context) -> int:
+    destinations = list_destinations(context)
+    if context.format != "table":
+        return print_value(context, destinations)
+    if destinations:
+        context.streams.print_table(("Destination",), [[name] for name in destinations])
+    else:
+        context.streams.print_line("There are no sync destinations.")
+    return OK
+
+
+def _read(context: Context) -> int:
+    destination = parse_destination(context.arguments[0])
+    data = context.call(f"Error reading {destination}", "GET", f"{API_PATH}/{destination}", not_found_ok=True).data()
+    if "options" not in data:
+        raise CommandFailed(f"The sync destination {destination} does not exist")
+    if context.format != "table":
+        return print_value(context, data)
+    details, options = data.pop("connection_details"), data.pop("options")
+    tags = ", ".join(f"{key}={value}" for key, value in sorted(options["custom_tags"].items()))
+    return print_map(context, data | details | options | {"custom_tags": tags or "none"})
+
+
+def _write(context: Context) -> int:
+    destination, arguments = parse_destination(context.arguments[0]), context.arguments[1:]
+    if sum(argument == "-" or argument.endswith("=-") for argument in arguments) > 1:
+        raise UsageFailed("Standard input can be read only once; use KEY=@FILE for the other values")
+    pairs = [argument.partition("=") for argument in arguments]
+    fields = {
+        key: _read_credential(context, key, value)
+        for key, equals, value in pairs
+        if equals and key in CREDENTIAL_FIELDS
+    }
+    others = [argument for argument in arguments if argument.partition("=")[0] not in fields]
+    body = parse_data(others, context.streams) | fields
+    if context.flags.is_provided("tag"):
+        body["custom_tags"] = context.flags.get_pairs("tag")
+    response = context.call(f"Error writing {destination}", "PUT", f"{API_PATH}/{destination}", body)
+    print_response_warnings(context, response)
+    return report_success(context, f"Wrote the sync destination {destination}.", response.data())
+
+
+def _read_credential(context: Context, key: str, source: str) -> str:
+    """Read a credential from a file, standard input or a prompt. An empty `source` removes it. Raises UsageFailed."""
+    streams = context.streams
+    if not source:
+        return ""
+    if source == "-":
+        can_prompt = streams.stdin.isatty() and not context.flags.get_bool("non-interactive")
+        value = streams.prompt_hidden(f"{key} (will be hidden): ") if can_prompt else streams.read_text()
+    elif source.startswith("@"):
+        try:
+            value = decode_document(read_file(source[1:]), source[1:])
+        except ValueError as error:
+            raise UsageFailed(f"Error reading {key}: {error}") from error
+    else:
+        raise UsageFailed(
+            f"Other users can see {key} in the process list. Use {key}=@FILE, or {key}=- for standard input"
+        )
+    if not value.strip():
+        raise UsageFailed(f"{key} is empty. To use the node's own identity, give {key}= without a value")
+    return value.strip()
+
+
+def _delete(context: Context) -> int:
+    destination, flags = parse_destination(context.arguments[0]), context.flags
+    is_purge, keeps_copies = flags.get_bool("purge"), flags.get_bool("keep-copies")
+    if is_purge and keeps_copies:
+        raise UsageFailed("-purge and -keep-copies exclude each other")
+    total = len(read_associations(context, destination, is_lookup=True))
+    if total and not is_purge and not keeps_copies:
+        raise CommandFailed(
+            f"{destination} still syncs secrets. Add -purge to delete their copies in the cloud, or -keep-copies"
+        )
+    steps = [f"Delete the sync destination {destination}."]
+    if total:
+        steps.append(f"{'Delete' if is_purge else 'Leave'} its copies in the cloud: {total:,}.")
+    confirm_plan(context, steps)
+    query = {"purge": "true"} if is_purge else {"force_delete": "true"} if keeps_copies else {}
+    with ProgressLine(context.streams.stderr) as progress:
+        progress.show_count("Removing", 0, "secrets", total)
+        if context.call(f"Error deleting {destination}", "DELETE", f"{API_PATH}/{destination}", query={**query}).data():
+            _wait_for_deletion(context, progress, destination, total)
+    return report_success(context, f"Deleted the sync destination {destination}.")
+
+
+def _wait_for_deletion(context: Context, progress: ProgressLine, destination: str, total: int) -> None:
+    """Return once the destination is gone. Raises CommandFailed if the server cannot delete a copy, or is stalled."""
+    count, changed_at = total, time.monotonic()
+    while time.monotonic() < changed_at + STALL_SECONDS:
+        try:
+            entries = read_associations(context, destination)
+        except CommandFailed as error:
+            if error.status == 404:
+                return
+            raise
+        if entries and all(map(is_failed, entries)):
+            raise CommandFailed(
+                f"Copies of {destination} are not deleted yet, and the server retries: {entries[0].get('error')}"
+            )
+        if len(entries) != count:
+            count, changed_at = len(entries), time.monotonic()
+        progress.show_count("Removing", max(total - count, 0), "secrets", total)
+        time.sleep(POLL_INTERVAL_SECONDS)
+    raise CommandFailed(
+        f'The deletion stays queued. Sync may be paused; see "{context.program} sync status {destination}"'
+    )
+
+
+LIST: Final = Command("[options]", "Lists the sync destinations of the namespace.", _list, flags=(FORMAT,))
+READ: Final = Command(
+    "[options] TYPE/NAME",
+    """Prints the settings of a sync destination, with its credentials masked.
+
+    $ vault sync destination read aws-sm/shop""",
+    _read,
+    flags=(FORMAT,),
+    arguments_min=1,
+    arguments_max=1,
+)
+WRITE: Final = Command(
+    "[options] TYPE/NAME [KEY=VALUE...]",
+    """Creates a sync destination, or changes the given settings. The types and their main settings:
+
+    aws-sm      region, access_key_id, secret_access_key, role_arn
+    azure-kv    key_vault_uri, tenant_id, client_id, client_secret
+    gcp-sm      project_id, credentials
+
+All types have granularity and secret_name_template. A credential is read from a file (@FILE),
+or from standard input or a prompt (-), and never from the command line.
+
+    $ vault sync destination write gcp-sm/shop credentials=@key.json""",
+    _write,
+    flags=(FORMAT, Flag("tag", "A key=value tag of the copies. May be repeated; replaces all tags.", kind="key=value")),
+    arguments_min=1,
+    arguments_max=MANY,
+)
+DELETE: Final = Command(
+    "[options] TYPE/NAME",
+    """Deletes a sync destination, and waits until it is gone.
+
+    $ vault sync destination delete -purge -yes aws-sm/shop""",
+    _delete,
+    flags=(
+        FORMAT,
+        Flag("purge", "Also delete the copies of its secrets in the cloud.", kind="bool"),
+        Flag("keep-copies", "Stop syncing its secrets, and leave their copies in the cloud.", kind="bool"),
+        YES,
+    ),
+    arguments_min=1,
+    arguments_max=1,
+)

@@ -1,0 +1,85 @@
+"""The `sync` commands against a node and a fake cloud."""
+
+import pytest
+from support.edge import listener_over
+from support.in_process_cli import run_command
+from support.server import free_port
+
+from strongroom_node.cli.commands import sync_destinations
+from strongroom_node.sync.destination_types import DESTINATION_TYPES
+from strongroom_node.system.sync import task
+
+pytestmark = pytest.mark.integration
+MAIN = "azure-kv/main"
+
+
+@pytest.fixture
+def kind():
+    return "azure-kv"
+
+
+@pytest.fixture
+async def cli(node, tmp_path):
+    port = free_port()
+    listener = listener_over(node.core, port=port)
+    await listener.start()
+    environment = {"HOME": str(tmp_path), "VAULT_ADDR": f"http://127.0.0.1:{port}", "VAULT_TOKEN": "root"}
+    yield lambda line, stdin=b"", **variables: run_command(f"sync {line}", environment | variables, stdin)
+    await listener.drain(0)
+
+
+def test_commands_know_every_type_and_credential():
+    secret_fields = {name for kind in DESTINATION_TYPES.values() for name, field in kind.fields.items() if field.secret}
+    assert secret_fields - {"access_key_id"} == sync_destinations.CREDENTIAL_FIELDS
+    assert tuple(DESTINATION_TYPES) == sync_destinations.TYPES
+
+
+async def test_destination_takes_its_credential_only_from_input_and_works_in_a_namespace(cli, node, store):
+    await node.ask("update", "sys/namespaces/team")
+    secret = store.settings["client_secret"]
+    settings = " ".join(f"{key}={value}" for key, value in store.settings.items() if key != "client_secret")
+    write = f"destination write -ns=team -tag=team=shop {MAIN} {settings} client_secret="
+    inline = await cli(write + secret)
+    assert (inline.code, "process list" in inline.err, secret in inline.err) == (1, True, False)
+    assert "is empty" in (await cli(write + "-")).err
+    assert (await cli("destination list -ns=team -format=json")).json == []
+    assert (await cli(write + "-", f"{secret}\n".encode())).code == 0
+    stored = node.core.namespaces.open((await node.ask("read", "sys/namespaces/team")).data["id"]).parts.sync
+    assert stored.get_destination(MAIN).settings == store.settings
+    shown = (await cli(f"destination read -ns=team {MAIN}")).out
+    assert ("team=shop" in shown, secret in shown) == (True, False)
+    assert (await cli("destination list -ns=team -format=json")).json == [MAIN]
+    assert "does not exist" in (await cli(f"destination read {MAIN}")).err
+    assert "TYPE/NAME" in (await cli("destination read ../config")).err
+
+
+async def test_secrets_are_added_shown_and_removed_and_one_failure_does_not_stop_the_others(cli, sync, store):
+    for name in ("app", "db"):
+        await sync.write(name, n=1)
+    added = await cli(f"add {MAIN} kv/app kv/missing kv/db")
+    assert (added.code, added.out.count("SYNCED"), "kv/missing does not exist" in added.err) == (2, 2, True)
+    assert [one["secret_name"] for one in (await cli("status -secret=kv/db -format=json")).json] == ["db"]
+    assert (await cli(f"remove {MAIN} kv/db")).code == 2
+    assert sorted(store.read_values()) == ["app", "db"]
+    assert (await cli(f"remove -yes -mount=kv {MAIN} db")).code == 0
+    assert "is not synced" in (await cli(f"remove -yes {MAIN} kv/db")).err
+    assert (await cli("pause")).code == 0
+    assert "sync is disabled" in (await cli(f"add {MAIN} kv/db")).err
+    store.cloud.is_down = True
+    assert (await cli("resume")).code == 0
+    await sync.settle()
+    status = await cli("status")
+    assert (status.code, "EXTERNAL_SERVICE_ERROR" in status.out, "unreachable" in status.err) == (2, True, True)
+
+
+@pytest.mark.parametrize(("flag", "copies"), [("-purge", []), ("-keep-copies", ["app"])])
+async def test_destination_with_secrets_is_deleted_only_with_a_choice_for_their_copies(
+    cli, synced, store, monkeypatch, flag, copies
+):
+    monkeypatch.setattr(task, "RESPONSE_WAIT_SECONDS", 0)
+    monkeypatch.setattr(sync_destinations, "POLL_INTERVAL_SECONDS", 0.01)
+    assert "-purge" in (await cli(f"destination delete -yes {MAIN}")).err
+    assert (await cli(f"destination delete {flag} {MAIN}")).code == 2
+    assert await synced.settle() == ["SYNCED"]
+    assert (await cli(f"destination delete {flag} -yes {MAIN}")).code == 0
+    assert (list(store.read_values()), (await cli("destination list -format=json")).json) == (copies, [])
