@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.core.pipeline import read_body
 from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS, READ_OPERATIONS
 from strongroom_node.sdk.errors import BadRequest, NoActiveNode, RedirectToActive, Unavailable
@@ -178,9 +179,11 @@ class CoreSiteGate(SiteGate):
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         if self._is_fresh or not self.is_restricted:
             return
-        route, path = self._context.core.namespaces.boundary.find_route(request)
+        core = self._context.core
+        route, path = core.namespaces.boundary.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
-        if matched is None or not matched[0].unauthenticated:
+        is_closed = request.path.startswith("sys/rekey") and core.keeper.access.needs_token(CeremonyFamily.REKEY)
+        if matched is None or not matched[0].unauthenticated or is_closed:
             raise NoActiveNode(TOKEN_UNVERIFIABLE)
         request.token = ""
 

@@ -97,7 +97,7 @@ async def test_stale_or_fenced_site_accepts_the_primarys_tokens_only_for_a_failo
         assert "DR operation token" in str(await west.refusal(operation, path))
     assert (await west.read("sys/rekey/init"))["started"] is False
     west.core.keeper.access.configure([])
-    assert isinstance(await west.refusal("read", "sys/rekey/init"), PermissionDenied)
+    assert "DR operation token" in str(await west.refusal("read", "sys/rekey/init"))
     assert isinstance(await west.refusal("read", OPERATION_ATTEMPT, token="none"), PermissionDenied)
     operation_token = await west.generate_operation_token()
     for path in ("sys/rekey/init", "sys/ha-status"):
