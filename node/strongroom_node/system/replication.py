@@ -258,7 +258,10 @@ PATHS: Final = (
         "primary/enable",
         enable_primary,
         "Make this cluster a primary.",
-        {"keep_log_bytes": Int("How much of the log to retain for secondaries that lag."), **_CLUSTER_ADDRESS},
+        {
+            "keep_log_bytes": Int("How much of the log to retain for secondaries that lag.", ignores_null=True),
+            **_CLUSTER_ADDRESS,
+        },
     ),
     _declare_action("primary/disable", disable_primary, "End replication on this primary."),
     _declare_action("primary/demote", demote_primary, "Stop accepting writes, so that a secondary can take over."),
@@ -268,7 +271,7 @@ PATHS: Final = (
         "Issue the activation token of a secondary.",
         {
             **_ID,
-            "ttl": Duration("How long the token can be used.", default=TOKEN_TTL_SECONDS_DEFAULT),
+            "ttl": Duration("How long the token can be used.", default=TOKEN_TTL_SECONDS_DEFAULT, ignores_null=True),
             "secondary_api_addr": Text("Address of the secondary, in place of its nodes' api_addr."),
             "secondary_public_key": Unsupported("the activation token is not encrypted"),
             **_TRUST,
@@ -298,8 +301,8 @@ PATHS: Final = (
     Path(
         "replication/dr/secondary/config",
         fields={
-            "serve_reads": Bool("Serve reads while this site is a secondary."),
-            "max_staleness": Duration("The lag above which reads are rejected."),
+            "serve_reads": Bool("Serve reads while this site is a secondary.", ignores_null=True),
+            "max_staleness": Duration("The lag above which reads are rejected.", ignores_null=True),
             **_OPERATION_TOKEN,
         },
         read=read_config,

@@ -290,3 +290,12 @@ async def test_report_names_lost_changes_of_sync_and_lists_unknown_records_but_n
         f"identity/group/id/{group}": "written",
         "sys/raw/feature/record": "written",
     }
+
+
+async def test_null_counts_as_an_omitted_setting_of_replication(pair):
+    east = pair.east
+    await east.dr("primary/enable", keep_log_bytes=None)
+    await pair.issue_token(east, ttl=None)
+    await east.dr("secondary/config", serve_reads=True, max_staleness=30)
+    await east.dr("secondary/config", serve_reads=None, max_staleness=None)
+    assert await east.read("sys/replication/dr/secondary/config") == {"serve_reads": True, "max_staleness": 30}

@@ -230,3 +230,9 @@ async def test_change_of_the_aws_account_needs_read_on_every_synced_secret(sync,
     assert isinstance(await node.refusal("patch", path, editor, **change), PermissionDenied)
     await node.ask("update", f"{path}/associations/remove", mount="kv", secret_name="hidden")
     await node.ask("patch", path, editor, **change)
+
+
+async def test_null_leaves_a_setting_of_sync_unchanged(node):
+    settings = {"disabled": True, "queue_capacity": 5}
+    await node.ask("update", "sys/sync/config", **settings)
+    assert (await node.ask("update", "sys/sync/config", **dict.fromkeys(settings))).data == settings

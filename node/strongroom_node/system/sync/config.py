@@ -17,8 +17,10 @@ if TYPE_CHECKING:
 
 _FORMAT: Final = 3
 _FIELDS: Final = {
-    "disabled": Bool("Pause sync in all namespaces. Changes stay queued.", default=False),
-    "queue_capacity": Int("Queued secrets of a namespace at which new associations are rejected.", default=1_000_000),
+    "disabled": Bool("Pause sync in all namespaces. Changes stay queued.", default=False, ignores_null=True),
+    "queue_capacity": Int(
+        "Queued secrets of a namespace at which new associations are rejected.", default=1_000_000, ignores_null=True
+    ),
 }
 _FLAGS: Final = {"activated": StringList("Features in use."), "unactivated": StringList("Always empty.")}
 
