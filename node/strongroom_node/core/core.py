@@ -101,19 +101,7 @@ class Core:
         self.background = LoopSupervisor()  # runs while the node is unsealed
         self.duties = LoopSupervisor()  # runs while this node is active
         self.afterwards = LoopSupervisor()  # runs until the node stops
-        self.keeper = SealManager(
-            store.barrier,
-            seal,
-            make_root_token=parts.tokens.create_root,
-            on_unsealed=self._on_unsealed,
-            on_sealing=self._on_sealing,
-            discard_root_token=parts.tokens.revoke_by_value,
-            before_init=self._before_init,
-            succeed=self._build_rotation_records,
-            facts=lambda: status.get_node_info(parts, is_removed=self.cluster.is_removed),
-            old_seal=old_seal,
-            peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
-        )
+        self.keeper = self._create_seal_manager(seal, old_seal)
         self.cluster = make_side(self)
         self.replication = ReplicationService(self, site)
         self.usage = UsageService(self, self._open_usage)
@@ -124,6 +112,21 @@ class Core:
         self.active_since = 0.0
         self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
         store.log.after_apply(parts.watchers.notify_write)
+
+    def _create_seal_manager(self, seal: Seal, old_seal: Seal | None) -> SealManager:
+        return SealManager(
+            self.store.barrier,
+            seal,
+            make_root_token=self.parts.tokens.create_root,
+            on_unsealed=self._on_unsealed,
+            on_sealing=self._on_sealing,
+            discard_root_token=self.parts.tokens.revoke_by_value,
+            before_init=self._before_init,
+            succeed=self._build_rotation_records,
+            facts=lambda: status.get_node_info(self.parts, is_removed=self.cluster.is_removed),
+            old_seal=old_seal,
+            peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned later
+        )
 
     # --- start and stop
 
