@@ -32,9 +32,9 @@ class CeremonyAccess:
             )
         if unknown := sorted(set(open_families or ()) - set(CeremonyFamily)):
             _log.warning(
-                "enable_unauthenticated_access has unknown values, which open nothing",
+                "enable_unauthenticated_access has values that name no operation, and are ignored",
                 values=",".join(unknown),
-                known=",".join(CeremonyFamily),
+                expected=",".join(CeremonyFamily),
             )
 
     def needs_token(self, family: CeremonyFamily) -> bool:
