@@ -33,6 +33,7 @@ CLI_VARIABLES = {
     "VAULT_LOCAL_CONFIG": "Configuration text for `server`, read before the files.",
     "VAULT_MAX_RETRIES": "The number of retries; 0 by default.",
     "VAULT_PROXY_ADDR": "The proxy. It takes precedence over `HTTPS_PROXY` and `HTTP_PROXY`.",
+    "VAULT_SECONDARY_TOKEN": "The token that `replication link` sends to the secondary.",
     "VAULT_TOKEN": "The token. It takes precedence over the one that `login` stored.",
     "VAULT_TOKEN_PATH": "The file in which `login` stores the token; `~/.vault-token` by default.",
 }
