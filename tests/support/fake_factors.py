@@ -78,9 +78,18 @@ class FakeOkta(FakeService):
     polls = 2
     """How often the device has not answered yet."""
 
+    def __init__(self, clock, **people):
+        super().__init__(clock, **people)
+        self.emails = {}
+        """The primary addresses that differ from the user's login."""
+
     def answer(self, method, parts, headers, body):
         if parts.netloc != self.host or headers.get("Authorization") != f"SSWS {self.token}":
             return answered(401, {"errorCode": "E0000011", "errorSummary": "Invalid token provided"})
+        if parts.path == "/api/v1/users":
+            email = json.loads(dict(parse_qsl(parts.query))["filter"].removeprefix("profile.email eq "))
+            logins = [login for login in self.people if self.emails.get(login, login) == email]
+            return answered(200, [{"id": f"id-{login}", "profile": {"email": email}} for login in logins])
         path = parts.path.removeprefix("/api/v1/users/")
         who, _, rest = path.partition("/")
         wish = self.people.get(unquote(who).removeprefix("id-"))

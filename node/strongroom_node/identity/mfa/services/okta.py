@@ -5,7 +5,7 @@ Source: <https://developer.okta.com/docs/reference/api/factors/>.
 
 import json
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.service import (
@@ -41,13 +41,25 @@ async def confirm(outside: ServiceEnvironment, settings: OktaSettings, caller: S
 
 
 async def _fetch_user_id(outside: ServiceEnvironment, settings: OktaSettings, username: str) -> str:
-    item = await _call_api(outside, settings, "GET", f"users/{quote(username, safe='')}")
+    if settings.primary_email:
+        item = await _find_user_by_email(outside, settings, username)
+    else:
+        item = await _call_api(outside, settings, "GET", f"users/{quote(username, safe='')}")
     user = _quote_id(item)
     if not user:
         raise FactorRejected("Okta does not know this user")
-    email = str(get_nested(item, "profile", "email") or "")
-    if settings.primary_email and email.lower() != username.lower():
-        raise FactorRejected("this is not the user's primary email address")
+    return user
+
+
+async def _find_user_by_email(outside: ServiceEnvironment, settings: OktaSettings, email: str) -> Any:
+    """Return the only user with a primary address. `users/{name}` would match only an ID or a login."""
+    query = urlencode({"filter": f"profile.email eq {json.dumps(email, ensure_ascii=False)}"}, quote_via=quote)
+    users = await _call_api(outside, settings, "GET", f"users?{query}")
+    if isinstance(users, list) and len(users) > 1:
+        raise FactorRejected("more than one user in Okta has this primary email address")
+    user = users[0] if isinstance(users, list) and users else None
+    if str(get_nested(user, "profile", "email") or "").lower() != email.lower():
+        raise FactorRejected("no user in Okta has this primary email address")
     return user
 
 

@@ -42,9 +42,20 @@ async def test_it_is_not_waited_for_ever(outside, caller, okta, clock):
 async def test_primary_addresses_only(outside, caller, okta):
     strict = msgspec.structs.replace(SETTINGS, primary_email=True)
     await confirm(outside(okta), strict, caller("ann@x.example"))
-    okta.people["id-bob"] = "yes"
-    with pytest.raises(FactorRejected, match="primary email"):
-        await confirm(outside(okta), strict, caller("id-bob"))
+    for name in ("id-ann@x.example", '" or profile.email eq "ann@x.example'):
+        with pytest.raises(FactorRejected, match="primary email"):
+            await confirm(outside(okta), strict, caller(name))
+
+
+async def test_primary_address_identifies_exactly_one_user_whatever_the_login(outside, caller, okta):
+    strict = msgspec.structs.replace(SETTINGS, primary_email=True)
+    okta.emails["ann@x.example"] = "ann+okta@shop.example"
+    await confirm(outside(okta), strict, caller("ann+okta@shop.example"))
+    with pytest.raises(FactorRejected, match="no user"):
+        await confirm(outside(okta), strict, caller("ann@x.example"))
+    okta.emails["bob"] = "ann+okta@shop.example"
+    with pytest.raises(FactorRejected, match="more than one"):
+        await confirm(outside(okta), strict, caller("ann+okta@shop.example"))
 
 
 async def test_a_wrong_token_is_no_yes(outside, caller, okta):
