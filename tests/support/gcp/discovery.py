@@ -16,6 +16,8 @@ from urllib.parse import unquote
 from support.fake_cloud import CloudRequest, CloudResponse
 
 PROJECT = "my-project"
+REGIONAL_SERVICES = ("aiplatform", "dataproc", "secretmanager")
+"""These serve a regional resource only at its region's host. The documents list hosts, but do not say who needs them."""
 
 _TYPES = {"string": str, "boolean": bool, "integer": int, "number": (int, float), "array": list, "object": dict}
 _FORMATS = {
@@ -36,8 +38,9 @@ _STATUSES = {
 }
 
 
-def build_error(status, message, code=""):
+def build_error(status, message, code="", reason=""):
     error = {"code": status, "message": message, "status": code or _STATUSES.get(status, "INTERNAL")}
+    error |= {"errors": [{"message": message, "domain": "usageLimits", "reason": reason}]} if reason else {}
     return CloudResponse(status, {"error": error})
 
 
@@ -107,12 +110,21 @@ def _match_template(template, path):
     return re.fullmatch("([^/]+)".join(map(re.escape, re.split(r"\{[^}]+\}", template))), path)
 
 
+def _list_root_urls(document, path):
+    location = re.search("/(?:locations|regions)/([^/]+)/", path)
+    if location is None or document["name"] not in REGIONAL_SERVICES:
+        return [document["rootUrl"]]
+    regional = [endpoint["endpointUrl"] for endpoint in document["endpoints"] if endpoint["location"] == location[1]]
+    return regional or [document["rootUrl"]]
+
+
 def match_call(request):
     """Return the call that a request makes."""
     path = request.target.partition("?")[0][1:]
+    service = request.host.partition(".")[0].rpartition("-")[2]
     for version in path.split("/")[:2]:
-        document = _load_document(f"{request.host.partition('.')[0]}.{version}")
-        if document is None or document["rootUrl"] != f"https://{request.host}/":
+        document = _load_document(f"{service}.{version}")
+        if document is None or f"https://{request.host}/" not in _list_root_urls(document, path):
             continue
         matches = [
             (method, match)

@@ -1,7 +1,7 @@
 """Parse the resource names in bindings, and find the API of each resource's IAM policy.
 
 A name is a self-link, a full name (`//pubsub.googleapis.com/projects/p/topics/t`) or a relative name
-(`projects/p/topics/t`). The host of a call always comes from the table, never from the name.
+(`projects/p/topics/t`). The host of a call always comes from the tables, never from the name.
 
 Source: https://cloud.google.com/iam/docs/full-resource-names
 """
@@ -22,7 +22,8 @@ NAME_CHARACTERS_MAX: Final = 2048
 
 _FULL_NAME: Final = re.compile(r"//(?P<service>[a-z0-9-]+)\.googleapis\.com/(?P<path>.+)")
 _SELF_LINK: Final = re.compile(
-    r"https?://(?P<host>[a-z0-9-]+)\.googleapis\.com/(?:(?P<service>[a-z]+)/)??(?:v[0-9]\w*|alpha|beta)/(?P<path>.+)"
+    r"https?://(?:[a-z0-9-]+-)?(?P<host>[a-z0-9]+)(?:\.[a-z0-9-]+\.rep)?\.googleapis\.com/"
+    r"(?:(?P<service>[a-z]+)/)??(?:v[0-9]\w*|alpha|beta)/(?P<path>.+)"
 )
 _STORAGE_COLLECTIONS: Final = {"buckets": "b", "objects": "o"}
 
@@ -62,15 +63,28 @@ class Resource(NamedTuple):
 
     @property
     def url(self) -> str:
-        """Return the resource's URL in its API."""
-        return build_api_url(f"https://{self.type.service}.googleapis.com/{self.type.prefix}", *self.segments)
+        """Return the resource's URL in its API, at its region's host if the service needs that."""
+        service = self.type.service
+        is_regional = self.type.pattern.startswith(("projects/*/locations/*", "projects/*/regions/*"))
+        host = _load_regional_hosts().get((service, self.segments[3]), service) if is_regional else service
+        return build_api_url(f"https://{host}.googleapis.com/{self.type.prefix}", *self.segments)
+
+
+def _read_table(name: str) -> list[list[str]]:
+    lines = files(__package__).joinpath(name).read_text(encoding="ascii").splitlines()
+    return [line.split() for line in lines if not line.startswith("#")]
+
+
+@cache
+def _load_regional_hosts() -> dict[tuple[str, str], str]:
+    """Return the hosts below `googleapis.com`, by service and location."""
+    return {(service, location): host for service, location, host in _read_table("regional_hosts.txt")}
 
 
 @cache
 def list_resource_types() -> tuple[ResourceType, ...]:
     """Return every supported type."""
-    lines = files(__package__).joinpath("resource_types.txt").read_text(encoding="ascii").splitlines()
-    return (*_SPECIAL_TYPES, *(ResourceType(*line.split()) for line in lines if not line.startswith("#")))
+    return (*_SPECIAL_TYPES, *(ResourceType(*row) for row in _read_table("resource_types.txt")))
 
 
 @cache

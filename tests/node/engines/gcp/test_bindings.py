@@ -2,13 +2,14 @@
 
 import base64
 import json
+import re
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.fake_cloud import CloudRequest
 from support.gcp.discovery import match_call
-from vectors.make_gcp_resource_types import TABLE, build_table
+from vectors.make_gcp_resource_types import HOSTS_TABLE, TABLE, build_hosts_table, build_table
 
 from strongroom_node.engines.gcp import policies
 from strongroom_node.engines.gcp.bindings import parse_bindings
@@ -74,6 +75,21 @@ def test_invalid_bindings_are_rejected_by_cause(text, message):
             "pubsub.googleapis.com/v1/projects/p/topics/t",
             ["projects/p/topics/t", "https://pubsub.googleapis.com/v1/projects/p/topics/t"],
         ),
+        (
+            "secretmanager.europe-west1.rep.googleapis.com/v1/projects/p/locations/europe-west1/secrets/db",
+            [
+                "//secretmanager.googleapis.com/projects/p/locations/europe-west1/secrets/db",
+                "https://secretmanager.us-east1.rep.googleapis.com/v1/projects/p/locations/europe-west1/secrets/db",
+            ],
+        ),
+        (
+            "secretmanager.googleapis.com/v1/projects/p/locations/unlisted/secrets/db",
+            ["projects/p/locations/unlisted/secrets/db"],
+        ),
+        (
+            "us-east1-aiplatform.googleapis.com/v1/projects/p/locations/us-east1/models/m",
+            ["https://us-east1-aiplatform.googleapis.com/v1/projects/p/locations/us-east1/models/m"],
+        ),
         ("cloudresourcemanager.googleapis.com/v3/folders/1", ["//cloudresourcemanager.googleapis.com/folders/1"]),
         (
             "cloudkms.googleapis.com/v1/projects/p/locations/global/keyRings/r",
@@ -106,6 +122,7 @@ class DiscoveryValidator:
 async def test_the_calls_for_every_resource_type_match_its_discovery_document():
     for kind in list_resource_types():
         name = kind.pattern.replace("locations/global/firewallPolicies/*", "locations/global/firewallPolicies/1")
+        name = re.sub(r"(locations|regions)/\*", r"\1/europe-west1", name)
         resource = parse_resource(f"//{kind.service}.googleapis.com/{name.replace('*', 'abc')}")
         policy = await policies.fetch_policy(validator := DiscoveryValidator(), resource)
         await policies.write_policy(validator, resource, policy.add_roles("serviceAccount:a@b", ["roles/a"]))
@@ -116,6 +133,7 @@ async def test_the_calls_for_every_resource_type_match_its_discovery_document():
 @pytest.mark.slow
 def test_the_table_of_resource_types_is_current():
     assert TABLE.read_text() == build_table()
+    assert HOSTS_TABLE.read_text() == build_hosts_table()
 
 
 _ROLES = st.sampled_from(["roles/a", "roles/b", "roles/c"])
