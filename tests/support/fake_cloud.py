@@ -162,12 +162,12 @@ class FakeCloud(ABC):
     def is_visible(self, created_at):
         return self.clock.time() >= created_at + self.lag_seconds
 
-    def inject(self, pattern="", *, status=None, headers=None, is_after=False, skip=0, times=1):
+    def inject(self, pattern="", *, status=None, headers=None, response=None, is_after=False, skip=0, times=1):
         """Fail the requests whose "METHOD host/path" contains a regular expression, after `skip` of them.
 
-        Without a status, the connection is closed. With `is_after`, the request takes effect first.
+        Without a status or a response, the connection is closed. With `is_after`, the request takes effect first.
         """
-        response = None if status is None else self.build_error(status, "injected fault")
+        response = response if status is None else self.build_error(status, "injected fault")
         if response is not None:
             response.headers.update(headers or {})
         self.faults.append(Fault(pattern, skip, times, response, is_after))

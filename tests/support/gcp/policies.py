@@ -11,6 +11,7 @@ _LEGACY_ROLES = {
     "roles/bigquery.dataEditor": "WRITER",
     "roles/bigquery.dataViewer": "READER",
 }
+DATASET_UPDATES_MAX, DATASET_WINDOW_SECONDS = 5, 10
 _VERSION_PARAMETERS = ("options.requestedPolicyVersion", "optionsRequestedPolicyVersion")
 
 
@@ -21,6 +22,7 @@ class FakePolicies:
         self._cloud = cloud
         self.bindings: dict[str, list[dict]] = {f"cloudresourcemanager/projects/{PROJECT}": []}
         self.datasets: dict[str, list[dict]] = {}
+        self._dataset_updates: dict[str, list[float]] = {}
         self.before_write = []
         """Functions of which one runs before each write, to make a concurrent change."""
         self.ancestors = {"folder": "22", "organization": "11"}
@@ -96,6 +98,10 @@ class FakePolicies:
     @handles("bigquery.datasets.patch")
     def patch_dataset(self, call):
         resource, access = self._locate(call, self.datasets, "update"), call.body["access"]
+        updates, now = self._dataset_updates.setdefault(resource, []), self._cloud.clock.time()
+        if sum(now - at < DATASET_WINDOW_SECONDS for at in updates) >= DATASET_UPDATES_MAX:
+            message = "Exceeded rate limits: too many dataset metadata update operations for this dataset."
+            raise build_error(403, message, reason="rateLimitExceeded")
         self._check_write(call.request.headers.get("if-match"), self.datasets[resource], 412)
         assert call.request.query.get("accessPolicyVersion") == "3" or not _has_condition(access)
         emails = [entry.get("userByEmail", "") for entry in access]
@@ -104,6 +110,7 @@ class FakePolicies:
             if entry.get("role") in _LEGACY_ROLES:
                 entry["role"] = _LEGACY_ROLES[entry["role"]]
         self.datasets[resource] = access
+        updates.append(now)
         return {"access": access, "etag": self._compute_etag(access)}
 
     @handles("cloudresourcemanager.projects.getAncestry")

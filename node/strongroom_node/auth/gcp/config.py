@@ -87,8 +87,7 @@ def _update_config(request: Request, before: Config) -> Config:
 
 
 async def _write_config(engine: GCPAuthEngine, request: Request) -> Response | None:
-    await engine.write_config(request, Config(), partial(_update_config, request))
-    return None
+    return await engine.write_config(request, Config(), partial(_update_config, request))
 
 
 PATHS = CONFIG.paths(

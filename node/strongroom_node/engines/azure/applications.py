@@ -22,6 +22,7 @@ AUTHORIZATION: Final = "/providers/Microsoft.Authorization"
 AUTHORIZATION_API_VERSION: Final = "2022-04-01"
 
 _QUOTA_EXCEEDED: Final = "Directory_QuotaExceeded"
+_DUPLICATE: Final = "Request_MultipleObjectsWithSameKeyValue"
 # Graph reports both of these with the general code Request_BadRequest.
 _UNKNOWN_REFERENCE: Final = "one of the objects being referenced don't exist"
 _NOT_A_MEMBER: Final = "removed object references do not exist"
@@ -73,28 +74,53 @@ async def create_application(
     client: AzureClient, send: SendChange, application: Application, role: Role
 ) -> Application:
     """Create the application and its service principal, and return their IDs."""
-
-    async def register() -> dict[str, Any]:
-        options = {"json": _describe(application, role), "headers": {"Prefer": "create-if-missing"}}
-        created = await client.call_graph("PATCH", _locate(application), operation="create an application", **options)
-        if not created:  # a 204: the application is not ours, and must not be deleted
-            raise BadRequest(f"Azure has an application {application.name} already")
-        return created
-
     try:
-        created = await send(register)
+        created = await client.rest.retry_unknown_outcomes(partial(_register, client, send, application, role))
         application = replace(
             application, object_id=require_text(created, "id"), client_id=require_text(created, "appId")
         )
-        options = {"operation": "create a service principal", "json": {"appId": application.client_id}}
-        call = partial(client.call_graph, "POST", "/servicePrincipals", **options)
-        principal = await client.rest.retry_until_consistent(partial(send, call), is_pending=_is_application_unknown)
+        create = partial(_create_principal, client, send, application, client.rest.compute_deadline())
+        principal = await client.rest.retry_unknown_outcomes(create)
     except CloudError as error:
         if error.code != _QUOTA_EXCEEDED:
             raise
         advice = "deleted applications count for 30 days unless their role has permanently_delete=true"
         raise BadRequest(f"{error} ({advice})") from None
     return replace(application, principal_id=require_text(principal, "id"))
+
+
+async def _register(
+    client: AzureClient, send: SendChange, application: Application, role: Role, is_repeated: bool
+) -> dict[str, Any]:
+    """Create the application, or return the one that an earlier attempt created."""
+
+    async def upsert() -> dict[str, Any]:
+        options = {"json": _describe(application, role), "headers": {"Prefer": "create-if-missing"}}
+        created = await client.call_graph("PATCH", _locate(application), operation="create an application", **options)
+        if not created and not is_repeated:  # a 204: the application is not ours, and must not be deleted
+            raise BadRequest(f"Azure has an application {application.name} already")
+        return created
+
+    return await send(upsert) or await _read_new_object(client, _locate(application))
+
+
+async def _create_principal(
+    client: AzureClient, send: SendChange, application: Application, deadline: float, is_repeated: bool
+) -> dict[str, Any]:
+    """Create the service principal, or return the one that an earlier attempt created."""
+    options = {"operation": "create a service principal", "json": {"appId": application.client_id}}
+    call = partial(send, partial(client.call_graph, "POST", "/servicePrincipals", **options))
+    try:
+        return await client.rest.retry_until_consistent(call, is_pending=_is_application_unknown, deadline=deadline)
+    except CloudError as error:
+        if not is_repeated or error.code != _DUPLICATE:
+            raise
+    return await _read_new_object(client, _locate_principal(application))
+
+
+async def _read_new_object(client: AzureClient, path: str) -> dict[str, Any]:
+    read = partial(client.call_graph, "GET", path, operation="read a new object")
+    return await client.rest.retry_until_consistent(read, is_pending=is_replicating)
 
 
 async def update_application(client: AzureClient, send: SendChange, application: Application, role: Role) -> None:
@@ -125,8 +151,7 @@ async def find_application(client: AzureClient, application: Application) -> App
     application = replace(application, object_id=require_text(found, "id"), client_id=require_text(found, "appId"))
     if application.principal_id:
         return application
-    path = f"/servicePrincipals(appId={quote_segment(quote_odata(application.client_id))})"
-    principal = await client.find_graph(path, operation="read a service principal")
+    principal = await client.find_graph(_locate_principal(application), operation="read a service principal")
     return application if principal is None else replace(application, principal_id=require_text(principal, "id"))
 
 
@@ -179,6 +204,10 @@ def _is_application_unknown(error: CloudError) -> bool:
 
 def _locate(application: Application) -> str:
     return f"/applications(uniqueName='{application.name}')"
+
+
+def _locate_principal(application: Application) -> str:
+    return f"/servicePrincipals(appId={quote_segment(quote_odata(application.client_id))})"
 
 
 def _describe(application: Application, role: Role) -> dict[str, Any]:

@@ -44,6 +44,7 @@ class AzureLease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     application: Application | None = None
     object_id: str = ""
     key_id: str = ""
+    has_duplicates: bool = False
 
 
 async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> Response | None:
@@ -102,14 +103,15 @@ async def _create_objects(
             if application is not None:
                 is_pending = applications.is_ownership_replicating
             try:
-                password = await client.rest.retry_until_consistent(add_password, is_pending=is_pending)
+                password = await azure_passwords.retry_addition(client, add_password, is_pending=is_pending)
             except CloudError as error:
                 if "size of the object has exceeded" not in error.reason:
                     raise
                 raise BadRequest("maximum number of Application passwords reached; shorten the role's TTL") from None
     now = engine.system.now()
     application = None if application is None else replace(application, changed_at=now)
-    return replace(lease, application=application, key_id=password.key_id, created_at=now), password.secret
+    lease = replace(lease, key_id=password.key_id, has_duplicates=password.has_duplicates)
+    return replace(lease, application=application, created_at=now), password.secret
 
 
 def _compute_max_ttl(role: Role, limit: float) -> float:
@@ -137,6 +139,8 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
                 was_found = await azure_passwords.remove_password(
                     client, lease.object_id, lease.password_name, lease.key_id
                 )
+                if lease.has_duplicates:
+                    await azure_passwords.remove_duplicates(client, lease.object_id, lease.password_name, lease.key_id)
         if not was_found:
             cleanup.require_same_tenant(engine, lease.tenant_id)
     if not was_found and engine.system.now() < lease.created_at + REPLICATION_SECONDS:

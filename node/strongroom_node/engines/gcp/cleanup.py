@@ -136,7 +136,9 @@ class _CleanupRun:
 
         try:
             deadline = rest.compute_deadline(CONFLICT_RETRY_SECONDS)
-            is_removed = await rest.retry_until_consistent(remove, is_pending=policies.is_conflict, deadline=deadline)
+            is_removed = await policies.retry_edit(
+                self._gcp, remove, is_pending=policies.is_conflict, deadline=deadline
+            )
         except CloudError as error:
             is_purged = self._state is not AccountState.SAME and self._now > ledger.settles_at + DELETED_MEMBER_SECONDS
             if not (is_not_found(error) or is_purged):

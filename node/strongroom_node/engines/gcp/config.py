@@ -13,8 +13,7 @@ from strongroom_node.sdk.response import Response
 
 
 async def _write_config(engine: GCPSecretsEngine, request: Request) -> Response | None:
-    await engine.write_config(request, Config(), partial(apply_request_fields, request=request))
-    return None
+    return await engine.write_config(request, Config(), partial(apply_request_fields, request=request))
 
 
 def _describe_config(config: Config) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from strongroom_node.engines.gcp.records import ACCESS_TOKEN, ACCOUNT_KEY, Manag
 from strongroom_node.sdk.cloud import gcp_iam
 from strongroom_node.sdk.cloud.gcp import EMAIL
 from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount
+from strongroom_node.sdk.cloud.rest import CONSISTENCY_TIMEOUT_SECONDS, CloudError
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Map, StringList, Text
 from strongroom_node.sdk.records import Records
@@ -62,9 +64,20 @@ def read_email(request: Request, before: str) -> str:
     return before or email
 
 
-async def fetch_existing_account(engine: GCPSecretsEngine, email: str, project: str = "") -> ServiceAccount:
-    """Read the account of a static or impersonated account. Raises CloudError."""
-    return await gcp_iam.fetch_account(engine.gcp, engine.locate_account(email, project))
+async def fetch_existing_account(engine: GCPSecretsEngine, email: str, known_project: str) -> ServiceAccount:
+    """Read the account of a static or impersonated account. Raises BadRequest or CloudError.
+
+    Without `known_project`, this is the first read, so wait in case the account is too new for GCP to show.
+    """
+    fetch = partial(gcp_iam.fetch_account, engine.gcp, engine.locate_account(email, known_project))
+    if known_project:
+        return await fetch()
+    try:
+        return await engine.gcp.rest.retry_until_consistent(fetch, is_pending=gcp_iam.may_be_too_new)
+    except CloudError as error:
+        if not gcp_iam.may_be_too_new(error):
+            raise
+        raise BadRequest(f"{error} (waited {CONSISTENCY_TIMEOUT_SECONDS:.0f} s in case the account is new)") from None
 
 
 async def apply_managed_fields(

@@ -66,7 +66,7 @@ async def create_key(
         return await gcp_iam.create_key(engine.gcp, account, algorithm, key_type)
     except (CloudError, CloudThrottled) as error:
         keys = []
-        if isinstance(error, CloudThrottled) or error.code == "FAILED_PRECONDITION":
+        if isinstance(error, CloudThrottled) or gcp_iam.is_key_limit(error):
             with suppress(RequestError):
                 keys = await gcp_iam.list_keys(engine.gcp, account)
         if len(keys) < KEYS_MAX:
@@ -115,7 +115,7 @@ async def _create_leased_key(
     options = [request.get(field) or choices[0] for field, choices in _CHOICES.items()]
     async with Creation(intent, rejections=REJECTIONS) as creation:
         send = partial(creation.send, partial(create_key, engine, account.name, *options))
-        key = await engine.retry_while_new(account, send, is_pending=gcp_iam.is_not_found)
+        key = await engine.retry_while_new(account, send, is_pending=gcp_iam.may_be_too_new)
     lease = replace(lease, key_id=key.id)
     secret.internal = msgspec.to_builtins(lease)
 

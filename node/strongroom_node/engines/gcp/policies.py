@@ -6,12 +6,14 @@ Only the account's membership in unconditional bindings changes. Everything else
 Source: https://cloud.google.com/iam/docs/policies#versions
 """
 
-from collections.abc import Collection
-from typing import Any, Final, NamedTuple
+from collections.abc import Awaitable, Callable, Collection
+from typing import Any, Final, NamedTuple, TypeVar
 
 from strongroom_node.engines.gcp.resources import DATASET, Resource
 from strongroom_node.sdk.cloud.gcp import GCPClient, convert_response
 from strongroom_node.sdk.cloud.rest import CloudError
+
+T = TypeVar("T")
 
 POLICY_VERSION: Final = 3
 """Earlier versions hide conditions, which a write would then remove."""
@@ -99,6 +101,16 @@ Policy = IAMPolicy | DatasetAccess
 def is_conflict(error: CloudError) -> bool:
     """Return whether the policy has changed since it was read. The older APIs use status 412."""
     return error.status in {409, 412}
+
+
+async def retry_edit(
+    gcp: GCPClient, edit: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool], deadline: float
+) -> T:
+    """Repeat an edit while it is pending, and after server errors. It reads the policy first, so it can be repeated."""
+    rest = gcp.rest
+    return await rest.retry_unknown_outcomes(
+        lambda _is_repeated: rest.retry_until_consistent(edit, is_pending=is_pending, deadline=deadline)
+    )
 
 
 def _build_policy_url(resource: Resource, method: str) -> str:

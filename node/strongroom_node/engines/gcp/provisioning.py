@@ -33,10 +33,15 @@ class AccountChange:
     """A change of the record `name` in progress. `account` is the record that `commit` stores."""
 
     def __init__(
-        self, engine: GCPSecretsEngine, records: Records[ManagedAccount], name: str, account: ManagedAccount
+        self,
+        engine: GCPSecretsEngine,
+        records: Records[ManagedAccount],
+        name: str,
+        account: ManagedAccount,
+        deadline: float,
     ) -> None:
         self._engine, self._gcp, self._records, self._name = engine, engine.gcp, records, name
-        self._deadline = engine.gcp.rest.compute_deadline()
+        self._deadline = deadline
         self.account = account
         self.warnings: list[str] = []
 
@@ -88,9 +93,7 @@ class AccountChange:
         """Add the roles of the record's bindings that the account lacks."""
         for resource, roles in canonicalize_bindings(self.account.bindings).items():
             grant = partial(self._grant_missing_roles, resource, roles)
-            await self._gcp.rest.retry_until_consistent(
-                grant, is_pending=self._is_grant_pending, deadline=self._deadline
-            )
+            await policies.retry_edit(self._gcp, grant, is_pending=self._is_grant_pending, deadline=self._deadline)
 
     def _is_grant_pending(self, error: CloudError) -> bool:
         """Return whether the policy has changed, or the resource's service does not know the account yet."""
@@ -119,7 +122,7 @@ class AccountChange:
         if self.account.secret_type != ACCESS_TOKEN:
             return
         key = await self._gcp.rest.retry_until_consistent(
-            self._attempt_key, is_pending=gcp_iam.is_not_found, deadline=self._deadline
+            self._attempt_key, is_pending=gcp_iam.may_be_too_new, deadline=self._deadline
         )
         token_key = gcp_iam.parse_created_key(key)
         self.account = replace(self.account, token_key=token_key, changed_at=self._engine.system.now())
@@ -154,13 +157,18 @@ class AccountChange:
 
 @asynccontextmanager
 async def change_account(
-    engine: GCPSecretsEngine, records: Records[ManagedAccount], name: str, account: ManagedAccount
+    engine: GCPSecretsEngine,
+    records: Records[ManagedAccount],
+    name: str,
+    account: ManagedAccount,
+    deadline: float | None = None,
 ) -> AsyncIterator[AccountChange]:
     """Run the steps of a change, then store the record and delete what it no longer needs.
 
-    After a rejected step, delete what the earlier ones created. The caller holds the record's lock.
+    After a rejected step, delete what the earlier ones created. The caller holds the record's lock, and passes
+    a `deadline` if the request has already waited for GCP.
     """
-    change = AccountChange(engine, records, name, account)
+    change = AccountChange(engine, records, name, account, deadline or engine.gcp.rest.compute_deadline())
     async with engine.lock(account.email):
         await change.begin()
         try:

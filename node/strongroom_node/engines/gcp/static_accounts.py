@@ -32,9 +32,10 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
         email = read_email(request, before.email)
         account, warnings = await apply_managed_fields(engine, request, before)
         with engine.serve_request("make"):
+            deadline = engine.gcp.rest.compute_deadline()
             existing = await fetch_existing_account(engine, email, before.project)
             account = replace(account, project=existing.project_id, email=existing.email)
-            async with change_account(engine, STATIC_ACCOUNTS, name, account) as change:
+            async with change_account(engine, STATIC_ACCOUNTS, name, account, deadline) as change:
                 await change.adopt_account(existing)
                 await change.grant_roles()
                 if account.token_key is None:

@@ -11,12 +11,14 @@ from urllib.parse import quote, urlsplit
 
 from strongroom_client.auth.azure_host import AzureIdentityUnreachable, fetch_host_token
 from strongroom_client.errors import CredentialsUnavailable
-from strongroom_node.sdk.cloud.rest import CloudError, RESTClient
+from strongroom_node.sdk.cloud.rest import CloudError, ErrorCause, ErrorDetails, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.web import WebResponse
 
 KEY_VAULT_API_VERSION: Final = "7.4"
+CONFLICT_CODE: Final = "Directory_ConcurrencyViolation"
+"""Graph sends this code with 409 or 503."""
 
 _TENANT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}")
 """A GUID or a domain name. It becomes part of a URL."""
@@ -56,6 +58,8 @@ ENVIRONMENTS: Final = (
         "vault.azure.cn",
     ),
 )
+_ALIASES: Final = {"azurecloud": "azurepubliccloud", "azureusgovernment": "azureusgovernmentcloud"}
+"""The names in Azure's CLI, which Vault's seal accepts too."""
 
 
 def find_environment(name: str) -> AzureEnvironment:
@@ -67,7 +71,7 @@ def find_environment(name: str) -> AzureEnvironment:
         authority = os.environ.get("AZURE_AUTHORITY_HOST", "").removeprefix("https://").rstrip("/")
         return replace(ENVIRONMENTS[0], authority=f"https://{authority}") if authority else ENVIRONMENTS[0]
     for environment in ENVIRONMENTS:
-        if environment.name.lower() == name.lower():
+        if environment.name.lower() == _ALIASES.get(name.lower(), name.lower()):
             return environment
     names = ", ".join(environment.name for environment in ENVIRONMENTS)
     raise BadRequest(f'no cloud configuration matching the name "{name[:64]}"; environment is one of {names}')
@@ -95,17 +99,18 @@ class AzureCredentials:
             raise BadRequest("client_secret needs tenant_id and client_id")
 
 
-def parse_azure_error(response: WebResponse) -> tuple[str, str]:
+def parse_azure_error(response: WebResponse) -> ErrorDetails:
     """Return the code and message of an error. Key Vault's inner code is more specific, and replaces the outer one."""
     body = response.json()
     error = body.get("error") if isinstance(body, dict) else None
     if isinstance(error, str):  # OAuth; the description ends with trace IDs
-        return error, str(body.get("error_description", "")).partition("Trace ID:")[0]
+        return ErrorDetails(error, str(body.get("error_description", "")).partition("Trace ID:")[0])
     if not isinstance(error, dict):
-        return "", ""
+        return ErrorDetails()
     inner = error.get("innererror")
     code = (inner.get("code") if isinstance(inner, dict) else None) or error.get("code")
-    return str(code or ""), str(error.get("message") or "")
+    cause = ErrorCause.CONFLICT if code == CONFLICT_CODE else None
+    return ErrorDetails(str(code or ""), str(error.get("message") or ""), cause)
 
 
 def create_rest_client(*, is_pooled: bool = True) -> RESTClient:

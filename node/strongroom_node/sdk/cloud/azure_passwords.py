@@ -1,9 +1,10 @@
 """The passwords (client secrets) of an Entra ID application."""
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from strongroom_node.sdk.cloud.azure import AzureClient, quote_segment, require_text
+from strongroom_node.sdk.cloud.azure import CONFLICT_CODE, AzureClient, quote_segment, require_text
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.timestamps import format_micros, micros
 
@@ -12,10 +13,14 @@ CONFLICT_TIMEOUT_SECONDS: Final = 20.0
 
 
 class NewPassword(NamedTuple):
-    """A password's ID and its secret, which Azure returns only once."""
+    """A password's ID and its secret, which Azure returns only once.
+
+    With `has_duplicates`, failed calls may have added passwords of the same name, whose secrets are lost.
+    """
 
     key_id: str
     secret: str
+    has_duplicates: bool = False
 
     def __repr__(self) -> str:
         """Omit the secret."""
@@ -24,7 +29,7 @@ class NewPassword(NamedTuple):
 
 def is_conflict(error: CloudError) -> bool:
     """Return whether a call failed only because of a concurrent change of the same object."""
-    return error.code == "Directory_ConcurrencyViolation"
+    return error.code == CONFLICT_CODE
 
 
 async def add_password(client: AzureClient, object_id: str, name: str, expires_at: float) -> NewPassword:
@@ -33,6 +38,26 @@ async def add_password(client: AzureClient, object_id: str, name: str, expires_a
     path = f"/applications/{quote_segment(object_id)}/addPassword"
     response = await client.call_graph("POST", path, operation="add a password", json={"passwordCredential": password})
     return NewPassword(require_text(response, "keyId"), require_text(response, "secretText"))
+
+
+async def retry_addition(
+    client: AzureClient, add: Callable[[], Awaitable[NewPassword]], *, is_pending: Callable[[CloudError], bool]
+) -> NewPassword:
+    """Repeat a call of `add_password` while it is pending, and after server errors."""
+    deadline = client.rest.compute_deadline()
+
+    async def attempt(is_repeated: bool) -> NewPassword:
+        password = await client.rest.retry_until_consistent(add, is_pending=is_pending, deadline=deadline)
+        return password._replace(has_duplicates=is_repeated)
+
+    return await client.rest.retry_unknown_outcomes(attempt)
+
+
+async def remove_duplicates(client: AzureClient, object_id: str, name: str, key_id: str) -> None:
+    """Remove the passwords with a name, except the one with this key ID."""
+    for duplicate_id in await find_passwords(client, object_id, name):
+        if duplicate_id != key_id:
+            await remove_password(client, object_id, name, duplicate_id)
 
 
 def parse_passwords(application: dict[str, Any]) -> list[dict[str, Any]]:

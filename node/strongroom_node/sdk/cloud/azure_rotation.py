@@ -50,6 +50,7 @@ class SecretRotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     expires_at: float
     key_id: str = ""
     secret: str = ""
+    has_duplicates: bool = False
 
     def __repr__(self) -> str:
         """Omit the secrets."""
@@ -109,8 +110,8 @@ class AzureRootRotation(RootRotation[SecretRotation]):
         await self.record_attempt(change)
         with self.system.connection().asking("make"):
             add = partial(self._add_password, client, change)
-            password = await client.rest.retry_until_consistent(add, is_pending=azure_passwords.is_conflict)
-        return replace(change, key_id=password.key_id, secret=password.secret)
+            password = await azure_passwords.retry_addition(client, add, is_pending=azure_passwords.is_conflict)
+        return replace(change, key_id=password.key_id, secret=password.secret, has_duplicates=password.has_duplicates)
 
     async def is_new_key_accepted(self, change: SecretRotation) -> bool:
         """Request a token with the new secret."""
@@ -140,19 +141,23 @@ class AzureRootRotation(RootRotation[SecretRotation]):
             self._config.put(tx, "", before, replace(before, client_secret=change.secret, rotated=rotated))
 
     async def delete_key(self, change: SecretRotation, key: RootKey) -> None:
-        """Remove one of the two passwords."""
+        """Remove one of the two passwords, and any duplicates of the new one."""
+        if self._engine.get_setting(self._config.get(self.view), "client_id") == change.client_id:
+            await self._remove_passwords(self._engine.get_client(), change, key)
+            return
+        try:  # the mount uses another application now, which may have no access to this one
+            await self._remove_passwords(self._connect(change, change.secret or change.old_secret), change, key)
+        except SystemRejected as error:
+            _log.warning("secret of a former application not removed", client_id=change.client_id, error=str(error))
+
+    async def _remove_passwords(self, client: AzureClient, change: SecretRotation, key: RootKey) -> None:
+        if change.has_duplicates:
+            await azure_passwords.remove_duplicates(client, change.object_id, change.name, change.key_id)
         if key is RootKey.OLD and not change.old_key_id:
             _log.warning(_UNKNOWN_OLD_SECRET, mount=self._engine.mount.path)
             return
         key_id = change.old_key_id if key is RootKey.OLD else change.key_id
-        if self._engine.get_setting(self._config.get(self.view), "client_id") == change.client_id:
-            await azure_passwords.remove_password(self._engine.get_client(), change.object_id, change.name, key_id)
-            return
-        try:  # the mount uses another application now, which may have no access to this one
-            client = self._connect(change, change.secret or change.old_secret)
-            await azure_passwords.remove_password(client, change.object_id, change.name, key_id)
-        except SystemRejected as error:
-            _log.warning("secret of a former application not removed", client_id=change.client_id, error=str(error))
+        await azure_passwords.remove_password(client, change.object_id, change.name, key_id)
 
     async def _add_password(self, client: AzureClient, change: SecretRotation) -> azure_passwords.NewPassword:
         await self.system.require_active()

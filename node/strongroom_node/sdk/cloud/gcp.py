@@ -7,6 +7,7 @@ Source: https://developers.google.com/identity/protocols/oauth2/service-account,
 """
 
 import asyncio
+import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -21,7 +22,7 @@ from joserfc.jwk import RSAKey
 from strongroom_client.auth.gcp_identity import CLOUD_PLATFORM_SCOPE, GoogleUnreachable, fetch_identity
 from strongroom_client.errors import CredentialsUnavailable
 from strongroom_node.sdk.certificates import UNREADABLE, parse_pem_blocks
-from strongroom_node.sdk.cloud.rest import CloudError, RESTClient
+from strongroom_node.sdk.cloud.rest import CloudError, ErrorCause, ErrorDetails, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.keys import load_private_key, validate_private_key
@@ -44,12 +45,20 @@ PRIVATE_KEY_CHARACTERS_MAX: Final = 4096
 """Enough for RSA with 4096 bits."""
 RSA_BITS_MIN: Final = 2048
 
+_RATE_LIMIT_REASONS: Final = frozenset({"rateLimitExceeded", "userRateLimitExceeded"})
+"""BigQuery, Compute Engine and Cloud Storage send these with 403."""
+_QUOTA_MESSAGE: Final = "Maximum number of "
+"""IAM reports its limits on accounts and keys with 429, and only the message distinguishes them from a rate limit."""
+
 EMAIL: Final = re.compile(r"[\w.+-]{1,100}@[\w.-]{1,150}", re.ASCII)
 """A service account's email address."""
 
 
 class ServiceAccountKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The fields of a service account's JSON key file that are needed to act as the account."""
+    """The fields of a service account's JSON key file that are needed to act as the account.
+
+    `private_key` is empty for a placeholder, with which every call fails.
+    """
 
     client_email: str
     private_key: str
@@ -72,12 +81,27 @@ def parse_key_file(text: str) -> ServiceAccountKey:
 
     Other types of credentials are rejected, because they can make the node read its files and fetch URLs.
     """
+    key = _convert_key_fields(_parse_key_fields(text))
+    if not EMAIL.fullmatch(key.client_email) or not key.private_key_id:
+        raise BadRequest("invalid credentials: client_email and private_key_id must identify a service account's key")
+    validate_key(key)
+    return key
+
+
+def parse_placeholder(text: str) -> ServiceAccountKey:
+    """Parse a key file that lacks a usable key. Raises BadRequest unless it is JSON of a service account."""
+    return _convert_key_fields(
+        {"client_email": "", "private_key_id": ""} | _parse_key_fields(text) | {"private_key": ""}
+    )
+
+
+def _parse_key_fields(text: str) -> dict[str, Any]:
     if len(text) > KEY_FILE_CHARACTERS_MAX:
         raise BadRequest(f"invalid credentials: a key file has at most {KEY_FILE_CHARACTERS_MAX} characters")
     try:
         fields = msgspec.json.decode(text.removeprefix("\ufeff"), type=dict[str, Any])
     except (msgspec.DecodeError, UnicodeError, RecursionError):
-        raise BadRequest("invalid credentials: expected the content of a JSON key file, as in @key.json") from None
+        raise BadRequest(f"invalid credentials: {_describe_syntax_error(text)}") from None
     if fields.get("type", "service_account") != "service_account":
         raise BadRequest(
             'invalid credentials: type must be "service_account"; use GOOGLE_APPLICATION_CREDENTIALS for other types'
@@ -86,14 +110,27 @@ def parse_key_file(text: str) -> ServiceAccountKey:
         raise BadRequest(f"invalid credentials: token_uri must be {TOKEN_URL}")
     if fields.get("universe_domain", "googleapis.com") != "googleapis.com":
         raise BadRequest("invalid credentials: universe_domain must be googleapis.com")
+    return fields
+
+
+def _describe_syntax_error(text: str) -> str:
+    """Return the position of a syntax error, which only the standard library reports as a line and a column."""
+    text = text.removeprefix("\ufeff")
     try:
-        key = msgspec.convert(fields, ServiceAccountKey)
+        json.loads(text)
+    except json.JSONDecodeError as error:
+        if "{" in text:
+            return f"the key file is not valid JSON at line {error.lineno}, column {error.colno}"
+    except (ValueError, RecursionError):
+        pass
+    return "expected the content of a JSON key file, as in @key.json"
+
+
+def _convert_key_fields(fields: dict[str, Any]) -> ServiceAccountKey:
+    try:
+        return msgspec.convert(fields, ServiceAccountKey)
     except msgspec.ValidationError as error:
         raise BadRequest(f"invalid credentials: {error}") from None
-    if not EMAIL.fullmatch(key.client_email) or not key.private_key_id:
-        raise BadRequest("invalid credentials: client_email and private_key_id must identify a service account's key")
-    validate_key(key)
-    return key
 
 
 def validate_key(key: ServiceAccountKey) -> None:
@@ -128,15 +165,19 @@ def sign_assertion(
     return jwt.encode({"alg": "RS256", "kid": key.private_key_id}, claims | times, signing_key)
 
 
-def parse_error(response: WebResponse) -> tuple[str, str]:
+def parse_error(response: WebResponse) -> ErrorDetails:
     """Return the code and message of an error from an API, such as `PERMISSION_DENIED`, or from OAuth."""
     document = response.json()
     error = document.get("error") if isinstance(document, dict) else None
     if isinstance(error, str):
-        return error, str(document.get("error_description", ""))
-    if isinstance(error, dict):
-        return str(error.get("status", "")), str(error.get("message", ""))
-    return "", ""
+        return ErrorDetails(error, str(document.get("error_description", "")))
+    if not isinstance(error, dict):
+        return ErrorDetails()
+    code, message, items = str(error.get("status", "")), str(error.get("message", "")), error.get("errors")
+    if response.status == 429 and message.startswith(_QUOTA_MESSAGE):
+        return ErrorDetails(code, message, ErrorCause.QUOTA)
+    reasons = {str(item.get("reason")) for item in items if isinstance(item, dict)} if isinstance(items, list) else ()
+    return ErrorDetails(code, message, None if _RATE_LIMIT_REASONS.isdisjoint(reasons) else ErrorCause.RATE_LIMIT)
 
 
 def build_api_url(base: str, *segments: str) -> str:
@@ -229,6 +270,8 @@ class GCPClient:
         await self.rest.close()
 
     async def _log_in_with_key(self, key: ServiceAccountKey) -> AccessToken:
+        if not key.private_key:
+            raise SystemRejected("the configured credentials are a placeholder; write a service account's key file")
         try:
             return await self.fetch_access_token(key)
         except CloudError as error:

@@ -84,6 +84,20 @@ def is_not_found(error: CloudError) -> bool:
     return error.status == 404
 
 
+def may_be_too_new(error: CloudError) -> bool:
+    """Return whether an error can mean that a new account has not replicated yet.
+
+    Even with the project in the URL, GCP may then claim a missing permission, or reject the account as an argument.
+    """
+    is_unknown = "may not exist" in error.reason if error.status == 403 else "does not exist" in error.reason
+    return is_not_found(error) or (error.status in {400, 403} and is_unknown)
+
+
+def is_key_limit(error: CloudError) -> bool:
+    """Return whether the creation of a key may have failed because the account has `KEYS_MAX` keys."""
+    return error.code in {"FAILED_PRECONDITION", "RESOURCE_EXHAUSTED"}
+
+
 async def fetch_account(gcp: GCPClient, account: AccountName) -> ServiceAccount:
     """Read a service account. Raises CloudError."""
     response = await gcp.call("GET", account.build_url(), operation=f"read the account {account.email}")

@@ -8,7 +8,14 @@ import msgspec
 
 from strongroom_node.sdk import root_rotation, root_schedule
 from strongroom_node.sdk.cloud import gcp_iam
-from strongroom_node.sdk.cloud.gcp import IAM, KEY_FILE_CHARACTERS_MAX, GCPClient, ServiceAccountKey, parse_key_file
+from strongroom_node.sdk.cloud.gcp import (
+    IAM,
+    KEY_FILE_CHARACTERS_MAX,
+    GCPClient,
+    ServiceAccountKey,
+    parse_key_file,
+    parse_placeholder,
+)
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
@@ -16,7 +23,7 @@ from strongroom_node.sdk.fields import Field, Ignored, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.root_rotation import RootKey, RootRotation
 from strongroom_node.sdk.root_schedule import RootSchedule, schedule_root_rotation, update_root_schedule
 from strongroom_storage.transaction import Transaction
@@ -97,13 +104,23 @@ class GCPMount(Engine):
         """Return an account's name at this mount's endpoint; see `gcp_iam.locate_account`."""
         return gcp_iam.locate_account(email, default_project, self.iam_url)
 
-    async def write_config(self, request: Request, default: Config, update: Callable[[Config], Config]) -> None:
-        """Store the request's `CREDENTIAL_FIELDS`, and the result of `update`. `credentials=""` removes the key."""
-        text = request.get("credentials", "")
-        key = await self.system.run_blocking(parse_key_file, text) if text else None
+    async def write_config(
+        self, request: Request, default: Config, update: Callable[[Config], Config]
+    ) -> Response | None:
+        """Store the request's `CREDENTIAL_FIELDS`, and the result of `update`. `credentials=""` removes the key.
+
+        A key file without a usable key is stored with a warning, unless it would replace a usable one.
+        """
+        text, problem = request.get("credentials", ""), ""
+        try:
+            key = await self.system.run_blocking(parse_key_file, text) if text else None
+        except BadRequest as error:
+            key, problem = parse_placeholder(text), str(error)
         with self.view.transaction() as tx:
             stored = self.config_records.get(tx)
             before: Config = stored or default
+            if problem and before.credentials is not None and before.credentials.private_key:
+                raise BadRequest(f"{problem}; the configured key was kept")
             after = msgspec.structs.replace(
                 update(before),
                 credentials=key if request.has("credentials") else before.credentials,
@@ -115,6 +132,7 @@ class GCPMount(Engine):
             schedule_root_rotation(self.system, tx, before.schedule, after.schedule)
         await tx.commit()
         await self.system.retry_removals()
+        return build_empty_response(f"{problem}; calls to GCP fail until they are replaced") if problem else None
 
     async def close(self) -> None:
         """Close the pooled connections."""
@@ -149,7 +167,7 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         try:
             created = await gcp_iam.create_key(self._gcp, self._locate_owner(old_key))
         except CloudError as error:
-            hint = f" (an account has at most {gcp_iam.KEYS_MAX} keys)" if error.code == "FAILED_PRECONDITION" else ""
+            hint = f" (an account has at most {gcp_iam.KEYS_MAX} keys)" if gcp_iam.is_key_limit(error) else ""
             raise BadRequest(f"{error}{hint}") from None
         return GCPKeyChange(
             old_key_id=old_key.private_key_id,

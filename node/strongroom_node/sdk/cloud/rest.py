@@ -3,17 +3,21 @@
 | Outcome of a call | Effect in the cloud | Handling |
 |---|---|---|
 | 429 | none | Retried after `Retry-After`, or after 1, 2 and 4 s with jitter; then CloudThrottled |
-| 5xx | unknown | Retried like a 429 if the call is idempotent; then SystemUnreachable |
+| A rate limit that the body names | none | Retried like a 429, with twice the delays |
+| A concurrent change that the body names | none | Retried like a 429, whatever the status; then CloudError |
+| An exhausted quota that the body names | none | CloudError, whatever the status |
+| 5xx or 408 | unknown | Retried like a 429 if idempotent, then SystemUnreachable; otherwise CloudOutcomeUnknown |
 | Timeout, lost connection | unknown | SystemUnreachable, without a retry |
 | 401 with a cached token | none | Retried once with a new token |
 | Any other error | none | CloudError |
 
 An idempotent call may have taken effect in an earlier attempt, whatever its last error says.
-Error messages name the host and the operation, never the URL or the body.
+Error messages name the host, the operation and the cloud's reason, never the URL or the request.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from enum import Enum, auto
+from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
@@ -21,13 +25,15 @@ import msgspec
 from strongroom_client.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
-from strongroom_node.sdk.errors import SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.errors import RequestError, SystemUnreachable, UpstreamFailed
 
 T = TypeVar("T")
 
 RETRY_DELAYS_SECONDS: Final = (1.0, 2.0, 4.0)
 RETRY_AFTER_SECONDS_MAX: Final = 20.0
 """A longer `Retry-After` fails the call at once: three such delays must fit into a request of 90 s."""
+RATE_LIMIT_DELAY_FACTOR: Final = 2
+"""Makes the delays outlast BigQuery's window of ten seconds, in which it allows five updates of a dataset."""
 
 CONSISTENCY_TIMEOUT_SECONDS: Final = 80.0
 """Both clouds may take over 60 s to replicate a new object, and a request lasts at most 90 s."""
@@ -43,8 +49,25 @@ CODE_CHARACTERS_MAX: Final = 80
 default_clock: Clock = SystemClock()
 """The clock of clients that are created without one. Tests of a whole node replace it."""
 
-ErrorParser = Callable[[web.WebResponse], tuple[str, str]]
-"""Returns the code and the message of an error response, or empty strings. It may raise WebFailed."""
+
+class ErrorCause(Enum):
+    """A cause that the body of an error names, and that its status does not reveal. The call had no effect."""
+
+    RATE_LIMIT = auto()
+    CONFLICT = auto()
+    QUOTA = auto()
+
+
+class ErrorDetails(NamedTuple):
+    """The code and the message of an error response."""
+
+    code: str = ""
+    reason: str = ""
+    cause: ErrorCause | None = None
+
+
+ErrorParser = Callable[[web.WebResponse], ErrorDetails]
+"""Parses the body of an error response. It may raise WebFailed."""
 
 
 class CloudError(UpstreamFailed):
@@ -60,6 +83,10 @@ class CloudError(UpstreamFailed):
 
 class CloudThrottled(SystemUnreachable):
     """The cloud throttled every attempt of a call, which had no effect."""
+
+
+class CloudOutcomeUnknown(SystemUnreachable):
+    """A call that is not idempotent got a server error, and was not repeated. See `retry_unknown_outcomes`."""
 
 
 def build_url(url: str, query: Mapping[str, str] | None) -> str:
@@ -116,11 +143,38 @@ class RESTClient:
         delays = iter(self.retry_delays)
         while True:
             response = await self._send_authorized(method, url, operation, tokens, sent_headers, body)
-            may_retry = response.status == 429 or (response.status >= 500 and is_idempotent)
-            delay, retry_after = next(delays, None), parse_retry_after(response.headers)
-            if not may_retry or delay is None or (retry_after or 0) > RETRY_AFTER_SECONDS_MAX:
+            if response.status < 300:
                 return self._decode_response(response, url, operation)
-            await self.clock.sleep(delay * (1 + self.clock.random() / 2) if retry_after is None else retry_after)
+            details = self._read_error(response)
+            error = self._build_error(response, details, url, operation, is_idempotent=is_idempotent)
+            is_transient = isinstance(error, SystemUnreachable) and not isinstance(error, CloudOutcomeUnknown)
+            delay, retry_after = next(delays, None), parse_retry_after(response.headers)
+            may_retry = is_transient or details.cause is ErrorCause.CONFLICT
+            if not may_retry or delay is None or (retry_after or 0) > RETRY_AFTER_SECONDS_MAX:
+                raise error
+            if details.cause is ErrorCause.RATE_LIMIT:
+                delay *= RATE_LIMIT_DELAY_FACTOR
+            await self.clock.sleep(self._add_jitter(delay) if retry_after is None else retry_after)
+
+    async def retry_unknown_outcomes(self, attempt: Callable[[bool], Awaitable[T]]) -> T:
+        """Repeat a change after a server error. The argument of `attempt` is whether an earlier one may have worked.
+
+        `attempt` must then find or remove what the earlier one did. If it is rejected, the outcome remains unknown.
+        """
+        delays = iter(self.retry_delays)
+        unknown: CloudOutcomeUnknown | None = None
+        while True:
+            try:
+                return await attempt(unknown is not None)
+            except CloudOutcomeUnknown as error:
+                if (delay := next(delays, None)) is None:
+                    raise
+                unknown = error
+            except (CloudError, CloudThrottled) as error:
+                if unknown is None:
+                    raise
+                raise SystemUnreachable(f"{unknown}, and then {error}") from None
+            await self.clock.sleep(self._add_jitter(delay))
 
     async def list_items(
         self,
@@ -218,21 +272,32 @@ class RESTClient:
                 f"{self._describe(url)} is unreachable for the call to {operation}: {error}"
             ) from error
 
-    def _decode_response(self, response: web.WebResponse, url: str, operation: str) -> dict[str, Any]:
+    def _add_jitter(self, delay: float) -> float:
+        return delay * (1 + self.clock.random() / 2)
+
+    def _read_error(self, response: web.WebResponse) -> ErrorDetails:
+        try:
+            code, reason, cause = self._parse_error(response)
+        except web.WebFailed:
+            return ErrorDetails()
+        return ErrorDetails(code[:CODE_CHARACTERS_MAX], " ".join(reason[:REASON_CHARACTERS_MAX].split()), cause)
+
+    def _build_error(
+        self, response: web.WebResponse, details: ErrorDetails, url: str, operation: str, *, is_idempotent: bool
+    ) -> RequestError:
         status, service = response.status, self._describe(url)
-        if status == 429:
+        if details.cause is ErrorCause.RATE_LIMIT or (status == 429 and details.cause is None):
             retry_after = parse_retry_after(response.headers)
             advice = "later" if retry_after is None else f"in {retry_after:.0f} s"
-            raise CloudThrottled(f"{service} throttled the call to {operation}; retry {advice}")
-        if status >= 500 or status == 408:
-            raise SystemUnreachable(f"{service} responded to the call to {operation} with status {status}")
-        if status >= 300:
-            try:
-                code, reason = self._parse_error(response)
-            except web.WebFailed:
-                code = reason = ""
-            reason = " ".join(reason[:REASON_CHARACTERS_MAX].split())
-            raise CloudError(self._provider, operation, status, code[:CODE_CHARACTERS_MAX], reason)
+            reason = f" ({details.reason})" if details.reason else ""
+            return CloudThrottled(f"{service} throttled the call to {operation}; retry {advice}{reason}")
+        if details.cause is None and (status >= 500 or status == 408):
+            kind = SystemUnreachable if is_idempotent else CloudOutcomeUnknown
+            return kind(f"{service} responded to the call to {operation} with status {status}")
+        return CloudError(self._provider, operation, status, details.code, details.reason)
+
+    def _decode_response(self, response: web.WebResponse, url: str, operation: str) -> dict[str, Any]:
+        service = self._describe(url)
         try:
             return msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
         except (msgspec.DecodeError, UnicodeError, RecursionError):

@@ -273,3 +273,39 @@ async def test_variables_take_precedence_and_the_nodes_identity_is_the_default(m
     response = await mount.node.ask("update", "azure/config", client_secret="")
     assert response.warnings == ["client_id has no effect, because AZURE_CLIENT_ID is set in the server's environment"]
     assert mount.can_log_in(await mount.issue())
+
+
+async def test_conflict_with_status_503_is_retried_as_a_call_without_effect(mount, azure):
+    await use_existing_application(mount)
+    azure.inject("addPassword", response=azure.reject(503, "Directory_ConcurrencyViolation"), times=6)
+    assert mount.can_log_in(await mount.issue())
+
+
+@pytest.mark.parametrize("is_after", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "call"),
+    [
+        ("principal", "PATCH .*uniqueName"),
+        ("principal", "POST .*/servicePrincipals"),
+        ("principal", "addPassword"),
+        ("password", "addPassword"),
+    ],
+)
+async def test_creation_survives_a_server_error_and_leaves_no_duplicate(mount, azure, kind, call, is_after):
+    await write_role_of_kind(mount, kind)
+    azure.lag_seconds = 10
+    fault = azure.inject(call, status=503, is_after=is_after)
+    lease = await mount.issue()
+    await advance(mount.node, 10)
+    assert (fault.hits, mount.can_log_in(lease)) == (1, True)
+    await mount.revoke(lease)
+    assert mount.describe_cloud() == mount.initial_state
+
+
+async def test_rejection_after_a_server_error_keeps_the_intent(mount, azure):
+    await use_existing_application(mount)
+    azure.inject("addPassword", status=503, is_after=True)
+    azure.inject("addPassword", status=403)
+    with pytest.raises(SystemUnreachable, match="status 503, and then"):
+        await mount.issue()
+    await mount.assert_nothing_remains()

@@ -6,7 +6,7 @@ import copy
 import json
 
 import pytest
-from support.gcp import PROJECT
+from support.gcp import PROJECT, build_error
 from support.gcp.mounts import KEY_ADMIN, PROJECT_NAME, PROJECT_POLICY, SCOPE, format_bindings, run_due_work
 
 from strongroom_node.engines.gcp import keys
@@ -257,3 +257,61 @@ async def test_a_key_is_deleted_at_once_if_its_lease_cannot_be_stored(node, gcp,
     await node.refusal("read", "gcp/static-account/app/key", token)
     assert gcp.find_requests("DELETE iam.*/keys/")
     assert not app.keys
+
+
+@pytest.mark.parametrize("kind", ["static-account", "impersonated-account"])
+async def test_write_waits_for_a_new_service_account(node, gcp, app, kind):
+    gcp.lag_seconds, app.created_at = 60, node.time
+    gcp.inject("GET .*/app@", response=build_error(403, "Permission denied on resource (or it may not exist)."))
+    await node.ask("update", f"gcp/{kind}/app", service_account_email=app.email, **TOKENS)
+    assert gcp.tokens[(await node.ask("read", f"gcp/{kind}/app/token")).data["token"]][0] is app
+    mistyped = {"service_account_email": f"x{app.email}", **TOKENS}
+    assert "waited 80 s" in await explain_rejection(node, "update", f"gcp/{kind}/other", **mistyped)
+
+
+async def test_static_account_waits_at_most_80_seconds_in_all(node, gcp, app):
+    gcp.lag_seconds, app.created_at, start = 60, node.time, node.time
+    gcp.inject("POST .*/keys", status=404, times=1000)
+    await explain_rejection(node, "update", "gcp/static-account/app", service_account_email=app.email, **TOKENS)
+    assert node.time - start == 80
+
+
+@pytest.mark.parametrize(("status", "phrase"), [(403, "denied (or it may not exist)"), (400, "does not exist")])
+async def test_first_key_of_a_new_account_is_retried_whatever_the_status(node, gcp, status, phrase):
+    gcp.inject("POST .*/keys", response=build_error(status, phrase))
+    assert len((await write_roleset(node, gcp, **TOKENS)).keys) == 1
+
+
+@pytest.mark.parametrize("is_after", [False, True])
+async def test_policy_is_read_and_written_again_after_a_server_error(node, gcp, app, is_after):
+    gcp.inject("setIamPolicy", status=503, is_after=is_after)
+    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, bindings=VIEWER, **KEYS)
+    assert gcp.policies.bindings[PROJECT_POLICY] == [{"role": "roles/viewer", "members": [app.member]}]
+    gcp.inject("setIamPolicy", status=503, is_after=is_after)
+    assert await node.ask("delete", "gcp/static-account/app") is None
+    assert gcp.policies.bindings[PROJECT_POLICY] == []
+
+
+async def test_sixth_update_of_a_dataset_waits_for_the_rate_limit(node, gcp):
+    gcp.policies.datasets[f"bigquery/projects/{PROJECT}/datasets/d"] = []
+    bindings = format_bindings({f"projects/{PROJECT}/datasets/d": ["roles/bigquery.dataViewer"]})
+    for number in range(6):
+        await write_roleset(node, gcp, f"r{number}", bindings=bindings, **KEYS)
+    (access,) = gcp.policies.datasets.values()
+    assert len(access) == 6
+
+
+async def test_exhausted_quota_is_reported_at_once_with_its_cause(node, gcp):
+    await write_roleset(node, gcp, **TOKENS)
+    message = "Maximum number of service accounts on project reached."
+    fault = gcp.inject("POST .*/serviceAccounts$", response=build_error(429, message), times=9)
+    fields = {"project": PROJECT, "bindings": VIEWER, **KEYS}
+    assert message in await explain_rejection(node, "update", "gcp/roleset/more", **fields)
+    assert fault.hits == 1
+    assert await node.ask("read", "gcp/token/web"), "GCP does not count as unreachable"
+
+
+async def test_lasting_throttling_is_reported_with_the_message_of_gcp(node, gcp):
+    gcp.inject("POST .*/serviceAccounts$", response=build_error(429, "Quota 'Writes per minute' exceeded"), times=9)
+    error = await node.refusal("update", "gcp/roleset/web", project=PROJECT, bindings=VIEWER, **KEYS)
+    assert "Writes per minute" in str(error)

@@ -124,3 +124,10 @@ def test_a_resource_id_reaches_exactly_its_own_path(parts):
         assert {"", ".", ".."} & set(resource_id.split("/"))
     else:
         assert (unquote(url.raw_path), url.query_string, url.fragment) == (f"/{resource_id}", "", "")
+
+
+@pytest.mark.parametrize(
+    ("alias", "name"), [("AzureCloud", "AzurePublicCloud"), ("AZUREUSGOVERNMENT", "AzureUSGovernmentCloud")]
+)
+def test_names_of_the_azure_cli_select_their_clouds(alias, name):
+    assert find_environment(alias).name == name

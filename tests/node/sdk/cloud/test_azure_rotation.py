@@ -177,3 +177,11 @@ async def test_what_cannot_be_rotated_names_the_cause(mount):
         await mount.rotate()
     with pytest.raises(BadRequest, match="scheduled root rotation needs"):
         await mount.write(rotation_period="1h")
+
+
+async def test_password_of_a_failed_call_is_removed_with_the_old_one(mount, azure):
+    azure.inject("addPassword", status=503, is_after=True)
+    await mount.rotate()
+    assert len(mount.passwords) == 4
+    await advance(mount.node, 601)
+    mount.assert_only_the_configured_and_the_foreign_secret_remain()

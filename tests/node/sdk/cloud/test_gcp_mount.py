@@ -1,13 +1,14 @@
 """Root rotation of the mounts that call GCP, on request and on a schedule."""
 
 import itertools
+import json
 from contextlib import suppress
 
 import pytest
 from support.gcp.iam import SigningKey
 from support.gcp.mounts import KEY_ADMIN, run_due_work, running_gcp_node
 
-from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 pytestmark = pytest.mark.integration
 
@@ -135,3 +136,39 @@ async def test_a_rotated_key_is_not_used_with_an_endpoint_of_other_credentials(n
     await run_due_work(node, 900)
     assert (await node.ask("read", CONFIG)).data["client_email"] == other.email
     assert (gcp.find_requests("iam-vpc"), len(account.keys)) == ([], 1)
+
+
+PLACEHOLDER = {"type": "service_account", "client_email": "a@b.test", "private_key_id": "1", "private_key": "later"}
+
+
+@pytest.mark.parametrize("fields", [PLACEHOLDER, {"hello": "world"}])
+@pytest.mark.parametrize(("table", "path"), [("auth", "auth/new/config"), ("mounts", "new/config")])
+async def test_placeholder_is_stored_until_a_key_replaces_it(node, gcp, account, table, path, fields):
+    await node.ask("update", f"sys/{table}/new", type="gcp")
+    for _ in range(2):
+        assert "calls to GCP fail" in (await node.ask("update", path, credentials=json.dumps(fields))).warnings[0]
+    assert await node.ask("read", path)
+    with pytest.raises((BadRequest, SystemRejected), match=r"placeholder|resource name is empty"):
+        await node.ask("update", f"{path}/rotate-root")
+    assert not gcp.requests, "the node's own identity is no fallback"
+    assert await node.ask("update", path, credentials=gcp.iam.add_key(account).file) is None
+    assert await node.ask("update", f"{path}/rotate-root")
+
+
+async def test_placeholder_does_not_replace_a_key(node):
+    before = await read_key_id(node)
+    with pytest.raises(BadRequest, match="the configured key was kept"):
+        await node.ask("update", CONFIG, credentials=json.dumps(PLACEHOLDER))
+    assert await read_key_id(node) == before
+
+
+@pytest.mark.parametrize("name", ["type", "token_uri", "universe_domain"])
+async def test_placeholder_must_be_of_a_google_service_account(node, name):
+    await node.ask("update", CONFIG, credentials="")
+    with pytest.raises(BadRequest, match=f"{name} must be"):
+        await node.ask("update", CONFIG, credentials=json.dumps(PLACEHOLDER | {name: "other"}))
+
+
+async def test_syntax_error_in_a_key_file_is_located_without_its_content(node):
+    error = await node.refusal("update", CONFIG, credentials='{\n  "private_key": "marked" // a comment\n}')
+    assert error.messages == ("invalid credentials: the key file is not valid JSON at line 2, column 27",)

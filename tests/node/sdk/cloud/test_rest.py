@@ -6,7 +6,7 @@ import math
 import pytest
 from support.fake_cloud import CloudProxy, CloudResponse, FakeCloud
 
-from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled, RESTClient
+from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled, ErrorDetails, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
 from strongroom_node.sdk.errors import SystemUnreachable, UpstreamFailed
 
@@ -40,7 +40,7 @@ class SmallCloud(FakeCloud):
 
 def parse_error(response):
     error = response.json()["error"]
-    return error["code"], error["message"]
+    return ErrorDetails(error["code"], error["message"])
 
 
 @pytest.fixture
