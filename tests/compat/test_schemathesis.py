@@ -19,6 +19,7 @@ from support.server import Server, clean_environment, running_dev
 FUZZ_SECONDS = int(os.environ.get("STRONGROOM_FUZZ_SECONDS") or 120)
 FUZZ_SEED = os.environ.get("STRONGROOM_FUZZ_SEED")
 ANSWER_SECONDS_MAX = 10
+HOOKS = Path(__file__).parents[1] / "support" / "schemathesis_hooks.py"
 
 # What would end the run rather than test it: it seals, revokes the token in use, throttles everybody, or lets the caller choose the status.
 LEFT_OUT = (
@@ -109,7 +110,7 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
             f"{server.address}/v1/sys/internal/specs/openapi",
             f"--url={server.address}/v1",
             f"--header=X-Vault-Token: {server.token}",
-            "--checks=not_a_server_error",
+            "--checks=not_an_internal_error",
             f"--max-response-time={ANSWER_SECONDS_MAX}",
             f"--request-timeout={ANSWER_SECONDS_MAX + 5}",
             "--suppress-health-check=all",
@@ -119,7 +120,7 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
             *options,
         ],
         cwd=folder,
-        env=clean_environment(folder),
+        env=clean_environment(folder, {"SCHEMATHESIS_HOOKS": str(HOOKS)}),
         capture_output=True,
         text=True,
         timeout=seconds_max,

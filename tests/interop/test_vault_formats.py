@@ -85,3 +85,16 @@ def test_audit_log_of_vault_is_continued_wherever_it_was_rotated(clients, tmp_pa
         sink.write([b'{"time":"now"}'])
         sink.close()
         assert path.read_bytes() == record + b'{"time":"now"}\n'
+
+
+@pytest.mark.parametrize("server", ["vault", "strongroom"])
+def test_rejected_backup_and_restore_have_the_status_that_hvac_expects(clients, server):
+    client = clients[server]
+    call(client, "keys/closed")
+    call(client, "keys/exportable", exportable=True)
+    call(client, "keys/existing", **BACKUP_ALLOWED)
+    for name, message in (("closed", "exporting is"), ("exportable", "plaintext backup is"), ("missing", "not found")):
+        with pytest.raises(hvac.exceptions.InternalServerError, match=message):
+            client.secrets.transit.backup_key(name)
+    with pytest.raises(hvac.exceptions.InternalServerError, match='"existing" already exists'):
+        client.secrets.transit.restore_key(client.secrets.transit.backup_key("existing")["data"]["backup"])

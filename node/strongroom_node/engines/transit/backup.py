@@ -17,7 +17,7 @@ from strongroom_node.engines.transit.engine import (
 from strongroom_node.engines.transit.record import BackupStamp, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.encoding import encode_base64
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
 from strongroom_node.sdk.names import is_name, validate_name
 from strongroom_node.sdk.path import Path, Where
@@ -37,13 +37,13 @@ async def backup(engine: TransitEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None:
-            raise BadRequest(f'key "{name}" not found')
+            raise BadRequestAs500(f'key "{name}" not found')
         if before.soft_deleted:
             raise BadRequest("refusing to use soft-deleted key")
         if not before.exportable:
-            raise BadRequest("exporting is disallowed on the policy")
+            raise BadRequestAs500("exporting is disallowed on the policy")
         if not before.plaintext_backup:
-            raise BadRequest("plaintext backup is disallowed on the policy")
+            raise BadRequestAs500("plaintext backup is disallowed on the policy")
         key = msgspec.structs.replace(before, backed_up=BackupStamp(engine.now(), before.latest_version))
         KEYS.put(tx, name, before, key)
         stored = [load_version_record(tx, key, number) for number in range(key.first_version, key.latest_version + 1)]
@@ -65,14 +65,20 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     )
     if "name" in request.fields:
         name = request.fields["name"]
-    await store_restored_key(engine, name, key, stored, force=request.get("force", False))
+    await store_restored_key(engine, name, key, stored, force=request.get("force", False), exists_error=BadRequestAs500)
     return None
 
 
 async def store_restored_key(
-    engine: TransitEngine, name: str, key: TransitKey, stored: list[VersionRecord], *, force: bool
+    engine: TransitEngine,
+    name: str,
+    key: TransitKey,
+    stored: list[VersionRecord],
+    *,
+    force: bool,
+    exists_error: type[BadRequest] = BadRequest,
 ) -> None:
-    """Store a decoded backup. Raises BadRequest for an invalid name, or without `force` for an existing key."""
+    """Store a decoded backup. Raises BadRequest for an invalid name, and `exists_error` unless `force` is set."""
     if not is_name(name):
         raise BadRequest(f"{_RESTORED}it has no valid key name")
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
@@ -81,7 +87,7 @@ async def store_restored_key(
         before = KEYS.get(tx, name)
         if before is not None:
             if not force:
-                raise BadRequest(f'key "{name}" already exists')
+                raise exists_error(f'key "{name}" already exists')
             KEYS.put(tx, name, before, None)
         KEYS.put(tx, name, None, restored)
         for number, version in enumerate(stored, restored.first_version):

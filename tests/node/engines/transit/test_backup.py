@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from support.transit import b64
 
 from strongroom_node.engines.transit import gojson, record, versions
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 
 OPEN = {"exportable": True, "allow_plaintext_backup": True}
 
@@ -338,3 +338,12 @@ async def test_hmac_backup_ends_with_the_type_number_of_its_reader(transit, fiel
     policy = document_of(response.data["backup"])["policy"]
     assert [(name, value) for name, value in policy.items() if name.lower() == "type"] == numbers
     assert [warning in text for text in response.warnings or ()] == ([True] if warning else [])
+
+
+async def test_forbidden_backup_and_existing_key_have_the_status_of_vault(transit):
+    await transit.key("closed")
+    await transit.key(**OPEN)
+    with pytest.raises(BadRequestAs500):
+        await transit.request("read", "backup/closed", {})
+    with pytest.raises(BadRequestAs500):
+        await transit.request("update", "restore", {"backup": await backup_of(transit)})
