@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, Text, Unsupported
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Text
 from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.root_rotation import RootRotationEngine
@@ -30,7 +30,7 @@ FIELDS: Final[dict[str, Field]] = {
     "rotation_schedule": Text("Cron expression in UTC for root rotations, instead of rotation_period."),
     "rotation_window": Duration("How long after its scheduled time a rotation may still start; 0 for no limit."),
     "disable_automated_rotation": Bool("Suspend scheduled root rotations."),
-    "rotation_policy": Unsupported("a failed rotation is always retried with backoff.", default=""),
+    "rotation_policy": Ignored("a failed rotation is always retried with backoff.", default=""),
 }
 
 
@@ -65,7 +65,7 @@ class RootSchedule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     def describe(self) -> dict[str, Any]:
         """Return the fields of a read response."""
-        return with_whole_seconds(msgspec.structs.asdict(self))
+        return with_whole_seconds(msgspec.structs.asdict(self)) | {"rotation_policy": ""}
 
 
 def update_root_schedule(before: RootSchedule, request: Request, now: float) -> RootSchedule:

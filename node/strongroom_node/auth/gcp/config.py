@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import CONFIG, ENDPOINTS, GCE_METADATA, IAM_METADATA, ROLE_ID, Config
-from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS
+from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
@@ -32,7 +32,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     data |= {name: value for name in _KEY_FIELDS if (value := getattr(config.credentials, name, ""))}
     if config.custom_endpoint:
         data["custom_endpoint"] = config.custom_endpoint
-    return data | config.schedule.describe()
+    return data | config.schedule.describe() | NO_FEDERATION_RESPONSE
 
 
 def _merge_endpoints(before: dict[str, str], changes: dict[str, str]) -> dict[str, str]:

@@ -5,7 +5,7 @@ from typing import Any
 
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
 from strongroom_node.engines.gcp.records import CONFIG, Config
-from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS
+from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
 from strongroom_node.sdk.fields import Duration
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -17,7 +17,8 @@ async def _write_config(engine: GCPSecretsEngine, request: Request) -> Response 
 
 
 def _describe_config(config: Config) -> dict[str, Any]:
-    return {"ttl": config.ttl, "max_ttl": config.max_ttl, **config.schedule.describe()}
+    data = {"ttl": config.ttl, "max_ttl": config.max_ttl, "service_account_email": ""}
+    return data | config.schedule.describe() | NO_FEDERATION_RESPONSE
 
 
 PATHS = CONFIG.paths(

@@ -164,17 +164,18 @@ async def read(engine: TransitEngine, request: Request) -> Response | None:
 async def create(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key. An existing key is left unchanged and described with a warning."""
     name = validate_name(request.fields["name"])
+    key, kind = engine.get_key(name), parse_key_type(request.get("type", KEY_TYPE_DEFAULT))
+    needs_no_size = key is not None and kind.family is KeyFamily.HMAC
     wishes = KeySettings(
-        parse_key_type(request.get("type", KEY_TYPE_DEFAULT)),
+        kind,
         derived=request.get("derived", False),
         convergent=request.get("convergent_encryption", False),
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
         auto_rotate=record.validate_rotation_period(request.get("auto_rotate_period", 0.0)),
-        key_size=request.get("key_size", 0),
+        key_size=request.get("key_size", 0) or (HMAC_KEY_BYTES_MIN if needs_no_size else 0),
     ).validate()
     context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
-    key = engine.get_key(name)
     if key is not None:
         return Response(data=describe_key(engine, name, key, context), warnings=[f"key {name} already existed"])
     key = await get_or_create_key(engine, name, wishes)

@@ -44,6 +44,8 @@ CREDENTIAL_FIELDS: Final[Mapping[str, Field]] = {
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     "service_account_email": Ignored(_NO_FEDERATION, default=""),
 }
+NO_FEDERATION_RESPONSE: Final = {"identity_token_audience": "", "identity_token_ttl": 0}
+"""The values of the workload identity fields in a read response."""
 
 
 class GCPConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

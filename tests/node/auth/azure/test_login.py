@@ -268,7 +268,6 @@ async def test_variables_supply_missing_settings(node, azure, vm, monkeypatch):
         ("config", {"tenant_id": "a/b"}, "tenant_id must be"),
         ("config", {"environment": "AzureGermanCloud"}, "no cloud configuration"),
         ("config", {"identity_token_audience": "x"}, "identity_token_audience"),
-        ("config", {"rotation_policy": "x"}, "rotation_policy"),
         ("config", {"max_retries": 101}, "max_retries is at most"),
         ("role/app", {"policies": "app"}, "must have at least one bound constraint"),
     ],

@@ -38,7 +38,6 @@ async def mount():
         ("config", {"custom_endpoint": "iam=iam.test"}, "must be a URL"),
         ("config", {"credentials": "text"}, "JSON key file"),
         ("config", {"identity_token_audience": "a"}, "identity_token_audience"),
-        ("config", {"rotation_policy": "a"}, "rotation_policy"),
         ("config", {"rotation_period": "1h"}, "needs credentials"),
         ("config", {"rotation_period": "1m"}, "600 seconds or more"),
         ("config", {"rotation_schedule": "soon"}, "five fields"),

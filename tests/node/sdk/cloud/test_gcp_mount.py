@@ -55,7 +55,8 @@ async def test_the_mount_works_after_an_interruption_at_each_call(node, gcp, acc
     calls = ["login", "creation", "trial of the new key", "login with the new key", "deletion"]
     for call, is_after in itertools.product(calls, (False, True)):
         node.time += 3600  # the cached token expires
-        old, fault = await read_key_id(node), gcp.inject(is_after=is_after, skip=calls.index(call))
+        old, times = await read_key_id(node), 1 if call == "creation" else 2  # the others are repeated once
+        fault = gcp.inject(is_after=is_after, skip=calls.index(call), times=times)
         with suppress(SystemUnreachable):
             await node.ask("update", f"{CONFIG}/rotate-root")
         await run_due_work(node, 780)
@@ -172,3 +173,8 @@ async def test_placeholder_must_be_of_a_google_service_account(node, name):
 async def test_syntax_error_in_a_key_file_is_located_without_its_content(node):
     error = await node.refusal("update", CONFIG, credentials='{\n  "private_key": "marked" // a comment\n}')
     assert error.messages == ("invalid credentials: the key file is not valid JSON at line 2, column 27",)
+
+
+async def test_rotation_policy_is_ignored_with_a_warning(node):
+    assert "rotation_policy" in (await node.ask("update", CONFIG, rotation_policy="a")).warnings[0]
+    assert (await node.ask("read", CONFIG)).data["rotation_policy"] == ""

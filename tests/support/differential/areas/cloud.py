@@ -1,5 +1,6 @@
 """The `aws`, `azure`, `gcp` and `transit` engines, and the `azure`, `gcp` and `okta` auth methods, without a cloud."""
 
+from support.differential.areas import AS_WRITTEN, ENTERPRISE, KEPT, LENIENT
 from support.differential.case import Case, Step, With
 from support.gcp import FakeGCP
 
@@ -73,8 +74,30 @@ NOT_COMPARED = {
     "/aws/creds/{}": "issues a credential",
     "/aws/sts/{}": "issues a credential",
     "/aws/static-roles/{}": "creates a key in AWS",
-    "/azure/roles/{}": "looks its grants up in Azure",
     "/gcp/*/{}*": "calls GCP",
 }
 
-EXPECTED = {}
+_HALF_A_CREDENTIAL = "Vault stores half of a credential, which destroys the working one or selects the node's identity."
+
+EXPECTED = {
+    "*/config|aws/config/root identity_token_ttl|rotation_policy|service_account_email untidy *": ENTERPRISE,
+    "aws/config/root disable_automated_rotation|role_arn untidy *": ENTERPRISE,
+    "auth/azure/config max_retries|*retry_delay|root_password_ttl null|omitted *": KEPT,
+    "aws/config/root username_template omitted username_template": KEPT,
+    "transit/config/keys disable_upsert omitted disable_upsert": KEPT,
+    "auth/azure/config client_id *null|*empty status": _HALF_A_CREDENTIAL,
+    "aws/config/root access_key|secret_key *null|*empty status": _HALF_A_CREDENTIAL,
+    "auth/gcp/role/* bound_instance_groups|bound_labels|bound_regions|bound_zones create-* status": LENIENT,
+    "aws/config/lease lease|lease_max *empty status": LENIENT,
+    "azure/config environment *null|*empty status": LENIENT,
+    "gcp/config credentials create-* status": LENIENT,
+    "auth/gcp/config *_metadata untidy *_metadata": AS_WRITTEN,
+    "auth/gcp/config - unset *_alias": "We show the default, which Vault omits until the first write.",
+    "auth/gcp/role/* max_jwt_exp create-empty max_jwt_exp": "Zero selects the default. On Vault, no login would pass.",
+    "auth/gcp/role/* bound_instance_group|bound_region|bound_zone|service_accounts untidy status": (
+        "Vault ignores this deprecated field here, so the role would lack a restriction that its author wrote."
+    ),
+    "auth/okta/config org_name null|empty org*": "An empty name would break every login, so the stored one stays.",
+    "aws/config/root - base username_template": "Vault's default cuts off the random part of a long name.",
+    "azure/config - unset|delete *": "hvac's tests expect exactly the five fields of older versions of Vault.",
+}
