@@ -30,6 +30,9 @@ PERIOD_SECONDS_MIN: Final = 60.0
 FIRST_KEY_DELAY_SECONDS: Final = 30.0
 """Delay after which the task creates the first key if the request did not."""
 
+CLOCK_SKEW_SECONDS: Final = 30.0
+"""A key that is dated further in the future was created while a clock was ahead, and is due at once."""
+
 _NO_OTHER_ACCOUNT: Final = "a static role cannot be in another account; mount the engine again for that account."
 
 
@@ -120,7 +123,8 @@ async def _rotate_key_if_due(engine: AWSSecretsEngine, name: str) -> float | Non
         if role is None:
             return None
         due = role.changed_at + role.rotation_period
-        if role.access_key and due > engine.system.now():
+        now = engine.system.now()
+        if role.access_key and role.changed_at - CLOCK_SKEW_SECONDS <= now < due:
             return due  # a request and its task raced, and the other one already rotated
         await _replace_key(engine, name, role)
     return None

@@ -163,3 +163,11 @@ async def test_static_role_in_another_account_is_rejected(node, moto):
     with pytest.raises(BadRequest, match="assume_role_arn"):
         await write(node, assume_role_arn="arn:aws:iam::210987654321:role/rotation")
     assert not keys_of(moto, "app")
+
+
+async def test_key_that_is_dated_in_the_future_is_rotated(node):
+    await write(node)
+    first = await read(node)
+    node.time -= 86400
+    await static_roles._rotate_key_if_due(node.core.parts.router.find("aws/").engine, "app")
+    assert (await read(node))["access_key"] != first["access_key"]
