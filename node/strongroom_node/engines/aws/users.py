@@ -198,4 +198,4 @@ async def _renew(engine: AWSSecretsEngine, _request: Request) -> Response:
     return Response(secret=Secret(USER.name, ttl=times.lease, max_ttl=times.lease_max))
 
 
-USER: Final = SecretType("access_keys", _revoke, renew=_renew)
+USER: Final = SecretType("access_keys", _revoke, renew=_renew, account_field="username")

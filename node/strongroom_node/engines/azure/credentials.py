@@ -148,8 +148,12 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
     return None
 
 
-SERVICE_PRINCIPAL: Final = SecretType("service_principal", _revoke_lease, renew=_renew_lease)
-PASSWORD: Final = SecretType("static_service_principal", _revoke_lease, renew=_renew_lease)
+SERVICE_PRINCIPAL: Final = SecretType(
+    "service_principal", _revoke_lease, renew=_renew_lease, account_field="password_name"
+)
+PASSWORD: Final = SecretType(
+    "static_service_principal", _revoke_lease, renew=_renew_lease, account_field="password_name"
+)
 
 PATHS = (
     Path(

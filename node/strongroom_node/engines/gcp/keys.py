@@ -171,7 +171,7 @@ async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
     return Response(secret=Secret(KEY.name, ttl=config.ttl, max_ttl=config.max_ttl))
 
 
-KEY: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key)
+KEY: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_field="email")
 
 
 def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
