@@ -55,8 +55,17 @@ class Terraform:
 
     def run(self, *arguments: str) -> str:
         """Run a command that must succeed, and return its output."""
+        result = self._execute(arguments)
+        assert result.returncode == 0, f"terraform {' '.join(arguments)}:\n{_describe_failure(result)}"
+        return result.stdout
+
+    def record_events(self, *arguments: str) -> list[dict[str, Any]]:
+        """Run a command that may fail, and return its JSON events."""
+        return [json.loads(line) for line in self._execute((*arguments, "-json")).stdout.splitlines()]
+
+    def _execute(self, arguments: Iterable[str]) -> subprocess.CompletedProcess[str]:
         (self.directory / "terraform.tfvars.json").write_text(json.dumps(self.variables))
-        result = subprocess.run(
+        return subprocess.run(
             [find_program("vault", "terraform"), *arguments],
             cwd=self.directory,
             env=self.environment,
@@ -66,8 +75,6 @@ class Terraform:
             timeout=RUN_TIMEOUT_SECONDS,
             check=False,
         )
-        assert result.returncode == 0, f"terraform {' '.join(arguments)}:\n{_describe_failure(result)}"
-        return result.stdout
 
     def apply(self) -> set[str]:
         """Apply the configuration, and return the types of the resources that were created, updated or replaced."""
