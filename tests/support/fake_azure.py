@@ -20,6 +20,7 @@ from support.fake_cloud import CloudProxy, CloudResponse, FakeCloud
 TENANT = "7cd1f227-0000-4000-8000-00000000000a"
 SUBSCRIPTION = "6a1d5988-0000-4000-8000-00000000000b"
 ARM = "https://management.azure.com/"
+_OLDER_AUDIENCES = {"https://management.azure.com": "https://management.core.windows.net"}
 AZURE_VARIABLES = (
     "AZURE_TENANT_ID", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_SUBSCRIPTION_ID", "AZURE_ENVIRONMENT",
     "AZURE_AD_RESOURCE", "AZURE_CLIENT_CERTIFICATE_PATH", "AZURE_FEDERATED_TOKEN_FILE", "IDENTITY_ENDPOINT",
@@ -114,7 +115,9 @@ class FakeAzure(FakeCloud):
     def authenticate(self, request, resource):
         """Return the principal ID of a request's token, or None unless the token is valid for the resource."""
         claims = self._issued.get(request.bearer)
-        if claims is None or claims["aud"].rstrip("/") != resource or claims["exp"] <= self.clock.time():
+        if claims is None or claims["exp"] <= self.clock.time():
+            return None
+        if claims["aud"].rstrip("/") not in {resource, _OLDER_AUDIENCES.get(resource)}:
             return None
         return claims["oid"]
 
@@ -152,6 +155,7 @@ class FakeAzure(FakeCloud):
                 ("POST", "/([^/]+)/oauth2/v2.0/token", self._grant_token),
                 ("GET", "/([^/]+)(/v2.0)?/.well-known/openid-configuration", self._describe_tenant),
                 ("GET", "/common/discovery/keys", self._list_keys),
+                ("GET", "/common/discovery/instance", self._describe_instance),
             )
             return self.dispatch(request, routes)
         services = {"graph.microsoft.com": self.graph, "management.azure.com": self.arm}
@@ -172,13 +176,20 @@ class FakeAzure(FakeCloud):
         }
         return CloudResponse(200, document)
 
+    def _describe_instance(self, request):
+        tenant_url = request.query["authorization_endpoint"].partition("/oauth2/")[0]
+        names = {"preferred_network": request.host, "preferred_cache": request.host, "aliases": [request.host]}
+        endpoint = f"{tenant_url}/v2.0/.well-known/openid-configuration"
+        return CloudResponse(200, {"tenant_discovery_endpoint": endpoint, "metadata": [names]})
+
     def _list_keys(self, _request):
         return CloudResponse(200, {"keys": [self.signing_key.as_dict(private=False)]})
 
     def _grant_token(self, request, tenant):
         self._require_tenant(tenant)
         form = request.form
-        if form.get("grant_type") != "client_credentials" or not form.get("scope", "").endswith("/.default"):
+        scope = form.get("scope", "").removesuffix(" openid offline_access profile")  # MSAL for Go adds these
+        if form.get("grant_type") != "client_credentials" or not scope.endswith("/.default"):
             raise _reject_login(400, "invalid_scope", "AADSTS1002012: The provided value for scope is not valid.")
         if "client_assertion" in form:
             identity = self.federated_tokens.get(form["client_assertion"])
@@ -186,7 +197,7 @@ class FakeAzure(FakeCloud):
             identity = self.graph.find_login(form.get("client_id"), form.get("client_secret"))
         if identity is None or identity.client_id != form.get("client_id"):
             raise _reject_login(401, "invalid_client", "AADSTS7000215: Invalid client secret provided.")
-        token = self.issue_token(identity, form["scope"].removesuffix("/.default"))
+        token = self.issue_token(identity, scope.removesuffix("/.default"))
         return CloudResponse(200, {"token_type": "Bearer", "expires_in": 3599, "access_token": token})
 
     def _serve_metadata(self, request):

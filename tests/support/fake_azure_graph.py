@@ -94,9 +94,9 @@ class FakeGraph:
         """Return the application that a client secret logs in as, or None."""
         now = self._azure.clock.time()
         for application in self.find("applications", appId=client_id):
-            valid = (each for each in self._list_passwords(application) if now < each.expires_at)
-            if any(each.secret == secret for each in valid):
-                for principal in self.find("servicePrincipals", appId=client_id):
+            for principal in self.find("servicePrincipals", appId=client_id):
+                passwords = (*self._list_passwords(application), *self._list_passwords(principal))
+                if any(each.secret == secret and now < each.expires_at for each in passwords):
                     return Application(application.id, principal.id, client_id)
         return None
 
@@ -104,16 +104,20 @@ class FakeGraph:
         caller = self._azure.authenticate(request, "https://graph.microsoft.com")
         if caller is None:
             raise self._azure.reject(401, "InvalidAuthenticationToken", "Access token validation failure.")
+        if request.method == "POST" and not request.body:  # some retries of Vault lose their body
+            raise self._azure.reject(400, "BadRequest", "Empty Payload. JSON content expected.")
         if error := self.replication_errors.pop(request.path.rpartition("/")[2], None):
             raise error
         routes = (
             ("PATCH", r"/v1.0/applications\(uniqueName='([^']+)'\)", self._upsert_application),
             ("PATCH", "/v1.0/applications/([^/]+)", self._update_application),
+            ("POST", "/v1.0/applications", self._create_application),
+            ("GET", "/v1.0/(applications|servicePrincipals)", self._list_by_client_id),
             ("POST", "/v1.0/servicePrincipals", self._create_principal),
             ("GET", r"/v1.0/(applications|servicePrincipals)\((uniqueName|appId)='([^']+)'\)", self._read_by_key),
-            ("GET", "/v1.0/(applications|groups)/([^/]+)", self._read),
+            ("GET", "/v1.0/(applications|servicePrincipals|groups)/([^/]+)", self._read),
             ("DELETE", "/v1.0/(applications|servicePrincipals)/([^/]+)", self._delete),
-            ("POST", "/v1.0/applications/([^/]+)/addPassword", self._add_password),
+            ("POST", "/v1.0/(applications|servicePrincipals)/([^/]+)/addPassword", self._add_password),
             ("POST", "/v1.0/applications/([^/]+)/removePassword", self._remove_password),
             ("DELETE", "/v1.0/directory/deletedItems/([^/]+)", self._purge),
             ("GET", "/v1.0/groups", self._list_groups),
@@ -167,10 +171,14 @@ class FakeGraph:
             return CloudResponse(204)
         if request.headers.get("prefer") != "create-if-missing":
             raise self._reject_missing(name)
+        return self._create_application(request, caller, uniqueName=name)
+
+    def _create_application(self, request, caller, **keys):
+        self._authorize(caller, "applications")
         is_v2 = request.json.get("api", {}).get("requestedAccessTokenVersion") == 2
         if not request.json.get("displayName") or ("Personal" in request.json.get("signInAudience", "") and not is_v2):
             raise self._azure.reject(400, "Request_BadRequest", "A property of the application is invalid.")
-        properties = {**request.json, "uniqueName": name, "appId": _create_id()}
+        properties = {**request.json, **keys, "appId": _create_id()}
         return CloudResponse(201, self._add("applications", properties, caller).describe())
 
     def _update_application(self, request, caller, object_id):
@@ -198,6 +206,12 @@ class FakeGraph:
             return self._describe(self._require(kind, entry.id))
         raise self._reject_missing(value)
 
+    def _list_by_client_id(self, request, caller, kind):
+        self._authorize(caller, kind)
+        entries = self.find(kind, appId=self._azure.parse_filter(request, "appId"))
+        visible = [self._describe(each).body for each in entries if self.find_visible(each.id)]
+        return self._azure.paginate(request, visible, "@odata.nextLink")
+
     def _read(self, _request, caller, kind, object_id):
         self._authorize(caller, kind)
         return self._describe(self._require(kind, object_id))
@@ -219,21 +233,22 @@ class FakeGraph:
         del self.deleted[object_id]
         return CloudResponse(204)
 
-    def _begin_password_change(self, caller, object_id):
-        application = self._require("applications", object_id)
-        self._authorize(caller, "applications", application)
+    def _begin_password_change(self, caller, object_id, kind="applications"):
+        application = self._require(kind, object_id)
+        self._authorize(caller, kind, application)
         if self.concurrency_violations:
             self.concurrency_violations -= 1
             raise self._azure.reject(409, "Directory_ConcurrencyViolation", "Error due to concurrent requests.")
         return application
 
-    def _add_password(self, request, caller, object_id):
-        application, requested = self._begin_password_change(caller, object_id), request.json["passwordCredential"]
+    def _add_password(self, request, caller, kind, object_id):
+        application = self._begin_password_change(caller, object_id, kind)
+        requested = request.json["passwordCredential"]
         if len(application.passwords) >= self.passwords_max:
             message = "The size of the object has exceeded its limit. Please reduce the number of values."
             raise self._azure.reject(403, "Directory_ResourceSizeExceeded", message)
         expires_at = datetime.fromisoformat(requested["endDateTime"]).timestamp()
-        password = Password(requested["displayName"], self._azure.clock.time(), expires_at)
+        password = Password(requested.get("displayName"), self._azure.clock.time(), expires_at)
         application.passwords.append(password)
         return CloudResponse(200, password.describe() | {"secretText": password.secret})
 

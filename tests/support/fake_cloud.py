@@ -6,6 +6,7 @@
 Clients use the real host names. The proxy runs in threads, so it also serves blocking clients and other processes.
 """
 
+import gzip
 import json
 import re
 import socket
@@ -166,10 +167,11 @@ class FakeCloud(ABC):
         """Fail the requests whose "METHOD host/path" contains a regular expression, after `skip` of them.
 
         Without a status or a response, the connection is closed. With `is_after`, the request takes effect first.
+        Otherwise, `response` may be a function of the request.
         """
         response = response if status is None else self.build_error(status, "injected fault")
-        if response is not None:
-            response.headers.update(headers or {})
+        if headers:
+            response.headers.update(headers)
         self.faults.append(Fault(pattern, skip, times, response, is_after))
         return self.faults[-1]
 
@@ -188,7 +190,7 @@ class FakeCloud(ABC):
                 return throttled
             fault = self._take_fault(request)
             if fault is not None and not fault.is_after:
-                return fault.response
+                return fault.response(request) if callable(fault.response) else fault.response
             try:
                 response = self.handle(request)
             except CloudResponse as raised:
@@ -227,7 +229,17 @@ def _read_request(stream, host):
     if len(line) != 3:
         return None
     headers = {name.lower(): value for name, value in parse_headers(stream).items()}
-    return CloudRequest(line[0], host, line[1], headers, stream.read(int(headers.get("content-length", 0))))
+    body = stream.read(length := int(headers.get("content-length", 0)))
+    if len(body) < length:
+        return None
+    while headers.get("transfer-encoding") == "chunked":
+        size = int(stream.readline() or b"0", 16)
+        body += stream.read(size + 2)[:size]
+        if not size:
+            break
+    if headers.get("content-encoding") == "gzip":  # Graph's SDK for Go
+        body = gzip.decompress(body)
+    return CloudRequest(line[0], host, line[1], headers, body)
 
 
 class CloudProxy:

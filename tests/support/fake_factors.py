@@ -12,6 +12,7 @@ from email.utils import parsedate_to_datetime
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
 from strongroom_node.sdk.web import WebFailed, WebResponse
+from strongroom_node.sdk.web_answer import WebDisconnected
 
 DATE_SECONDS_MAX = 300
 
@@ -27,10 +28,14 @@ class FakeService:
         self.clock, self.people = clock, people
         self.asked = []
         self.is_away = False
+        self.disconnects = 0
 
     async def ask(self, method, url, *, headers=None, body=None, seconds=10.0):
         if self.is_away:
             raise WebFailed("cannot connect: connection refused")
+        if self.disconnects:
+            self.disconnects -= 1
+            raise WebDisconnected("the server closed the connection")
         parts = urlsplit(url)
         assert parts.scheme == "https"
         self.asked.append(parts.path)

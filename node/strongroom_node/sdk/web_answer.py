@@ -12,6 +12,10 @@ class WebFailed(Exception):
     """The request got no usable response. The message omits the URL and the request, which may be secret."""
 
 
+class WebDisconnected(WebFailed):
+    """The server closed the connection without a response. It may have received the request."""
+
+
 @dataclass(frozen=True, slots=True)
 class WebResponse:
     """An HTTP response: status, headers (with lowercase names) and body."""

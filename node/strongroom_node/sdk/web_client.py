@@ -14,7 +14,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
 from strongroom_node.sdk.proxies import proxy_for
-from strongroom_node.sdk.web_answer import INSIDE, WebFailed, WebResponse, is_public
+from strongroom_node.sdk.web_answer import INSIDE, WebDisconnected, WebFailed, WebResponse, is_public
 
 IDLE_CONNECTION_SECONDS: Final = 4.0
 """How long a pool keeps an idle connection: less than the 5 seconds of the strictest common servers."""
@@ -109,7 +109,8 @@ async def exchange(
     except TimeoutError:
         raise WebFailed(f"no response within {seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
-        raise WebFailed(_describe_error(error)) from None
+        reason = _describe_error(error)
+        raise (WebDisconnected if reason == _CLOSED else WebFailed)(reason) from None
 
 
 async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> WebResponse:
@@ -124,6 +125,7 @@ async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> We
     return WebResponse(response.status, headers, bytes(body))
 
 
+_CLOSED: Final = "the server closed the connection"
 _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
     (aiohttp.ClientProxyConnectionError, "the proxy of HTTP_PROXY or HTTPS_PROXY cannot be reached"),
     (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
@@ -131,7 +133,7 @@ _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
     (aiohttp.ClientConnectorCertificateError, "the server's certificate is not trusted, or is not for this address"),
     (aiohttp.ClientConnectorDNSError, "the server's name cannot be resolved"),
     (aiohttp.ClientSSLError, "the server does not speak TLS as we do"),
-    (aiohttp.ServerDisconnectedError, "the server closed the connection"),
+    (aiohttp.ServerDisconnectedError, _CLOSED),
 )
 
 
@@ -144,5 +146,5 @@ def _describe_error(error: Exception) -> str:
         number = error.os_error.errno
         return f"cannot connect: {os.strerror(number).lower() if number else 'no route'}"
     if isinstance(error, aiohttp.ClientOSError):
-        return "the server closed the connection"
+        return _CLOSED
     return "the response is not HTTP"

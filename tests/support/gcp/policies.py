@@ -25,6 +25,8 @@ class FakePolicies:
         self._dataset_updates: dict[str, list[float]] = {}
         self.before_write = []
         """Functions of which one runs before each write, to make a concurrent change."""
+        self.requires_etags = True
+        """GCP does not, and Vault updates a dataset without one."""
         self.ancestors = {"folder": "22", "organization": "11"}
 
     def list_roles(self, resource, member):
@@ -54,10 +56,10 @@ class FakePolicies:
         return policy | ({"bindings": copy.deepcopy(bindings)} if bindings else {})
 
     def _check_write(self, etag, content, conflict_status):
-        assert etag, "a write without an etag would overwrite concurrent changes"
+        assert etag or not self.requires_etags, "a write without an etag would overwrite concurrent changes"
         if self.before_write:
             self.before_write.pop(0)()
-        if etag != self._compute_etag(content):
+        if etag and etag != self._compute_etag(content):
             raise build_error(conflict_status, "There were concurrent policy changes. Please retry.")
 
     def _require_accounts(self, emails):
@@ -97,7 +99,7 @@ class FakePolicies:
 
     @handles("bigquery.datasets.patch")
     def patch_dataset(self, call):
-        resource, access = self._locate(call, self.datasets, "update"), call.body["access"]
+        resource, access = self._locate(call, self.datasets, "update"), call.body.get("access", [])
         updates, now = self._dataset_updates.setdefault(resource, []), self._cloud.clock.time()
         if sum(now - at < DATASET_WINDOW_SECONDS for at in updates) >= DATASET_UPDATES_MAX:
             message = "Exceeded rate limits: too many dataset metadata update operations for this dataset."

@@ -7,7 +7,8 @@
 | A concurrent change that the body names | none | Retried like a 429, whatever the status; then CloudError |
 | An exhausted quota that the body names | none | CloudError, whatever the status |
 | 5xx or 408 | unknown | Retried like a 429 if idempotent, then SystemUnreachable; otherwise CloudOutcomeUnknown |
-| Timeout, lost connection | unknown | SystemUnreachable, without a retry |
+| Lost connection | unknown | Retried once if idempotent, then SystemUnreachable; otherwise CloudOutcomeUnknown |
+| Timeout | unknown | SystemUnreachable, without a retry |
 | 401 with a cached token | none | Retried once with a new token |
 | Any other error | none | CloudError |
 
@@ -26,6 +27,7 @@ from strongroom_client.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.web_answer import WebDisconnected
 
 T = TypeVar("T")
 
@@ -86,7 +88,7 @@ class CloudThrottled(SystemUnreachable):
 
 
 class CloudOutcomeUnknown(SystemUnreachable):
-    """A call that is not idempotent got a server error, and was not repeated. See `retry_unknown_outcomes`."""
+    """A call that is not idempotent got a server error or lost its connection. See `retry_unknown_outcomes`."""
 
 
 def build_url(url: str, query: Mapping[str, str] | None) -> str:
@@ -141,8 +143,17 @@ class RESTClient:
             sent_headers["Content-Type"], body = "application/json", msgspec.json.encode(json)
         is_idempotent = is_idempotent or method in {"GET", "DELETE"}
         delays = iter(self.retry_delays)
+        has_reconnected = False
         while True:
-            response = await self._send_authorized(method, url, operation, tokens, sent_headers, body)
+            try:
+                response = await self._send_authorized(method, url, operation, tokens, sent_headers, body)
+            except CloudOutcomeUnknown as lost:
+                if not is_idempotent:
+                    raise
+                if has_reconnected:
+                    raise SystemUnreachable(*lost.messages) from None
+                has_reconnected = True
+                continue
             if response.status < 300:
                 return self._decode_response(response, url, operation)
             details = self._read_error(response)
@@ -157,7 +168,7 @@ class RESTClient:
             await self.clock.sleep(self._add_jitter(delay) if retry_after is None else retry_after)
 
     async def retry_unknown_outcomes(self, attempt: Callable[[bool], Awaitable[T]]) -> T:
-        """Repeat a change after a server error. The argument of `attempt` is whether an earlier one may have worked.
+        """Repeat a change with an unknown outcome. `attempt` is told whether an earlier one may have worked.
 
         `attempt` must then find or remove what the earlier one did. If it is rejected, the outcome remains unknown.
         """
@@ -268,9 +279,8 @@ class RESTClient:
         try:
             return await self._web.send_request(method, url, headers=headers, body=body, bytes_max=RESPONSE_BYTES_MAX)
         except web.WebFailed as error:
-            raise SystemUnreachable(
-                f"{self._describe(url)} is unreachable for the call to {operation}: {error}"
-            ) from error
+            kind = CloudOutcomeUnknown if isinstance(error, WebDisconnected) else SystemUnreachable
+            raise kind(f"{self._describe(url)} is unreachable for the call to {operation}: {error}") from error
 
     def _add_jitter(self, delay: float) -> float:
         return delay * (1 + self.clock.random() / 2)

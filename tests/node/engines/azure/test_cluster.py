@@ -36,6 +36,7 @@ def test_the_next_leader_deletes_what_its_predecessor_created(azure, tmp_path):
         assert azure.graph.find_login(credentials["client_id"], credentials["client_secret"])
 
         azure.inject("addPassword", is_after=True)
+        azure.inject("addPassword", status=403)  # ends the retries
         assert standby.ask("GET", "azure/creds/app", token=cluster.token).status == 503
         cluster.kill(leader)
         assert len(azure.graph.find("applications")) == 2

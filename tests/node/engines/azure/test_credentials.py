@@ -183,9 +183,10 @@ async def test_disabling_the_mount_names_an_application_whose_deletion_is_unconf
 async def test_foreign_objects_with_our_names_remain(mount, azure):
     await mount.write_role(["Reader"])
     azure.graph.permissions[mount.root.principal_id].add(ALL_APPLICATIONS)
-    azure.inject("PATCH", is_after=True)
+    azure.inject("PATCH", is_after=True, times=math.inf)
     with pytest.raises(SystemUnreachable):
         await mount.issue()
+    azure.faults.clear()
     name = azure.find_requests("PATCH")[0].json["displayName"]
     twin = azure.graph.add_application(name=name)
     await advance(mount.node, 201, 601)
@@ -281,7 +282,7 @@ async def test_conflict_with_status_503_is_retried_as_a_call_without_effect(moun
     assert mount.can_log_in(await mount.issue())
 
 
-@pytest.mark.parametrize("is_after", [False, True])
+@pytest.mark.parametrize(("status", "is_after"), [(503, False), (503, True), (None, True)])
 @pytest.mark.parametrize(
     ("kind", "call"),
     [
@@ -291,10 +292,10 @@ async def test_conflict_with_status_503_is_retried_as_a_call_without_effect(moun
         ("password", "addPassword"),
     ],
 )
-async def test_creation_survives_a_server_error_and_leaves_no_duplicate(mount, azure, kind, call, is_after):
+async def test_creation_survives_a_server_error_and_leaves_no_duplicate(mount, azure, kind, call, status, is_after):
     await write_role_of_kind(mount, kind)
     azure.lag_seconds = 10
-    fault = azure.inject(call, status=503, is_after=is_after)
+    fault = azure.inject(call, status=status, is_after=is_after)
     lease = await mount.issue()
     await advance(mount.node, 10)
     assert (fault.hits, mount.can_log_in(lease)) == (1, True)

@@ -111,9 +111,10 @@ async def test_an_interrupted_write_leaves_only_what_the_stored_role_names(mount
         await mount.assert_nothing_remains()
     await mount.write_role(["Reader"], ["ops"], persist_app=True)
     client_id = (await mount.issue()).data["client_id"]
-    azure.inject("POST .*/members", is_after=is_after)
+    azure.inject("POST .*/members", is_after=is_after, times=math.inf)
     with pytest.raises(SystemUnreachable):
         await mount.write_role(["Contributor"], ["dev"])
+    azure.faults.clear()
     await advance(mount.node, 601)
     assert mount.list_access(client_id) == ["Reader", "ops"]
 

@@ -169,3 +169,12 @@ async def test_waiting_callers_share_a_failed_login_and_the_next_caller_retries(
     assert all(isinstance(result, SystemUnreachable) for result in results)
     assert await tokens.get() == cloud.tokens[0]
     assert len(cloud.requests) == 2
+
+
+async def test_idempotent_call_is_repeated_once_after_a_lost_connection(cloud, client):
+    cloud.inject()
+    await client.call("POST", f"{API}/token", operation="log in", is_idempotent=True)
+    fault = cloud.inject(times=math.inf)
+    with pytest.raises(SystemUnreachable, match="closed the connection"):
+        await client.call("POST", f"{API}/token", operation="log in", is_idempotent=True)
+    assert fault.hits == 2

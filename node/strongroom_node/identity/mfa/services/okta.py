@@ -4,6 +4,7 @@ Source: <https://developer.okta.com/docs/reference/api/factors/>.
 """
 
 import json
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
@@ -16,6 +17,7 @@ from strongroom_node.identity.mfa.services.service import (
     get_nested,
     require_success,
 )
+from strongroom_node.sdk.web_answer import WebDisconnected
 
 _POLL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404
@@ -70,9 +72,11 @@ async def _call_api(outside: ServiceEnvironment, settings: OktaSettings, method:
         "Accept": "application/json",
         "Content-Type": "application/json",
     }
-    response = await outside.ask(
-        method, url, headers=headers, body=json.dumps({}).encode() if method == "POST" else None
-    )
+    send = partial(outside.ask, method, url, headers=headers, body=b"{}" if method == "POST" else None)
+    try:
+        response = await send()
+    except WebDisconnected:
+        response = await send()  # at worst, the user gets a second push, and only that one counts
     return None if response.status == _NOT_FOUND else require_success(response)
 
 

@@ -61,3 +61,11 @@ async def test_primary_address_identifies_exactly_one_user_whatever_the_login(ou
 async def test_a_wrong_token_is_no_yes(outside, caller, okta):
     with pytest.raises(WebFailed, match="status 401"):
         await confirm(outside(okta), msgspec.structs.replace(SETTINGS, api_token="x"), caller("ann@x.example"))
+
+
+async def test_call_is_repeated_once_after_a_lost_connection(outside, caller, okta):
+    okta.disconnects = 1
+    await confirm(outside(okta), SETTINGS, caller("ann@x.example"))
+    okta.disconnects = 2
+    with pytest.raises(WebFailed):
+        await confirm(outside(okta), SETTINGS, caller("ann@x.example"))
