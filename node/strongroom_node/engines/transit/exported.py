@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from strongroom_node.engines.transit import gojson
 from strongroom_node.engines.transit.backup import store_restored_key
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily, KeyType
+from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES_MIN, KEY_TYPES, KeyFamily, KeyType
 from strongroom_node.engines.transit.record import COUNTER, HKDF
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest
@@ -81,7 +81,8 @@ def encode_as_backup(document: dict[str, Any]) -> bytes:
     policy = msgspec.structs.asdict(key) | {
         "versions": None,
         "keys": entries,
-        "type": KEY_TYPES[key.type].number,
+        "type": gojson.TYPE_NUMBERS[key.type],
+        "key_size": HMAC_KEY_BYTES_MIN if key.type == "hmac" else 0,  # marks the type; the material has the real size
         "kdf": int(key.kdf == HKDF),
         "latest_version": first + len(entries) - 1,
         "min_available_version": first if first > 1 else 0,

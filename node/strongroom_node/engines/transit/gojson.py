@@ -40,7 +40,7 @@ _NANOSECONDS: Final = 1_000_000_000
 _KDFS: Final = (COUNTER, HKDF)
 """Indexed by the KDF's number in a backup."""
 
-_TYPE_NUMBERS: Final = {
+TYPE_NUMBERS: Final = {
     "aes256-gcm96": 0,
     "ecdsa-p256": 1,
     "ed25519": 2,
@@ -55,7 +55,7 @@ _TYPE_NUMBERS: Final = {
     "xchacha20-poly1305": 11,
 }
 """OpenBao's numbers. Vault's are the same up to 9; its 10 is a managed key, and its 11 an HMAC key."""
-_TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in _TYPE_NUMBERS.items()}
+_TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMBERS.items()}
 _VAULT_HMAC_NUMBER: Final = 11
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -122,7 +122,7 @@ def _encode_type(kind: KeyType, *, for_openbao: bool) -> dict[str, int]:
     Earlier releases would restore Vault's number for HMAC as a cipher. They read only `type`, whereas Go matches names
     in any case and keeps the last value, so `Type` reaches Vault alone.
     """
-    fields = {"type": _TYPE_NUMBERS[kind.name]}
+    fields = {"type": TYPE_NUMBERS[kind.name]}
     if kind.family is KeyFamily.HMAC and not for_openbao:
         fields["Type"] = _VAULT_HMAC_NUMBER
     return fields
@@ -394,4 +394,4 @@ def _parse_backup_stamp(value: object) -> BackupStamp | None:
     return BackupStamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), NUMBER_MAX)))
 
 
-__all__ = ["decode_backup", "encode_backup"]
+__all__ = ["TYPE_NUMBERS", "decode_backup", "encode_backup"]

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.transit import b64
 
-from strongroom_node.engines.transit import gojson, record, versions
+from strongroom_node.engines.transit import exported, gojson, record, versions
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 
 OPEN = {"exportable": True, "allow_plaintext_backup": True}
@@ -347,3 +347,10 @@ async def test_forbidden_backup_and_existing_key_have_the_status_of_vault(transi
         await transit.request("read", "backup/closed", {})
     with pytest.raises(BadRequestAs500):
         await transit.request("update", "restore", {"backup": await backup_of(transit)})
+
+
+@pytest.mark.parametrize(("kind", "size"), [("hmac", 48), ("xchacha20-poly1305", 32), ("aes256-gcm96", 32)])
+def test_exported_key_keeps_its_type_as_a_backup(kind, size):
+    version = {"created": 1, "key": b64(bytes(size)), "hmac_key": b64(bytes(size))}
+    _, key, _ = gojson.decode_backup(exported.encode_as_backup({"type": kind, "versions": [version]}))
+    assert (key.type, key.key_size) == (kind, size if kind == "hmac" else 0)
