@@ -168,7 +168,7 @@ class RESTClient:
             await self.clock.sleep(self._add_jitter(delay) if retry_after is None else retry_after)
 
     async def retry_unknown_outcomes(self, attempt: Callable[[bool], Awaitable[T]]) -> T:
-        """Repeat a change with an unknown outcome. `attempt` is told whether an earlier one may have worked.
+        """Repeat a change with an unknown outcome. `attempt` receives whether an earlier one may have worked.
 
         `attempt` must then find or remove what the earlier one did. If it is rejected, the outcome remains unknown.
         """
