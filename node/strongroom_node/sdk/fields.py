@@ -86,7 +86,7 @@ class Field:
         return value
 
     def coerce_null(self) -> Any:
-        """Return the value that JSON null stands for, or None if null counts as an omitted field.
+        """Return the value that JSON null means, or None if null counts as an omitted field.
 
         As in Vault, this is the empty value of the type and not the field's default. Go encodes a nil slice or map as
         null, so its clients clear a field this way.

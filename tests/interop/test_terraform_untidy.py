@@ -1,0 +1,82 @@
+"""Terraform's plan is empty after a configuration with removed, omitted and untidy values."""
+
+import hvac
+import pytest
+from support.differential.values import SSH_PRIVATE_KEY, SSH_PUBLIC_KEY
+from support.server import create_offline_environment, running_dev
+from support.terraform import Terraform
+
+pytestmark = pytest.mark.interop
+
+CONFIGURATION = r"""
+terraform {
+  required_providers {
+    vault = { source = "hashicorp/vault" }
+  }
+}
+variable "changed" { type = bool }
+variable "ssh" { type = map(string) }
+
+resource "vault_auth_backend" "this" {
+  for_each = toset(["aws", "userpass"])
+  type     = each.key
+}
+resource "vault_mount" "this" {
+  for_each = toset(["pki", "ssh"])
+  type     = each.key
+  path     = each.key
+}
+resource "vault_userpass_auth_backend_user" "this" {
+  mount               = vault_auth_backend.this["userpass"].path
+  username            = "ann"
+  password_wo         = "secret"
+  password_wo_version = 1
+  token_policies      = var.changed ? null : ["admin"]
+}
+resource "vault_aws_auth_backend_config_identity" "this" {
+  backend      = vault_auth_backend.this["aws"].path
+  iam_metadata = ["canonical_arn"]
+}
+resource "vault_gcp_auth_backend" "this" {
+  description = var.changed ? "new" : "old"
+}
+resource "vault_password_policy" "this" {
+  name           = "a"
+  policy         = "length = 20\nrule \"charset\" {\n  charset = \"abc\"\n}\n"
+  entropy_source = "seal"
+}
+resource "vault_ssh_secret_backend_ca" "this" {
+  backend     = vault_mount.this["ssh"].path
+  private_key = var.ssh.private
+  public_key  = var.ssh.public
+}
+resource "vault_pki_secret_backend_role" "this" {
+  backend = vault_mount.this["pki"].path
+  name    = "web"
+  country = ["United States"]
+}
+resource "vault_pki_secret_backend_acme_eab" "this" {
+  backend = vault_mount.this["pki"].path
+}
+resource "vault_identity_group" "this" {
+  name     = "ops"
+  policies = ["Admin"]
+}
+"""
+
+
+def test_the_plan_is_empty_and_removed_policies_are_gone(tmp_path):
+    (tmp_path / "main.tf").write_text(CONFIGURATION)
+    with create_offline_environment() as offline, running_dev(offline) as server:
+        terraform = Terraform.initialize(
+            tmp_path, offline | {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}
+        )
+        terraform.variables = {"changed": False, "ssh": {"private": SSH_PRIVATE_KEY, "public": SSH_PUBLIC_KEY}}
+        terraform.apply()
+        terraform.variables["changed"] = True
+        assert terraform.apply() == {"vault_userpass_auth_backend_user", "vault_gcp_auth_backend"}
+        terraform.assert_plan_is_empty()
+        client = hvac.Client(server.address, server.token)
+        assert client.read("sys/auth/gcp")["data"]["description"] == "new"
+        assert client.auth.userpass.login("ann", "secret")["auth"]["policies"] == ["default"]
+        client.adapter.close()
