@@ -18,7 +18,7 @@ from strongroom_node.sdk.response import EncodedResponse, Response
 
 RSA_BITS_DEFAULT: Final = 4096
 _ALREADY_CONFIGURED: Final = "keys are already configured; delete them before reconfiguring"
-_MISSING: Final = "keys haven't been configured yet: write to config/ca"
+_MISSING: Final = "keys haven't been configured yet"  # Terraform compares the whole text
 
 
 class StoredCA(msgspec.Struct, frozen=True, kw_only=True):

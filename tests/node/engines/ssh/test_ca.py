@@ -26,7 +26,7 @@ async def test_keys_are_made_once(ssh):
     with pytest.raises(BadRequest, match="already configured"):
         await ssh.request("update", "config/ca")
     await ssh.request("delete", "config/ca")
-    with pytest.raises(BadRequest, match="haven't been configured"):
+    with pytest.raises(BadRequest, match=r"^keys haven't been configured yet$"):
         await ssh.request("read", "config/ca")
 
 
