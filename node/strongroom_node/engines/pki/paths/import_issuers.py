@@ -11,6 +11,7 @@ from strongroom_node.engines.pki.issuer_store import (
     list_crl_sign_warnings,
     precompute_chain_signatures,
 )
+from strongroom_node.engines.pki.paths.revoke import complete_deferred_revocations
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.pem_input import (
     CERTIFICATE_LABELS,
@@ -117,6 +118,7 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
             "mapping": mapping,
         }
     )
+    response.warnings += await complete_deferred_revocations(engine)
     response.warnings += list_crl_sign_warnings(engine, {*keys, *mapping.values()})
     if engine.get_mount_urls().is_empty:
         response.warn(MISSING)

@@ -56,6 +56,10 @@ _SERIAL_CONFLICT: Final = (
     "separate mount"
 )
 _NO_CRL: Final = "The certificate is revoked, and OCSP reports that, but no issuer of its CA may sign a CRL."
+_ISSUER_DELETED: Final = (
+    "The certificate's issuer was deleted, so no CRL can list it. It will be revoked when you import that issuer again."
+)
+_DEFERRED: Final = "deferred-revocation/"
 
 _log = structlog.get_logger("pki")
 
@@ -67,7 +71,7 @@ class IssuerMissing(BadRequest):
 async def revoke(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke a certificate, identified by its serial number or given in PEM if it was not stored."""
     certificate, issuer = await _find_certificate(engine, request)
-    return await revoke_certificate(engine, certificate, issuer)
+    return await _revoke_or_defer(engine, certificate, issuer)
 
 
 async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | None:
@@ -92,7 +96,35 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
         raise BadRequest(_NO_KEY)
     # Equal public keys prove nothing: a private key can be forged around any certificate's public key.
     await engine.run(private, keypair.validate_private, private)
-    return await revoke_certificate(engine, certificate, issuer)
+    return await _revoke_or_defer(engine, certificate, issuer)
+
+
+async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, issuer: str) -> Response | None:
+    """Revoke a certificate, or defer that if its issuer was deleted. Terraform's `destroy` needs a success."""
+    try:
+        return await revoke_certificate(engine, certificate, issuer)
+    except IssuerMissing:
+        with engine.view.transaction() as tx:
+            tx.put(_DEFERRED + format_serial_key(certificate.serial_number), b"")
+        await tx.commit()
+        return Response(warnings=[_ISSUER_DELETED])
+
+
+async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
+    """Revoke the deferred certificates whose issuer has been imported again, and return the warnings."""
+    warnings: list[str] = []
+    for serial in engine.view.list_page(_DEFERRED):
+        try:
+            if stored := find_stored_certificate(engine, int(serial, 16)):
+                await revoke_certificate(engine, *stored)
+        except IssuerMissing:
+            continue
+        except BadRequest as error:
+            warnings.append(f"the deferred revocation of {format_serial(int(serial, 16))} failed: {error}")
+        with engine.view.transaction() as tx:
+            tx.delete(_DEFERRED + serial)
+        await tx.commit()
+    return warnings
 
 
 async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[ParsedCertificate, str]:
@@ -114,6 +146,8 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
         certificate = await engine.system.run_blocking(parse_certificate, block.der)
     except DERInvalid as error:
         raise BadRequest(f"certificate cannot be read: {error}") from None
+    if (match := find_stored_certificate(engine, certificate.serial_number)) and match[0] == certificate:
+        return match
     issuer = await _find_signing_issuer(engine, certificate)
     request.stores_input = not engine.view.index_of(CERTIFICATES + format_serial_key(certificate.serial_number))
     return certificate, issuer

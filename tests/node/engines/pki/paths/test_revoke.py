@@ -144,9 +144,10 @@ async def test_what_was_not_stored_is_revoked_by_itself(authority, issue):
     assert await revoked(authority) == {number(made)}
 
 
-async def test_what_is_no_certificate_of_ours_is_refused(authority, pki, issue):
+async def test_what_is_no_certificate_of_ours_is_refused(authority):
     root = (await authority.body("read", "cert/ca"))["certificate"]
-    made = await issue()
+    await authority.request("update", "roles/unstored", {"allow_any_name": True, "no_store": True, "key_type": "ec"})
+    made = await authority.body("update", "issue/unstored", {"common_name": "a.test", "ttl": "1h"})
     for fields, told in (
         ({}, "must be provided"),
         ({"serial_number": "1", "certificate": root}, "not both"),

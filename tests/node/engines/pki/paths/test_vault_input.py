@@ -51,3 +51,19 @@ async def test_the_crl_configuration_has_vaults_defaults(pki):
 
 async def test_a_tidy_interval_of_zero_means_every_minute(pki):
     assert (await pki.body("update", "config/auto-tidy", {"interval_duration": 0}))["interval_duration"] == 60
+
+
+@pytest.mark.parametrize("field", ["certificate", "serial_number"])
+async def test_a_revocation_without_the_issuer_takes_effect_when_it_is_imported_again(pki, field):
+    root = await pki.body("update", "root/generate/exported", ROOT)
+    await pki.request("update", "roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    issued = await pki.body("update", "issue/web", {"common_name": "a.test"})
+    await pki.request("delete", "root")
+    other = await pki.body("update", "root/generate/internal", {**ROOT, "common_name": "Other"})
+    (warning,) = (await pki.request("update", "revoke", {field: issued[field]})).warnings
+    assert "issuer was deleted" in warning
+    await pki.request("update", "issuers/import/cert", {"pem_bundle": other["certificate"]})
+    bundle = {"pem_bundle": f"{root['certificate']}\n{root['private_key']}"}
+    (issuer,) = (await pki.body("update", "issuers/import/bundle", bundle))["imported_issuers"]
+    (entry,) = x509.load_pem_x509_crl((await pki.body("read", f"issuer/{issuer}/crl"))["crl"].encode())
+    assert entry.serial_number == int(issued["serial_number"].replace(":", ""), 16)
