@@ -7,6 +7,7 @@ from support.node import running_node
 OTP = {"key_type": "otp", "default_user": "u"}
 CA = {"key_type": "CA", "allow_user_certificates": True}
 CIDRS = {"secret_id_bound_cidrs": ["10.0.0.0/8"]}
+STS = {"sts_role": "arn:aws:iam::123456789012:role/a"}
 CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
 
 
@@ -16,6 +17,13 @@ CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
         ("sys/auth/aws", "auth/aws/config/identity", [{"ec2_metadata": None}], {"ec2_metadata": ()}),
         ("sys/auth/aws", "auth/aws/config/certificate/a", [CERTIFICATE], CERTIFICATE),
         ("sys/auth/aws", "auth/aws/config/tidy/roletag-denylist", [{}], {"safety_buffer": 180 * 86400}),
+        (
+            "sys/auth/aws",
+            "auth/aws/config/certificate/a",
+            [{**CERTIFICATE, "type": "identity"}, CERTIFICATE],
+            {"type": "identity"},
+        ),
+        ("sys/auth/aws", "auth/aws/config/sts/123456789012", [{**STS, "external_id": "e"}, STS], {"external_id": "e"}),
         ("sys/auth/radius", "auth/radius/config", [{"host": "h", "secret": "s", "port": 0}], {"port": 1812}),
         ("sys/mounts/pki", "pki/roles/a", [{"not_before_bound": None}], {"not_before_bound": "permit"}),
         ("sys/mounts/ssh", "ssh/roles/a", [{**OTP, "port": None}], {"port": 22}),

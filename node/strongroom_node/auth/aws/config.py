@@ -57,14 +57,14 @@ def _update_identity_config(before: IdentityConfig | None, request: Request) -> 
     return identity
 
 
-def _build_sts_role(_before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
+def _build_sts_role(before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
     """Build an account's STS role setting from the request. Raise BadRequest for an invalid ARN."""
     role = request.get("sts_role", "")
     try:
         parse_arn(role)
     except ValueError as error:
         raise BadRequest(f"sts_role is {error}" if role else "sts_role cannot be empty") from error
-    return STSRoleConfig(sts_role=role, external_id=request.get("external_id", ""))
+    return STSRoleConfig(sts_role=role, external_id=request.get("external_id", before.external_id if before else ""))
 
 
 _CLIENT_FIELDS: Final[dict[str, Field]] = {

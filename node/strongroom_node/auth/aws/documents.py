@@ -123,9 +123,9 @@ def load_certificate(pem: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def _build_certificate(_before: AWSCertificate | None, request: Request) -> AWSCertificate:
+def _build_certificate(before: AWSCertificate | None, request: Request) -> AWSCertificate:
     """Build a trusted certificate record from the request. Raise BadRequest if it is invalid."""
-    kind = request.get("type", PKCS7)
+    kind = request.fields.get("type", PKCS7 if before is None else before.type)
     if kind not in {PKCS7, PLAIN}:
         raise BadRequest(f"type must be {PKCS7} or {PLAIN}")
     try:

@@ -56,7 +56,7 @@ CASES = (
             "ec2_metadata": ["region", "ami_id", "region"],
         },
     ),
-    Case("auth/aws/config/sts/$account", {"sts_role": f"{_ARN}:role/a"}),
+    Case("auth/aws/config/sts/$account", {"sts_role": f"{_ARN}:role/a"}, {"sts_role": f"{_ARN}:role/Team/B"}),
     *(
         Case(f"auth/aws/config/tidy/{name}", {"safety_buffer": 60})
         for name in ("identity-accesslist", "identity-whitelist", "roletag-blacklist", "roletag-denylist")
