@@ -18,23 +18,22 @@ variable "changed" { type = bool }
 variable "ssh" { type = map(string) }
 
 resource "vault_auth_backend" "this" {
-  for_each = toset(["aws", "userpass"])
-  type     = each.key
+  type = "aws"
 }
 resource "vault_mount" "this" {
-  for_each = toset(["pki", "ssh"])
+  for_each = toset(["aws", "pki", "ssh"])
   type     = each.key
   path     = each.key
 }
-resource "vault_userpass_auth_backend_user" "this" {
-  mount               = vault_auth_backend.this["userpass"].path
-  username            = "ann"
-  password_wo         = "secret"
-  password_wo_version = 1
-  token_policies      = var.changed ? null : ["admin"]
+resource "vault_aws_secret_backend_role" "this" {
+  backend         = vault_mount.this["aws"].path
+  name            = "web"
+  credential_type = "iam_user"
+  policy_arns     = var.changed ? null : ["arn:aws:iam::aws:policy/AdministratorAccess"]
+  policy_document = var.changed ? jsonencode({ Statement = [] }) : null
 }
 resource "vault_aws_auth_backend_config_identity" "this" {
-  backend      = vault_auth_backend.this["aws"].path
+  backend      = vault_auth_backend.this.path
   iam_metadata = ["canonical_arn"]
 }
 resource "vault_gcp_auth_backend" "this" {
@@ -74,9 +73,9 @@ def test_the_plan_is_empty_and_removed_policies_are_gone(tmp_path):
         terraform.variables = {"changed": False, "ssh": {"private": SSH_PRIVATE_KEY, "public": SSH_PUBLIC_KEY}}
         terraform.apply()
         terraform.variables["changed"] = True
-        assert terraform.apply() == {"vault_userpass_auth_backend_user", "vault_gcp_auth_backend"}
+        assert terraform.apply() == {"vault_aws_secret_backend_role", "vault_gcp_auth_backend"}
         terraform.assert_plan_is_empty()
         client = hvac.Client(server.address, server.token)
         assert client.read("sys/auth/gcp")["data"]["description"] == "new"
-        assert client.auth.userpass.login("ann", "secret")["auth"]["policies"] == ["default"]
+        assert not client.read("aws/roles/web")["data"]["policy_arns"]
         client.adapter.close()
