@@ -66,7 +66,7 @@ class _Level:
 
 
 class _Block:
-    """Up to `BLOCK_RULES` rules. A higher bit stands for a higher priority."""
+    """Up to `BLOCK_RULES` rules. A higher bit means a higher priority."""
 
     __slots__ = ("_all", "_entries", "_granting", "levels")
 

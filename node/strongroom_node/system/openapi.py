@@ -54,7 +54,7 @@ async def list_visible_mounts(parts: Components, request: Request) -> tuple[str,
 
 
 async def encode_document(parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
-    """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled meanwhile."""
+    """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled in between."""
     written, described, pacer = _DocumentBuilder(), set[str](), Pacer()
     for mount_path in mount_paths:
         mount = parts.mounts.all().get(mount_path)
