@@ -110,6 +110,16 @@ def test_leases_are_grouped_and_revoked_only_with_the_capability(tab, api, tmp_p
     assert count_valid() == 0
 
 
+def test_leases_that_a_deny_rule_hides_are_counted(tab, api):
+    rules = (
+        f'path "{OWNERS}*" {{ capabilities = ["list", "sudo"] }}',
+        'path "sys/leases/lookup/*" { capabilities = ["deny"] }',
+    )
+    tab.switch_token(api.create_token("\n".join(rules)))
+    tab.go(OWNERS)
+    tab.expect_text("A deny rule in your policies hides")
+
+
 def test_only_unreplaced_certificates_of_permitted_mounts_are_listed(tab, api):
     mount = api.mount("pki")
     api.write(f"{mount}/root/generate/internal", common_name="CA", key_type="ec", ttl="700h")

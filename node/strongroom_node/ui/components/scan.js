@@ -1,20 +1,24 @@
 // Results that the server scans for in steps, each continued with a cursor. A step may find nothing.
 
+import { pluralize } from "../format.js";
 import { h, redraw } from "../render.js";
 import { Button, Notice } from "./basics.js";
 import { Failure, Placeholder } from "./page.js";
 
+const Hidden = (count) => Notice("warning", `A deny rule in your policies hides ${pluralize(count, "entry", "entries")}.`);
+
 /**
- * Start a scan. `step(cursor)` returns `{items, next}`, and is repeated until `pageSize` more items have arrived or
- * `next` is empty. `started` resolves after the first step, and `view(Results, Nothing)` draws the current state.
+ * Start a scan. `step(cursor)` returns `{items, next, hidden}`, and is repeated until `pageSize` more items have arrived or
+ * `next` is empty. `hidden` counts the items that the server skipped because of a `deny`.
+ * `started` resolves after the first step, and `view(Results, Nothing)` draws the current state.
  */
 export function startScan({ step, signal, pageSize = 100 }) {
-	const scan = { items: [], next: "", isBusy: false, error: null };
+	const scan = { items: [], next: "", hidden: 0, isBusy: false, error: null };
 	async function advance(target) {
 		Object.assign(scan, { isBusy: true, error: null });
 		try {
-			const { items, next } = await step(scan.next);
-			Object.assign(scan, { items: scan.items.concat(items), next });
+			const { items, next, hidden = 0 } = await step(scan.next);
+			Object.assign(scan, { items: scan.items.concat(items), next, hidden: scan.hidden + hidden });
 		} catch (error) {
 			scan.error = error;
 		}
@@ -23,12 +27,13 @@ export function startScan({ step, signal, pageSize = 100 }) {
 		if (!signal.aborted) redraw();
 	}
 	scan.started = advance(pageSize);
-	scan.view = (Results, Nothing) => {
+	scan.view = (Results, Nothing) => [scan.hidden > 0 && Hidden(scan.hidden), Items(Results, Nothing)];
+	function Items(Results, Nothing) {
 		if (!scan.items.length) return scan.error ? Failure(scan.error) : scan.isBusy ? Placeholder() : Nothing();
 		const onclick = () => advance(scan.items.length + pageSize);
 		return h("div", { class: "stack tight" }, Results(scan.items),
 			scan.error && Notice("danger", `These results are incomplete: ${scan.error.message}`),
 			scan.next && h("div", null, Button({ busy: scan.isBusy, onclick }, scan.isBusy ? "Loading…" : "Load more")));
-	};
+	}
 	return scan;
 }

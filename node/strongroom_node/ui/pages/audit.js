@@ -44,7 +44,7 @@ export default async function openAudit({ query, signal }) {
 	const scan = target && !hasNoDevice && startScan({ signal, async step(after) {
 		const { data } = await write(PATH, { path: target, from, after }, signal);
 		for (const node of data.nodes) nodes.set(node.node_id, node);
-		return { items: data.entries, next: data.next };
+		return { items: data.entries, next: data.next, hidden: data.hidden };
 	} });
 	await scan?.started;
 	const requests = () => [{ label: "Search", method: "POST", path: PATH, body: { path: state.path, from }, sudo: true,

@@ -19,9 +19,10 @@ const names = new Map(); // by owner ID; only the list has them, and it costs a 
 
 function scanOwners(signal) {
 	return startScan({ signal, pageSize: Infinity, async step(after) {
-		const { key_info: owners, next } = await list(BASE, { after }, signal);
+		const { key_info: owners, next, hidden } = await list(BASE, { after }, signal);
 		for (const [id, { name }] of Object.entries(owners)) names.set(id, name);
-		return { items: Object.entries(owners), next };
+		// A step whose leases are all hidden has an owner without any.
+		return { items: Object.entries(owners).filter(([, owner]) => owner.tokens + owner.secrets > 0), next, hidden };
 	} });
 }
 
@@ -56,25 +57,27 @@ async function openOwners({ signal }) {
 }
 
 async function confirmRevokeAll(id, path, can) {
-	const totals = { tokens: 0, secrets: 0, next: "" };
+	const totals = { tokens: 0, secrets: 0, hidden: 0, next: "" };
 	async function run() {
 		do {
 			const { data } = await write(path, { after: totals.next });
-			Object.assign(totals, { tokens: totals.tokens + data.tokens, secrets: totals.secrets + data.secrets, next: data.next });
+			for (const name of ["tokens", "secrets", "hidden"]) totals[name] += data[name] ?? 0;
+			totals.next = data.next;
 		} while (totals.next);
 	}
 	const text = "This revokes all its tokens, their child tokens and its secrets. The application can still log in again.";
 	const name = names.get(id) ?? id;
 	if (!(await confirmAction({ title: `Revoke the leases of ${name}?`, text, action: "Revoke all", name: name.split(" ").at(-1), run }))) return;
 	navigate(can(BASE, "list", "sudo") ? BASE : BASE + id);
-	announce(`Revoking ${pluralize(totals.tokens, "token")} and ${pluralize(totals.secrets, "secret")}.`);
+	const skipped = totals.hidden ? ` A deny rule in your policies protects ${pluralize(totals.hidden, "other lease")}.` : "";
+	announce(`Revoking ${pluralize(totals.tokens, "token")} and ${pluralize(totals.secrets, "secret")}.${skipped}`, skipped ? "warning" : "ok");
 }
 
 async function openOwner({ path, signal }, id) {
 	const revokeAll = `sys/leases/revoke-owner/${id}`;
 	const scan = startScan({ signal, async step(after) {
-		const { leases, next } = await read(path, { after }, signal);
-		return { items: leases, next };
+		const { leases, next, hidden } = await read(path, { after }, signal);
+		return { items: leases, next, hidden };
 	} });
 	const [can] = await Promise.all([loadCapabilities([BASE, REVOKE, revokeAll]), scan.started]);
 	if (!names.has(id) && can(BASE, "list", "sudo")) scanOwners(signal);
