@@ -198,6 +198,27 @@ async def test_no_token_follows_an_address_that_moved_between_rounds(strongroom,
     assert source.requests[-1].target == "/v1/sys/health"
 
 
+@pytest.mark.parametrize(
+    ("listing", "order"), [(fail(404), "write read"), (fail(403), "read write"), (data({"keys": ["b"]}), "read write")]
+)
+async def test_a_secret_is_read_before_its_first_write_unless_the_targets_mount_is_empty(
+    strongroom, source, target, listing, order
+):
+    time_text = "2026-01-01T00:00:00Z"
+    metadata = {"current_version": 0, "oldest_version": 0, "max_versions": 0, "cas_required": False}
+    metadata |= {"created_time": time_text, "updated_time": time_text}
+    for server in (source, target):
+        server.script("sys/mounts", data({"v2/": {"type": "kv", "accessor": "kv_2", "options": {"version": "2"}}}))
+    source.script("v2/metadata", data({"keys": ["a"]}))
+    source.script("v2/metadata/a", data(metadata))
+    target.script("v2/metadata", listing)
+    target.script("sys/import/secret/v2/a", fail(400))  # as if a client had just created the secret
+    await strongroom("-yes")
+    sent = [request for request in target.requests if request.target.endswith(("v2/a", "v2/metadata/a"))]
+    assert ["read" if request.method == "GET" else "write" for request in sent[:2]] == order.split()
+    assert json.loads(target.sent_to("sys/import/secret/v2/a")[0].body)["cas"] == ""
+
+
 async def test_a_conflict_names_neither_keys_nor_values(strongroom, target):
     target.script("kv/a", data({"other": "value"}))
     code, text = await strongroom("-yes", "-format=json")

@@ -1,6 +1,7 @@
 """KV secrets of both versions."""
 
 import hashlib
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -116,6 +117,15 @@ class VersionedSecrets(UnversionedSecrets):
     def __init__(self, migration: Migration, kind: str, mount: str, key: str) -> None:
         super().__init__(migration, kind, mount + "metadata/", key)
         self._mount = self.location = mount
+        self._absent_on_target: set[str] = set()
+
+    async def list_names(self) -> list[str]:
+        """Return the source's names, and note whether the target's mount is empty, which saves a read for each."""
+        names = await super().list_names()
+        with suppress(ItemFailed):
+            if names and not self.is_target_missing and not await self.migration.target.list_names(self.folder):
+                self._absent_on_target = set(names)
+        return names
 
     def locate(self, name: str) -> str:
         """Return the path as `kv get` takes it, unless that is also the path of the configuration or another secret."""
@@ -124,6 +134,10 @@ class VersionedSecrets(UnversionedSecrets):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the history without data, and for the target also the digest that check-and-set needs."""
+        if server is self.migration.target and name in self._absent_on_target:
+            # If a client has created it since, check-and-set rejects the write, and the retry reads the secret.
+            self._absent_on_target.remove(name)
+            return None
         response = await super().read(server, name)
         if response is None:
             return None
