@@ -1,6 +1,6 @@
-"""Three server processes that are one cluster, and a load balancer stand-in before them, on 127.0.0.1.
+"""Three server processes that form a cluster, and a minimal load balancer in front of them, on 127.0.0.1.
 
-They outlive the program that started them: their process ids stand in the run folder, and `stop` ends what it finds.
+They outlive the program that started them. Their process IDs are in the run directory, where `stop` finds them.
 """
 
 import contextlib
@@ -163,9 +163,9 @@ class Nodes:
     # --- processes
 
     def start(self, node: Node) -> None:
-        """Start a server and wait until it answers."""
+        """Start a server and wait until it responds."""
         self._spawn(node.name, [BINARY, "server", f"-config={node.folder}/server.hcl"])
-        self.wait(lambda: self._answers(node), f"{node.name} responds")
+        self.wait(lambda: self._is_responding(node), f"{node.name} responds")
 
     def start_front(self) -> None:
         """Start the load balancer and wait until it accepts connections."""
@@ -197,7 +197,7 @@ class Nodes:
             )
         self.write_private(f"{name}.pid", f"{process.pid} {_born(process.pid)}")
 
-    def _answers(self, node: Node) -> bool:
+    def _is_responding(self, node: Node) -> bool:
         if self.pid(node.name) is None:
             raise DemoFailed(f"{node.name} exited")
         return node.health() is not None
@@ -306,7 +306,7 @@ def _born(pid: int) -> str:
 
 
 def _port_from(wanted: int) -> int:
-    """`wanted` if nobody listens there, any free port otherwise."""
+    """Return `wanted` if that port is free, and otherwise any free port."""
     for port in (wanted, 0):
         with socket.socket() as listener, contextlib.suppress(OSError):
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
