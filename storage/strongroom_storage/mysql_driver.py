@@ -3,12 +3,18 @@
 from typing import Any, Final
 
 import aiomysql
+from pymysql._auth import ed25519_password
 from pymysql.constants import CLIENT
 from pymysql.err import OperationalError
 
 NO_TLS: Final = 2026
 """The client error code for a connection that needs TLS and has none."""
 
+UNSUPPORTED_PLUGIN: Final = 2059
+"""The client error code for an authentication plugin that the client lacks."""
+
+_ED25519: Final = b"client_ed25519"
+_PLUGINS: Final = (b"caching_sha2_password", b"sha256_password", b"mysql_native_password", _ED25519)
 _CLEARTEXT: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
 
 
@@ -21,6 +27,7 @@ class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the drive
     needs_tls = False
     server_name = ""
     _host: str
+    _password: str
 
     async def open(self) -> None:
         """Connect and log in."""
@@ -41,6 +48,15 @@ class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the drive
 
     async def _process_auth(self, plugin_name: bytes, auth_packet: Any) -> Any:
         self._reject_cleartext(plugin_name)
+        if plugin_name == _ED25519:  # aiomysql lacks MariaDB's plugin, which PyMySQL has
+            self.write_packet(ed25519_password(self._password.encode("latin-1"), auth_packet.read_all()))
+            return await self._read_packet()
+        if plugin_name not in {*_PLUGINS, *_CLEARTEXT}:
+            raise OperationalError(
+                UNSUPPORTED_PLUGIN,
+                f"the user needs the unsupported authentication plugin {plugin_name[:64].decode('latin-1')}; "
+                f"supported are {b', '.join(_PLUGINS).decode()}, and mysql_clear_password with TLS",
+            )
         return await super()._process_auth(plugin_name, auth_packet)
 
     def _reject_cleartext(self, plugin_name: bytes) -> None:

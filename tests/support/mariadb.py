@@ -25,7 +25,7 @@ class MariaDB(MySQLServer):
 
     def command(self) -> list[str | Path]:
         network = [f"--port={self.port}", "--bind-address=127.0.0.1", f"--socket={self.home}/socket"]
-        network += [f"--pid-file={self.home}/pid", "--skip-name-resolve"]
+        network += [f"--pid-file={self.home}/pid", "--skip-name-resolve", "--plugin-load-add=auth_ed25519"]
         return [*options(self._server, self.home), *network, *self.options]
 
     def is_ready(self, pid: int) -> bool:

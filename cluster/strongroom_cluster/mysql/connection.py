@@ -19,7 +19,7 @@ from strongroom_cluster.database.statement_timer import StatementTimer
 from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.schema import quote_text
 from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off
-from strongroom_storage.mysql_driver import NO_TLS, GuardedConnection
+from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, GuardedConnection
 
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
 """A timeout grows with the data at this rate. A busy server stored 8 MiB in a second."""
@@ -31,6 +31,7 @@ PROFILE_SECONDS_MAX: Final = 5.0
 # ours, and only end statements whose connection we have closed. The comments are for MariaDB and for MySQL.
 _SETTINGS: Final = (
     "SET NAMES utf8mb4, SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0,"
+    " autocommit = 1, completion_type = 'NO_CHAIN',"
     " sql_big_selects = 1, sql_select_limit = 1000000, innodb_lock_wait_timeout = 10, lock_wait_timeout = 30,"
     " wait_timeout = 3600 /*M! , max_statement_time = 0 */ /*!80000 , max_execution_time = 0 */"
 )
@@ -38,7 +39,7 @@ _ISOLATION: Final = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
 _SHOW_VARIABLES: Final = f"SHOW VARIABLES WHERE Variable_name IN ({', '.join(map(quote_text, VARIABLES))})"
 _QUIT: Final = b"\x01\x00\x00\x00\x01"  # COM_QUIT; without it, the server logs an aborted connection
 
-_LOGIN_REJECTED: Final = frozenset({1044, 1045, 1130, 1698, 1862, 3118, 3159, 4151, NO_TLS})
+_LOGIN_REJECTED: Final = frozenset({1044, 1045, 1130, 1698, 1862, 3118, 3159, 4151, NO_TLS, UNSUPPORTED_PLUGIN})
 _DISK_FULL: Final = frozenset({1021, 1114})
 _READ_ONLY: Final = frozenset({1290, 1792, 1836})  # another server is now the primary
 _UNCERTAIN: Final = frozenset(
@@ -181,8 +182,7 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
         ssl=address.tls,
         charset="utf8mb4",
         client_flag=CLIENT.FOUND_ROWS,  # a fenced update counts as matched even if it changes no value
-        init_command="SET autocommit = 1",
-        autocommit=None,
+        autocommit=None,  # `_SETTINGS` sets it
         program_name="strongroom",
     )
     driver.client_flag &= ~CLIENT.MULTI_STATEMENTS

@@ -13,6 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
 from support.certificates import Authority
 from support.database_cluster import running_database_cluster
+from support.mariadb import MariaDB
 
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.mysql.address import MySQLAddress, load_tls_context
@@ -49,6 +50,33 @@ async def test_the_database_is_created_and_then_needs_no_create_privilege(harnes
     await require_writable(harness)
 
 
+async def test_an_ed25519_user_logs_in_with_the_right_password_only(harness: DatabaseHarness, database_server):
+    if not isinstance(database_server, MariaDB):
+        pytest.skip("only MariaDB has this plugin")
+    user, password = uuid4().hex, "p\N{EURO SIGN}"
+    database_server.sql(
+        f"CREATE USER '{user}'@'%' IDENTIFIED VIA ed25519 USING PASSWORD('{password}')",
+        f"GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON `{user}`.* TO '{user}'@'%'",
+    )
+    harness.url = f"mysql://{user}:{quote(password)}@{database_server.address}/{user}"
+    await require_writable(harness)
+    with pytest.raises(DatabaseRejected, match="Access denied"):
+        await connect(MySQLAddress("127.0.0.1", database_server.port, user, "wrong", None))
+
+
+async def test_an_unsupported_authentication_plugin_is_named_with_the_supported_ones():
+    async def request_plugin(reader, writer):
+        writer.write(build_greeting(b"mysql_native_password"))
+        await reader.readexactly(int.from_bytes((await reader.readexactly(4))[:3], "little"))
+        request = b"\xfeauth_gssapi_client\x00"
+        writer.write(bytes([len(request), 0, 0, 2]) + request)
+        writer.close()
+
+    async with await asyncio.start_server(request_plugin, "127.0.0.1", 0) as server:
+        with pytest.raises(DatabaseRejected, match=r"plugin auth_gssapi_client; supported are .*client_ed25519"):
+            await connect(MySQLAddress("127.0.0.1", server.sockets[0].getsockname()[1], "vault", "hunter2", None))
+
+
 async def test_tables_that_a_crashed_node_left_incomplete_are_completed(harness: DatabaseHarness):
     await harness.start("a", enters=False)
     await harness.stop("a")
@@ -71,7 +99,7 @@ async def test_tables_that_cannot_fence_a_leader_are_rejected(harness: DatabaseH
 async def test_the_defaults_of_the_server_do_not_matter_and_its_risks_are_logged(tmp_path, running_server):
     options = ("--autocommit=0", "--transaction-isolation=SERIALIZABLE", "--sql-mode=ANSI,NO_BACKSLASH_ESCAPES")
     options += ("--default-storage-engine=MyISAM", "--default-time-zone=+05:00", "--character-set-server=latin1")
-    with running_server(*options, "--log-bin=binlog", "--sync-binlog=0") as server:
+    with running_server(*options, "--completion-type=CHAIN", "--log-bin=binlog", "--sync-binlog=0") as server:
         server.sql("SET GLOBAL sql_safe_updates = 1, sql_select_limit = 1")
         harness = DatabaseHarness(tmp_path, server.url, "it's \\ \N{EURO SIGN}")
         with capture_logs() as logs:
