@@ -1,5 +1,6 @@
 """The database engine against real Redis and Valkey servers, over TLS and as an unprivileged user."""
 
+import socket
 from dataclasses import replace
 
 import pytest
@@ -220,3 +221,15 @@ def test_the_example_in_the_manual(redis, tmp_path):
     steps = read_steps(PROJECT / "docs/reference/engines/database-redis.md")
     steps = [replace(step, commands=step.commands.replace("6379", str(redis.port))) for step in steps]
     run_on_dev_server(steps, tmp_path)
+
+
+async def test_a_replica_without_its_primary_issues_and_revokes_users(node, redis):
+    await redis.execute("CONFIG", "SET", "replica-serve-stale-data", "no")
+    with socket.socket() as primary:
+        primary.bind(("127.0.0.1", 0))
+        await redis.execute("REPLICAOF", *map(str, primary.getsockname()))
+        with pytest.raises(RedisError, match="MASTERDOWN"):
+            await redis.execute("PING")
+        assert [(await node.ask("read", "database/creds/app")).data["username"]] == await redis.list_added_users()
+        await revoke_all(node)
+        assert await redis.list_added_users() == []

@@ -109,9 +109,12 @@ class FakeRedis:
 
     def __init__(self):
         self.users, self.saved_users, self.save_error = set(), set(), ""
+        self.ping_error = ""
 
     async def execute(self, *words):
         match words:
+            case ["PING"] if self.ping_error:
+                raise RedisError(self.ping_error)
             case "ACL", "GETUSER", name:
                 return [] if name in self.users else None
             case "ACL", "SETUSER", name, *_:
@@ -160,3 +163,8 @@ async def test_a_server_that_is_set_up_not_to_save_users_can_revoke_them(node, r
     lease_id = (await node.ask("read", "database/creds/app")).secret.lease_id
     await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert not redis.users
+
+
+async def test_a_replica_without_its_primary_issues_users(node, redis):
+    redis.ping_error = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
+    assert {(await node.ask("read", "database/creds/app")).data["username"]} == redis.users

@@ -65,7 +65,8 @@ class RedisSession:
         try:
             await self._connection.execute("PING")
         except RedisError as error:
-            if error.code in _TEMPORARY_CODES:
+            # A replica that has lost its primary may reject PING, but it still accepts ACL commands.
+            if error.code in _TEMPORARY_CODES and error.code != "MASTERDOWN":
                 raise SystemUnreachable(f"Redis is not ready: {error.code}") from None
         return True
 
