@@ -8,7 +8,13 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from strongroom_node.engines.kubernetes.engine import ROLES, CallRejected, KubernetesSecretsEngine, Role
+from strongroom_node.engines.kubernetes.engine import (
+    ROLES,
+    THROTTLED_SECONDS_MAX,
+    CallRejected,
+    KubernetesSecretsEngine,
+    Role,
+)
 from strongroom_node.engines.kubernetes.objects import (
     NAMESPACE_CHARACTERS_MAX,
     Manifest,
@@ -30,7 +36,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.reservations import Reservation, release_reservation
 from strongroom_node.sdk.response import Response, Secret
 
-IN_FLIGHT_SECONDS_MAX: Final = web.RESPONSE_TIMEOUT_SECONDS + 5.0
+IN_FLIGHT_SECONDS_MAX: Final = THROTTLED_SECONDS_MAX + web.RESPONSE_TIMEOUT_SECONDS + 5.0
 """How long revocation waits for a creation request that may be in flight."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0

@@ -1,5 +1,6 @@
 """A kubernetes mount: its stored records, and its calls to the Kubernetes API."""
 
+import asyncio
 import os
 from dataclasses import replace
 from typing import Any, Final
@@ -7,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk import web
+from strongroom_node.sdk.cloud.rest import parse_retry_after
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, build_base_url, create_client, is_pod_ca
@@ -16,6 +18,11 @@ HOST_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT_HTT
 """The environment variables in which Kubernetes gives a pod the API's address."""
 
 MESSAGE_CHARACTERS_MAX: Final = 1024
+
+THROTTLED_RETRIES_MAX: Final = 10
+"""As in Kubernetes' Go client."""
+THROTTLED_SECONDS_MAX: Final = 5.0
+"""How long after a call's start its last retry may begin. A creation's four calls must fit into its intent's 60 s."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -123,10 +130,25 @@ class KubernetesSecretsEngine(Engine):
         """
         with self.system.connection().asking(operation):
             try:
-                response = await client.send(method, path, None if body is None else msgspec.json.encode(body))
+                response = await _send_with_retries(
+                    client, method, path, None if body is None else msgspec.json.encode(body)
+                )
             except web.WebFailed as error:
                 raise SystemUnreachable(f"{client.base}: {error}") from None
             return _decode_response(client, response)
+
+
+async def _send_with_retries(client: KubernetesClient, method: str, path: str, body: bytes | None) -> web.WebResponse:
+    """Send a request, and repeat it after a 429 with `Retry-After`, which shows that it had no effect."""
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + THROTTLED_SECONDS_MAX
+    for _ in range(THROTTLED_RETRIES_MAX):
+        response = await client.send(method, path, body)
+        delay = parse_retry_after(response.headers) if response.status == 429 else None
+        if delay is None or loop.time() + delay > deadline:
+            return response
+        await asyncio.sleep(delay)
+    return await client.send(method, path, body)
 
 
 def _normalize_host(host: str) -> str:

@@ -4,10 +4,10 @@ import re
 from typing import Any, Final, NamedTuple
 
 import msgspec
-import yaml
 
 from strongroom_node.engines.kubernetes.engine import Role
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.kubernetes.documents import decode_document
 from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 
 NAME_TEMPLATE: Final = (
@@ -52,6 +52,16 @@ class PolicyRule(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_d
     non_resource_urls: list[str] | None = msgspec.field(default=None, name="nonResourceURLs")
 
 
+class RuleDocument(msgspec.Struct, frozen=True):
+    """`generated_role_rules`. Other fields are allowed, so that it can be the manifest of a Role."""
+
+    rules: tuple[PolicyRule, ...] = ()
+
+
+class NameInvalid(BadRequest):
+    """A valid template generates a name that Kubernetes rejects."""
+
+
 def is_namespace(name: str) -> bool:
     """Return whether a name is a valid namespace, and so is one literal segment of a URL path."""
     return len(name) <= NAMESPACE_CHARACTERS_MAX and _DNS_LABEL.fullmatch(name) is not None
@@ -71,7 +81,7 @@ def generate_name(role: Role, display_name: str, now: float) -> str:
     except TemplateInvalid as error:
         raise BadRequest(f"invalid name_template: {str(error).replace('username template', 'template')}") from None
     if not is_object_name(name):
-        raise BadRequest(
+        raise NameInvalid(
             f"name_template generates {name[:NAME_CHARACTERS_MAX]!r}, but a Kubernetes name has at most "
             f"{NAME_CHARACTERS_MAX} lower-case letters and digits, with - and . between them"
         )
@@ -81,26 +91,12 @@ def generate_name(role: Role, display_name: str, now: float) -> str:
 def parse_rules(text: str) -> tuple[dict[str, list[str]], ...]:
     """Parse the `rules` of a JSON or YAML document. Raises BadRequest. Large YAML is slow, so use a thread."""
     try:
-        document = _load_document(text.removeprefix("\ufeff"))
-        rules = msgspec.convert(document.get("rules") if isinstance(document, dict) else None, list[PolicyRule] | None)
-    except (yaml.YAMLError, RecursionError, ValueError) as error:
-        reason = (
-            "the text is neither JSON nor YAML" if isinstance(error, RecursionError) else " ".join(str(error).split())
-        )
-        raise BadRequest(f"failed to parse 'generated_role_rules': {reason}") from None
+        rules = decode_document(text, RuleDocument, RULES_CHARACTERS_MAX).rules
+    except ValueError as error:
+        raise BadRequest(f"failed to parse 'generated_role_rules': {error}") from None
     if not rules:
         raise BadRequest("failed to parse 'generated_role_rules': expected an object with a list of \"rules\"")
     return tuple(msgspec.to_builtins(rules))
-
-
-def _load_document(text: str) -> Any:
-    try:
-        return msgspec.json.decode(text)  # JSON with tabs is not YAML
-    except msgspec.DecodeError:
-        pass
-    if any(isinstance(token, yaml.AliasToken | yaml.TagToken) for token in yaml.scan(text)):
-        raise ValueError("YAML aliases and tags are not supported")  # aliases can expand a short text to a huge one
-    return yaml.safe_load(text)
 
 
 def build_account_path(namespace: str, name: str) -> str:

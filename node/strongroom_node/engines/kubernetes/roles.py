@@ -8,6 +8,7 @@ from strongroom_node.engines.kubernetes.engine import ROLES, KubernetesSecretsEn
 from strongroom_node.engines.kubernetes.objects import (
     NAME_CHARACTERS_MAX,
     RULES_CHARACTERS_MAX,
+    NameInvalid,
     generate_name,
     is_namespace,
     is_object_name,
@@ -90,14 +91,23 @@ def _update_role(before: Role | None, request: Request, now: float) -> Role:
             parse_selector(selector)
         except ValueError as error:
             raise BadRequest(f"failed to parse 'allowed_kubernetes_namespace_selector': {error}") from None
-    if not role.service_account_name:
-        generate_name(role, "token", now)
+    _check_name_template(role, now)
     return replace(
         role,
         allowed_kubernetes_namespaces=namespaces,
         kubernetes_role_type=_ROLE_TYPES[role.kubernetes_role_type.lower()],
         token_default_audiences=tuple(sorted(set(filter(None, role.token_default_audiences)))),
     )
+
+
+def _check_name_template(role: Role, now: float) -> str:
+    """Return a warning if the template generates an invalid name, or "". Raises BadRequest if it cannot run."""
+    try:
+        if not role.service_account_name:
+            generate_name(role, "token", now)
+    except NameInvalid as error:
+        return f"{error}; requests for credentials will fail"
+    return ""
 
 
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
@@ -109,9 +119,11 @@ async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response 
         return replace(role, rules=rules) if request.has("generated_role_rules") else role
 
     role = await ROLES.change(engine, request, update)
+    warnings = [_check_name_template(role, engine.system.now())]
     if any(0 < ttl < TOKEN_SECONDS_MIN for ttl in (role.token_default_ttl, role.token_max_ttl)):
-        return build_empty_response("Kubernetes issues no token for less than 10 minutes, so such requests will fail")
-    return None
+        warnings.append("Kubernetes issues no token for less than 10 minutes, so such requests will fail")
+    warning = "; ".join(filter(None, warnings))
+    return build_empty_response(warning) if warning else None
 
 
 PATHS = ROLES.paths(

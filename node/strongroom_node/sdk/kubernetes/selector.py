@@ -7,13 +7,10 @@ from collections.abc import Mapping
 from typing import Final, Literal
 
 import msgspec
-import yaml
+
+from strongroom_node.sdk.kubernetes.documents import decode_document
 
 SELECTOR_CHARACTERS_MAX: Final = 4096
-
-_NEVER_IN_LABELS: Final = frozenset("&*!")
-"""The characters that start YAML anchors, aliases and tags, with which a short document can expand to a huge one."""
-
 
 _OF_SETS: Final = frozenset({"In", "NotIn"})  # codespell:ignore notin
 
@@ -52,9 +49,4 @@ class LabelSelector(msgspec.Struct, frozen=True, forbid_unknown_fields=True, ren
 
 def parse_selector(text: str) -> LabelSelector:
     """Parse a selector in JSON or YAML. Raise ValueError if it is invalid."""
-    if len(text) > SELECTOR_CHARACTERS_MAX or _NEVER_IN_LABELS.intersection(text):
-        raise ValueError("not a label selector")
-    try:
-        return msgspec.convert(yaml.safe_load(text), LabelSelector)
-    except (yaml.YAMLError, RecursionError) as error:
-        raise ValueError("neither JSON nor YAML") from error
+    return decode_document(text, LabelSelector, SELECTOR_CHARACTERS_MAX)

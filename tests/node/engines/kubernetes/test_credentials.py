@@ -1,5 +1,6 @@
 """Tokens and their objects, on a fake API. `tests/interop` runs the same tests on a real one."""
 
+import dataclasses
 import json
 import secrets
 from contextlib import contextmanager
@@ -302,3 +303,27 @@ async def test_a_tenant_needs_its_own_host_and_token(node, cluster, namespace, c
     assert len(list_objects(cluster, namespace)) == 3
     await run_due_work(node, 3601)
     assert not list_objects(cluster, namespace)
+
+
+@pytest.mark.parametrize(
+    ("count", "headers", "attempts"),
+    [(2, {"retry-after": "0"}, 0), (99, {"retry-after": "0"}, 11), (1, {"retry-after": "6"}, 1), (1, {}, 1)],
+)
+async def test_a_throttled_call_is_retried_within_limits(
+    node, cluster, namespace, monkeypatch, count, headers, attempts
+):
+    throttled, send = [], client.KubernetesClient.send
+
+    async def throttle(api, method, path, body=None):
+        response = await send(api, "GET", f"/api/v1/namespaces/{namespace}")
+        if len(throttled) < count and path.endswith("/token"):
+            throttled.append(path)
+            return dataclasses.replace(response, status=429, headers=headers)
+        return await send(api, method, path, body)
+
+    monkeypatch.setattr(client.KubernetesClient, "send", throttle)
+    if attempts:
+        assert "status 429" in str(await node.refusal("update", "k8s/creds/app"))
+    else:
+        assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
+    assert len(throttled) == (attempts or count)

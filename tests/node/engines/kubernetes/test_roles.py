@@ -17,8 +17,9 @@ RULE = {"verbs": ["*"], "nonResourceURLs": ["/metrics"]}
     [
         '{\n\t"rules": [{"verbs": ["*"], "nonResourceURLs": ["/metrics"]}]}',
         '\ufeffkind: ClusterRole\r\nrules:\r\n- verbs: ["*"]\r\n  nonResourceURLs: [/metrics]\r\n',
+        '---\nall: &all ["*"]\nRules: [{Verbs: *all, nonResourceUrls: [!!str /metrics], resources: null}]\n---\n',
     ],
-    ids=["json", "yaml"],
+    ids=["json", "yaml", "untidy"],
 )
 def test_rules_are_json_or_yaml(text):
     assert parse_rules(text) == (RULE,)
@@ -28,8 +29,9 @@ def test_rules_are_json_or_yaml(text):
     ("fields", "message"),
     [
         ({"generated_role_rules": "rules: [{verbs: [get], resourceName: [a]}]"}, "unknown field `resourceName`"),
-        ({"generated_role_rules": "a: &a [x]\nrules: [{verbs: *a}]"}, "aliases"),
-        ({"generated_role_rules": "- verbs: [get]"}, 'a list of "rules"'),
+        ({"generated_role_rules": "rules: [{verbs: [get]}]\n---\nrules: []"}, "one YAML document"),
+        ({"generated_role_rules": "- verbs: [get]"}, "Expected `object`"),
+        ({"generated_role_rules": "rule: []"}, 'a list of "rules"'),
         ({"generated_role_rules": "rules: [{"}, "failed to parse"),
         ({"generated_role_rules": "rules: " + "[" * 999}, "neither JSON nor YAML"),
         ({}, "only one"),
@@ -40,7 +42,7 @@ def test_rules_are_json_or_yaml(text):
         ({"service_account_name": "a", "allowed_kubernetes_namespace_selector": "x: y"}, "failed to parse"),
         ({"service_account_name": "a", "token_default_ttl": "2h", "token_max_ttl": "1h"}, "greater than"),
         ({"kubernetes_role_name": "a", "kubernetes_role_type": "Group"}, "either 'Role' or"),
-        ({"kubernetes_role_name": "a", "name_template": "a/{{ .RoleName }}"}, "generates 'a/app'"),
+        ({"kubernetes_role_name": "a", "name_template": "{{ .RoleName"}, "invalid name_template"),
     ],
 )
 async def test_an_invalid_role_names_its_cause(fields, message):
@@ -48,6 +50,17 @@ async def test_an_invalid_role_names_its_cause(fields, message):
         await node.ask("update", "sys/mounts/k8s", type="kubernetes")
         with pytest.raises(BadRequest, match=message):
             await node.ask("update", "k8s/roles/app", **{"allowed_kubernetes_namespaces": "shop", **fields})
+
+
+async def test_a_template_that_generates_an_invalid_name_fails_when_it_is_used():
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/k8s", type="kubernetes")
+        await node.ask("update", "k8s/config", kubernetes_host="127.0.0.1:1", service_account_jwt="unused")
+        role = {"allowed_kubernetes_namespaces": "shop", "kubernetes_role_name": "a"}
+        response = await node.ask("update", "k8s/roles/app", **role, name_template="a/{{ .RoleName }}")
+        assert "generates 'a/app'" in response.warnings[0]
+        with pytest.raises(BadRequest, match="generates 'a/app'"):
+            await node.ask("update", "k8s/creds/app")
 
 
 @given(st.text(), st.text())

@@ -26,6 +26,23 @@ def test_fits(text, fits):
     assert parse_selector(text).matches(LABELS) is fits
 
 
+@pytest.mark.parametrize(
+    ("text", "labels"),
+    [
+        ("matchLabels:\n  secrets: true", {"secrets": "true"}),
+        (
+            "matchLabels: {a: yes, b: 7, c: 1.50, d: 2.0, 5: null}",
+            {"a": "true", "b": "7", "c": "1.5", "d": "2", "5": ""},
+        ),
+        ("matchLabels: {since: 2024-01-31}", {"since": "2024-01-31"}),
+        ('{\n\t"MatchLabels": {"App": "a"},\n\t"matchExpressions": null\n}', {"App": "a"}),
+        ("# R&D!\nmatchLabels: {a: &name shop, b: *name, <<: {c: !!str 1.0}}", {"a": "shop", "b": "shop", "c": "1.0"}),
+    ],
+)
+def test_untidy_labels_are_read_as_kubernetes_reads_them(text, labels):
+    assert parse_selector(text).match_labels == labels
+
+
 @pytest.mark.integration
 @pytest.mark.parametrize(
     "text",
@@ -34,12 +51,15 @@ def test_fits(text, fits):
         "",
         "[]",
         "matchLabel: {app: shop}",  # a slip must not select everything
-        "matchLabels: {app: 1}",
+        "matchLabels: {app: [a]}",
         "matchExpressions: [{key: app, operator: In}]",
         "matchExpressions: [{key: app, operator: Exists, values: [shop]}]",
         "matchExpressions: [{key: app, operator: Like, values: [shop]}]",
         "matchLabels: {",
-        "matchLabels: &a {app: shop}",
+        "matchLabels: &a {app: *a}",
+        "a0: &a0 {a: b}\n" + "".join(f"a{n + 1}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60)),
+        "matchLabels: {app: !!bool shop}",
+        "matchLabels: {app: shop}\n---\nmatchLabels: {tier: web}",
         "!!python/object:os.system {}",
         "[" * SELECTOR_CHARACTERS_MAX,
         "a" * (SELECTOR_CHARACTERS_MAX + 1),

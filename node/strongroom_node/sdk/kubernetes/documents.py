@@ -1,0 +1,97 @@
+"""Decode JSON or YAML into a struct as Kubernetes' Go libraries do, except that unknown fields remain errors."""
+
+from typing import Any, Final, TypeVar
+
+import msgspec
+import yaml
+from msgspec import inspect
+
+T = TypeVar("T")
+
+EXPANSION_MAX: Final = 4
+"""How many times larger than the longest permitted text a document may become through YAML aliases."""
+
+_TIMESTAMP: Final = "tag:yaml.org,2002:timestamp"
+
+
+class _Loader(yaml.SafeLoader):
+    """A safe loader that leaves dates as they are written."""
+
+
+_Loader.add_constructor(_TIMESTAMP, yaml.SafeLoader.construct_yaml_str)
+
+
+def decode_document(text: str, kind: type[T], characters_max: int) -> T:
+    """Decode a document. Raises ValueError.
+
+    The case of field names is ignored, a null field counts as omitted, and any scalar is accepted for a string.
+    """
+    if len(text) > characters_max:
+        raise ValueError(f"the text exceeds {characters_max} characters")
+    try:
+        document = _load_document(text.removeprefix("\ufeff"), EXPANSION_MAX * characters_max)
+    except (RecursionError, LookupError, AttributeError):  # PyYAML raises the last two for a scalar with a wrong tag
+        raise ValueError("the text is neither JSON nor YAML") from None
+    except yaml.YAMLError as error:
+        raise ValueError(" ".join(str(error).split())) from None
+    return msgspec.convert(_normalize_value(document, inspect.type_info(kind)), kind)
+
+
+def _load_document(text: str, size_max: int) -> Any:
+    try:
+        return msgspec.json.decode(text)  # JSON with tabs is not YAML
+    except msgspec.DecodeError:
+        pass
+    nodes = [node for node in yaml.compose_all(text, _Loader) if node.value != ""]
+    if len(nodes) != 1:
+        raise ValueError("expected one YAML document")
+    _require_bounded_expansion(nodes[0], size_max)
+    return _Loader("").construct_document(nodes[0])
+
+
+def _require_bounded_expansion(root: yaml.Node, size_max: int) -> None:
+    """Raise ValueError if a document with its aliases expanded has more than `size_max` nodes and characters."""
+    size = 0
+    pending = [root]
+    while pending:
+        node = pending.pop()
+        size += len(node.value)
+        if size > size_max:
+            raise ValueError(f"YAML aliases expand the text to more than {size_max} characters")
+        if isinstance(node, yaml.MappingNode):
+            pending += [child for pair in node.value for child in pair]
+        elif isinstance(node, yaml.SequenceNode):
+            pending += node.value
+
+
+def _normalize_value(value: Any, kind: inspect.Type) -> Any:
+    match kind, value:
+        case inspect.UnionType(types=(first, *_)), _:
+            return _normalize_value(value, first)
+        case inspect.StructType(fields=fields), dict():
+            declared = {field.encode_name.lower(): field for field in fields}
+            normalized = {}
+            for name, item in value.items():
+                field = declared.get(str(name).lower())
+                if field is None:
+                    normalized[str(name)] = item
+                elif item is not None:
+                    normalized[field.encode_name] = _normalize_value(item, field.type)
+            return normalized
+        case inspect.DictType(value_type=item_type), dict():
+            return {_format_scalar(key): _normalize_value(item, item_type) for key, item in value.items()}
+        case inspect.ListType(item_type=item_type) | inspect.VarTupleType(item_type=item_type), list():
+            return [_normalize_value(item, item_type) for item in value]
+        case inspect.StrType(), _:
+            return _format_scalar(value)
+        case _:
+            return value
+
+
+def _format_scalar(value: Any) -> Any:
+    """Return a scalar as Go formats it, so that `yes` is "true" and `1.0` is "1". Return other values unchanged."""
+    if value is None:
+        return ""
+    if isinstance(value, bool | int | float):
+        return str(value).lower().removesuffix(".0")
+    return value
