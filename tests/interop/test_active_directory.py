@@ -225,6 +225,13 @@ async def test_login_gets_the_policies_of_the_users_groups(node, unit, settings)
     assert "team" in (await node.ask("update", path, "", password=PASSWORD)).auth.policies
 
 
+async def test_an_empty_groupfilter_grants_no_groups(node, unit):
+    await node.ask("update", "auth/ldap/config", groupfilter="")
+    await node.ask("update", f"auth/ldap/groups/{unit.name('team')}", policies="team")
+    response = await node.ask("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)
+    assert "team" not in response.auth.policies
+
+
 async def test_the_auth_method_rotates_a_bind_account_that_is_named_by_its_principal_name(node, unit):
     await node.ask("update", "auth/ldap/config", binddn=f"{unit.name('vault')}@corp.test")
     await node.ask("update", "auth/ldap/config/rotate-root")

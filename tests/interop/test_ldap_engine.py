@@ -7,10 +7,30 @@ from support.cluster import PATIENT, running_cluster
 from support.managed_directory import create_managed_tree
 from support.real_services import POLL_INTERVAL_SECONDS
 from support.server import START_SECONDS_MAX
+from support.terraform import Terraform
 
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult
 
 pytestmark = pytest.mark.interop
+
+TERRAFORM = """
+terraform {
+  required_providers {
+    vault = { source = "hashicorp/vault" }
+  }
+}
+
+variable "port" {}
+variable "password_version" {}
+
+resource "vault_ldap_secret_backend" "this" {
+  path                = "moving"
+  url                 = "ldap://127.0.0.1:${var.port}"
+  binddn              = "cn=vault"
+  bindpass_wo         = "unchanged"
+  bindpass_wo_version = var.password_version
+}
+"""
 
 
 async def test_the_next_active_node_ends_the_credentials_that_a_killed_one_issued(slapd, tmp_path):
@@ -43,3 +63,16 @@ async def test_the_next_active_node_ends_the_credentials_that_a_killed_one_issue
         entries = await tree.read_entries()
         assert username not in entries
         assert tree.dn(username) not in entries["team"].texts("member")
+
+
+def test_terraform_changes_the_url_if_it_sends_the_password_again(dev_server, tmp_path):
+    (tmp_path / "main.tf").write_text(TERRAFORM)
+    terraform = Terraform.initialize(tmp_path, {"VAULT_ADDR": dev_server.address, "VAULT_TOKEN": dev_server.token})
+    terraform.variables = {"port": 1, "password_version": 1}
+    terraform.apply()
+    terraform.variables["port"] = 2
+    with pytest.raises(AssertionError, match="provide bindpass too"):
+        terraform.apply()
+    terraform.variables["password_version"] = 2
+    terraform.apply()
+    terraform.assert_plan_is_empty()

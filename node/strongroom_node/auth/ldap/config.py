@@ -9,6 +9,7 @@ from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTA
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
 from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_settings
+from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
@@ -36,7 +37,7 @@ def _update_config(before: Config | None, request: Request) -> Config:
         request,
         settings=parse_settings(request, before.settings),
         token=parse_token_params(request, before.token),
-        schema=request.get("schema") or before.schema,
+        schema=request.get("schema", before.schema) or "openldap",
     )
     if config.schema not in {"openldap", "ad"}:
         raise BadRequest("schema must be openldap or ad")
@@ -51,8 +52,8 @@ def _update_config(before: Config | None, request: Request) -> Config:
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
     config = await CONFIG.change(engine, request, _update_config)
-    fault = check_group_filter(config.settings)
-    return build_empty_response(fault) if fault else None
+    warnings = (check_group_filter(config.settings), check_password_policy(engine.system, config.password_policy))
+    return build_empty_response("; ".join(filter(None, warnings))) if any(warnings) else None
 
 
 PATHS = CONFIG.paths(

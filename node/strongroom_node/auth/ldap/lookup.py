@@ -11,7 +11,7 @@ from strongroom_node.auth.ldap.engine import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
-from strongroom_node.sdk.ldap.settings import ALIASES, USER_FILTER, Settings
+from strongroom_node.sdk.ldap.settings import ALIASES, NO_GROUPS_FILTER, USER_FILTER, Settings
 from strongroom_node.sdk.names import (
     is_plain,
     list_equivalent_spellings,
@@ -245,7 +245,7 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
     try:
         if settings.use_token_groups and "=" in dn:  # a user principal name cannot be a search base
             found = await _fetch_token_groups(connection, settings, dn)
-        elif settings.groupdn:
+        elif settings.groupdn and settings.groupfilter != NO_GROUPS_FILTER:
             found = await connection.search(
                 Search(
                     base=settings.groupdn,

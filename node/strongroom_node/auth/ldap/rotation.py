@@ -12,6 +12,7 @@ from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.entries import find_domain_accounts
 from strongroom_node.sdk.ldap.passwords import change_password
 from strongroom_node.sdk.ldap.results import describe_result
+from strongroom_node.sdk.password_policies import generate_policy_password
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -45,7 +46,7 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
         raise BadRequest("auth is not using authenticated search, no root to rotate")
     new_password = random_base62(PASSWORD_CHARACTERS)
     if config.password_policy:
-        new_password = engine.system.generate_password(config.password_policy)
+        new_password = generate_policy_password(engine.system, config.password_policy)
 
     async def change(connection: Connection) -> None:
         await connection.bind(account, present)

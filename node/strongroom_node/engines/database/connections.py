@@ -23,6 +23,7 @@ from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
+from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
@@ -100,9 +101,11 @@ def describe_connection(config: Config) -> dict[str, Any]:
     details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name in always}
     if config.max_connection_lifetime:  # Terraform expects a string here
         details["max_connection_lifetime"] = format_duration(config.max_connection_lifetime)
+    if config.written_username != "":
+        details["username"] = config.written_username or config.username
     return {
         **{name: getattr(config, name) for name in (*_RESPONSE_FIELDS, *_ROTATION_TIMES)},
-        "connection_details": {**with_whole_seconds(details), "username": config.username},
+        "connection_details": with_whole_seconds(details),
         "plugin_version": "",
         "rotation_policy": "",
         "root_credentials_rotate_statements": config.root_rotation_statements,
@@ -134,7 +137,9 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
         raise BadRequest("error creating database object: username cannot be empty")
     parse_statements(config.root_rotation_statements, plugin.dialect)
     generate_username(config.username_template, plugin, "display", "role", 0.0)
-    return replace(config, connection_url=url.template)
+    is_user_in_url = url.username not in {"", USERNAME}
+    written_username = request.get("username", config.written_username or "") if is_user_in_url else None
+    return replace(config, connection_url=url.template, written_username=written_username)
 
 
 def _require_same_server(before: Config, after: Config) -> None:
@@ -186,7 +191,6 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_decode = update_connection(before, request), True
-    engine.require_policy(config.password_policy)
     RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
     database = engine.create_database_client(name, config)
     if config.verify_connection:
@@ -218,6 +222,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             engine.system.schedule(tx, ROTATE.name, name, at, name)
     await tx.commit()
     await engine.system.retry_removals(name)
+    warnings.append(check_password_policy(engine.system, config.password_policy))
     warnings += _list_setting_warnings(request, config, database.plugin.dialect)
     text = "; ".join(filter(None, warnings))
     return build_empty_response(text) if text else None

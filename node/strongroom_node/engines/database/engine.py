@@ -16,7 +16,8 @@ from strongroom_node.engines.database.plugins.tls import is_node_certificate_off
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, Config
 from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError, format_multierror
+from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
+from strongroom_node.sdk.password_policies import generate_policy_password
 from strongroom_node.sdk.rotation import Account, Passwords
 from strongroom_node.sdk.running import BackgroundTasks
 
@@ -82,14 +83,6 @@ class DatabaseEngine(Engine):
 
     # --- helpers for request handlers
 
-    def require_policy(self, name: str) -> None:
-        """Raise BadRequest if the named password policy does not exist. An empty name is accepted."""
-        try:
-            if name:
-                self.system.generate_password(name)
-        except NotFound:
-            raise BadRequest(f'password policy "{name}" does not exist') from None
-
     async def preload_statements(self, plugin_name: str, texts: Sequence[str]) -> None:
         """Parse statements in a thread, so that `parse_statements` finds them cached. The largest take 0.1 s."""
         if texts:
@@ -97,7 +90,8 @@ class DatabaseEngine(Engine):
 
     def generate_password(self, credential_config: Mapping[str, str], config: Config) -> str:
         """Generate a password under the role's password policy, or else the connection's."""
-        return self.system.generate_password(credential_config.get("password_policy", "") or config.password_policy)
+        policy = credential_config.get("password_policy", "") or config.password_policy
+        return generate_policy_password(self.system, policy)
 
     def generate_user_password(self, credential_config: Mapping[str, str], config: Config) -> tuple[str, str]:
         """Return a password for a new user, and its SCRAM verifier if one was precomputed."""

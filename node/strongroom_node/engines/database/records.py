@@ -57,6 +57,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tls: bool | None = False
     insecure_tls: bool = False
     ca_cert: str = ""
+    written_username: str | None = None
+    """The field `username`, which reads return, if the URL overrides it with a user of its own."""
 
     @property
     def username(self) -> str:

@@ -20,6 +20,7 @@ from strongroom_node.engines.database.statements import (
 from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Duration, KeyValue, Text
 from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
@@ -43,7 +44,7 @@ FIELDS: Final = {
     "default_ttl": Duration("Default lease TTL of users.", common=True),
     "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
     "credential_type": Text("Type of credentials: password.", default="password"),
-    "credential_config": KeyValue("For passwords: password_policy."),
+    "credential_config": KeyValue("For passwords: password_policy.", ignores_null=True),
     "reassign_to": Text("Role that gets the objects of revoked users; overrides the connection's setting."),
 }
 
@@ -88,9 +89,10 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     role = _build_role(ROLES.find(engine, request), request)
     if STATIC.get(engine.view, ROLES.key(request)) is not None:
         raise BadRequest("Role and Static Role names must be unique")
-    engine.require_policy(role.credential_config.get("password_policy", ""))
     config = CONFIGS.get(engine.view, role.db_name)
     warnings = await engine.system.run_blocking(_validate_and_list_warnings, ROLES.key(request), role, config)
+    if warning := check_password_policy(engine.system, role.credential_config.get("password_policy", "")):
+        warnings.append(warning)
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
     await ROLES.change(engine, request, _build_role)

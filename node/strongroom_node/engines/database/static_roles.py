@@ -15,6 +15,7 @@ from strongroom_node.engines.database.roles import RoleNotAllowed, require_allow
 from strongroom_node.engines.database.statements import StatementsField, parse_statements
 from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
+from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -35,7 +36,7 @@ FIELDS: Final = {
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
     "rotation_statements": StatementsField("Statements that rotate the password. Default: the plugin's."),
     "credential_type": Text("Type of credentials: password.", default="password"),
-    "credential_config": KeyValue("For passwords: password_policy."),
+    "credential_config": KeyValue("For passwords: password_policy.", ignores_null=True),
     "skip_import_rotation": Bool("Whether to skip the initial rotation and start with `password`."),
     "password": Text("Current password of the user.", secret=True),
     "self_managed_password": Unsupported(
@@ -85,11 +86,11 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         role = _build_role(before, request, now)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
-        engine.require_policy(role.credential_config.get("password_policy", ""))
         database = engine.get_database(role.db_name)
         _require_usable(name, role, database.config)
         statements = parse_statements(role.rotation_statements, database.plugin.dialect)
         warnings = list(list_statement_warnings("rotation_statements", statements))
+        warnings.append(check_password_policy(engine.system, role.credential_config.get("password_policy", "")))
         is_new = before is None or before.db_name != role.db_name
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
         skips = request.get("skip_import_rotation", database.config.skip_static_role_import_rotation)

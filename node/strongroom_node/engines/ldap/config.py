@@ -20,6 +20,7 @@ from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailabl
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.ldap import settings
 from strongroom_node.sdk.ldap.entries import normalize_dn
+from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
@@ -49,9 +50,12 @@ _ROTATED_PASSWORD_WORKS: Final = (
 _ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
 
 _SETTINGS_FIELDS: Final[dict[str, Field]] = {
-    "url": Text(settings.FIELDS["url"].description, common=True),
+    "url": Text(settings.FIELDS["url"].description, common=True, ignores_null=True),
     "binddn": Text(
-        "DN or user principal name of the account that manages others.", common=True, max_length=DN_CHARACTERS_MAX
+        "DN or user principal name of the account that manages others.",
+        common=True,
+        ignores_null=True,
+        max_length=DN_CHARACTERS_MAX,
     ),
     "bindpass": Text("Password of `binddn`.", secret=True, common=True),
     "userdn": Text("Base DN of the search for accounts by name.", common=True, max_length=DN_CHARACTERS_MAX),
@@ -63,7 +67,7 @@ _SETTINGS_FIELDS: Final[dict[str, Field]] = {
     **{name: settings.FIELDS[name] for name in ("certificate", "dereference_aliases")},
 }
 _OWN_FIELDS: Final[dict[str, Field]] = {
-    "schema": Text("Kind of directory: openldap, ad or racf.", common=True),
+    "schema": Text("Kind of directory: openldap, ad or racf.", common=True, ignores_null=True),
     "credential_type": Text("For racf: password or phrase."),
     "password_policy": Text("Password policy for all generated passwords."),
     "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_CHARACTERS}.", deprecated=True),
@@ -87,6 +91,7 @@ _PLACEHOLDER_FIELDS: Final[dict[str, Field]] = {
 
 def _describe_config(config: Config) -> dict[str, Any]:
     data = config.settings.describe() | {name: getattr(config, name) for name in _OWN_FIELDS}
+    data |= {"enable_samaccountname_login": False, "rotation_policy": ""}
     del data["use_pre111_group_cn_behavior"]
     if not config.length:
         del data["length"]
@@ -185,6 +190,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
                 engine.system.schedule(tx, root.ROTATE.name, root.TASK_NAME, at)
         await tx.commit()
     await engine.system.retry_removals()
+    warning = "; ".join(filter(None, (warning, check_password_policy(engine.system, config.password_policy))))
     return build_empty_response(warning) if warning else None
 
 
@@ -202,6 +208,8 @@ PATHS = CONFIG.paths(
     has_create=True,
     answer={
         **{name: field for name, field in _PLACEHOLDER_FIELDS.items() if name in settings.FIELDS},
+        "enable_samaccountname_login": Bool("Always false."),
+        "rotation_policy": Text("Always empty."),
         "last_bind_password_rotation": Text("When `bindpass` was last rotated."),
     },
     help="Configure the connection to the directory.",

@@ -8,11 +8,12 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.ldap.records import CONFIG, Config
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, NotFound, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import IDLE_MAX, Directory
 from strongroom_node.sdk.ldap.results import ResultCode, describe_result
 from strongroom_node.sdk.ldap.settings import Settings
+from strongroom_node.sdk.password_policies import generate_policy_password
 from strongroom_storage.crypto.entropy import random_base62
 
 T = TypeVar("T")
@@ -57,10 +58,7 @@ class LDAPSecretsEngine(Engine):
         if not config.password_policy:
             return random_base62(config.length or PASSWORD_CHARACTERS)
         for _ in range(PASSWORD_ATTEMPTS_MAX):
-            try:
-                password = self.system.generate_password(config.password_policy)
-            except NotFound:
-                raise BadRequest(f'password policy "{config.password_policy}" does not exist') from None
+            password = generate_policy_password(self.system, config.password_policy)
             if password.isprintable() and password == password.strip() and not password.startswith((":", "<")):
                 return password
         raise BadRequest(

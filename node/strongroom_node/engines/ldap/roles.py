@@ -22,7 +22,9 @@ _LDIF_FIELDS: Final = {
         "LDIF template that deletes the account; may be base64.", common=True, max_length=LDIF_CHARACTERS_MAX
     ),
     "rollback_ldif": Text(
-        "LDIF template that undoes a failed creation. Default: `deletion_ldif`.", max_length=LDIF_CHARACTERS_MAX
+        "LDIF template that undoes a failed creation. Default: `deletion_ldif`.",
+        max_length=LDIF_CHARACTERS_MAX,
+        ignores_null=True,
     ),
 }
 
@@ -61,7 +63,7 @@ PATHS = with_folders(
         fields={
             "name": Name("Name of the role."),
             **_LDIF_FIELDS,
-            "username_template": Text("Template for generated usernames."),
+            "username_template": Text("Template for generated usernames.", ignores_null=True),
             "default_ttl": Duration("Default lease TTL of accounts.", common=True),
             "max_ttl": Duration("Maximum lease TTL, including renewals."),
         },

@@ -27,10 +27,12 @@ ALIASES: Final = {"never": 0, "searching": 1, "finding": 2, "always": 3}
 _SECRETS: Final = frozenset({"bindpass", "client_tls_cert", "client_tls_key"})
 
 GROUP_FILTER: Final = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
+NO_GROUPS_FILTER: Final = "(!(objectClass=*))"
+"""The stored form of an empty `groupfilter`. It matches nothing, so nodes of earlier releases find no groups either."""
 USER_FILTER: Final = "({{.UserAttr}}={{.Username}})"
 
 FIELDS: Final[dict[str, Field]] = {
-    "url": Text("URLs of the LDAP servers, tried in order: ldap://host:389,ldaps://other."),
+    "url": Text("URLs of the LDAP servers, tried in order: ldap://host:389,ldaps://other.", ignores_null=True),
     "starttls": Bool("Use StartTLS on ldap:// connections."),
     "insecure_tls": Bool("Skip verification of the server's certificate. An attacker could intercept passwords."),
     "certificate": Text("CA certificates that verify the server, in PEM. Defaults to the system's CAs."),
@@ -49,7 +51,7 @@ FIELDS: Final[dict[str, Field]] = {
     "upndomain": Text("Bind as username@domain (an Active Directory userPrincipalName)."),
     "groupdn": Text("Base DN of the group search. Without it, users have no LDAP groups."),
     "groupattr": Text("Attribute of a group search result that holds the group's name."),
-    "groupfilter": Text("Filter of the group search, with {{.UserDN}} and {{.Username}}."),
+    "groupfilter": Text("Filter of the group search, with {{.UserDN}} and {{.Username}}; empty for no search."),
     "anonymous_group_search": Bool("Search for groups with an anonymous bind."),
     "use_token_groups": Bool("Read groups, including nested ones, from Active Directory's tokenGroups."),
     "use_pre111_group_cn_behavior": Bool("Extract a group's name from its DN only if `CN` is in capitals."),
@@ -109,6 +111,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def describe(self) -> dict[str, Any]:
         """Return the settings for a read response, without passwords and keys."""
         shown = {name: getattr(self, name) for name in self.__struct_fields__ if name not in _SECRETS}
+        if self.groupfilter == NO_GROUPS_FILTER:
+            shown["groupfilter"] = ""
         return {name: int(value) if isinstance(value, float) else value for name, value in shown.items()}
 
     def addresses(self) -> list[Address]:
@@ -145,7 +149,10 @@ def parse_settings(request: Request, before: Settings, names: Iterable[str] = FI
     changes = {name: request.fields[name] for name in names if request.has(name)}
     made = msgspec.structs.replace(before, **changes)
     made = msgspec.structs.replace(
-        made, userfilter=made.userfilter or USER_FILTER, groupfilter=made.groupfilter or GROUP_FILTER
+        made,
+        userfilter=made.userfilter or USER_FILTER,
+        groupfilter=made.groupfilter or NO_GROUPS_FILTER,
+        dereference_aliases=made.dereference_aliases or "never",
     )
     for name in ("tls_min_version", "tls_max_version"):
         if getattr(made, name) not in _VERSIONS:
@@ -167,7 +174,9 @@ def parse_settings(request: Request, before: Settings, names: Iterable[str] = FI
 
 
 def check_group_filter(settings: Settings) -> str:
-    """Return a warning if the group filter is invalid, or "". It is not an error, because Vault stores any filter."""
+    """Return a warning if the group filter is invalid or empty, or "". Vault stores any filter."""
+    if settings.groupdn and settings.groupfilter == NO_GROUPS_FILTER and not settings.use_token_groups:
+        return "groupfilter is empty, so users get no groups from the directory"
     try:
         filters.encode(filters.fill(settings.groupfilter, {"UserDN": "a", "Username": "a"}))
     except ValueError as error:

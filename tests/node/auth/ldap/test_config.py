@@ -22,8 +22,14 @@ async def test_a_groupfilter_that_is_none_is_kept_and_told(ldap):
     assert "groupfilter" in told.headers["X-Strongroom-Warning"]
     with pytest.raises(BadRequest, match="search for groups"):
         await ldap.login("ann")
-    assert await ldap.request("update", "config", {"groupfilter": ""}) is None
-    assert await ldap.login("ann")
+
+
+async def test_an_empty_groupfilter_finds_no_groups(ldap):
+    assert "no groups" in (await ldap.request("update", "config", {"groupfilter": ""})).warnings[0]
+    await ldap.configure(token_ttl="5m", dereference_aliases="")
+    config = (await ldap.request("read", "config")).data
+    assert (config["groupfilter"], config["dereference_aliases"]) == ("", "never")
+    assert (await ldap.login("ann")).login.groups == []
 
 
 async def test_people_and_groups(ldap):

@@ -87,7 +87,7 @@ async def test_every_way_to_give_credentials_logs_in_and_shows_no_password(confi
     ask("""DROP ROLE IF EXISTS "odd@srv"; CREATE ROLE "odd@srv" LOGIN PASSWORD 'p@ %41'""")
     details = await configure(url.replace("PORT", str(postgres.port)), **fields)
     assert "p@" not in str(details)
-    assert details["username"] == fields.get("username", "odd@srv")
+    assert details.get("username") == fields.get("username")
 
 
 async def test_disable_escaping_does_not_decode_a_password_that_works_literally(configure, postgres, ask):
@@ -95,7 +95,7 @@ async def test_disable_escaping_does_not_decode_a_password_that_works_literally(
     url = f"postgres://percent:{{{{password}}}}@127.0.0.1:{postgres.port}/app"
     await configure(url, password="p%41", disable_escaping=True)
     await configure(url, password="p%41", disable_escaping=True, verify_connection=False)
-    assert (await configure(url, verify_connection=True))["username"] == "percent"
+    assert (await configure(url, verify_connection=True))["connection_url"] == url
 
 
 async def test_an_unknown_parameter_is_named(configure, postgres):
@@ -115,7 +115,9 @@ async def test_a_requirement_that_cannot_be_met_is_rejected_unless_it_is_already
 
 async def test_mysql_is_reached_through_its_socket(configure, mariadb):
     url = f"{ADMIN}:{ADMIN_PASSWORD}@unix({mariadb.home}/socket)/app?tls=0"
-    assert (await configure(url, "mysql-database-plugin"))["username"] == ADMIN
+    assert (await configure(url, "mysql-database-plugin"))["connection_url"].startswith(
+        f"{ADMIN}:{{{{password}}}}@unix("
+    )
 
 
 @pytest.mark.parametrize("host", ["one..example", "a" * 64, "one%0Aexample"])

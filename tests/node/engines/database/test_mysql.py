@@ -2,6 +2,7 @@
 
 import re
 from contextlib import closing
+from uuid import uuid4
 
 import pymysql
 import pytest
@@ -232,3 +233,57 @@ async def test_legacy_plugins_generate_names_of_16_characters(node, kind):
     lease = await node.ask("read", "database/creds/long-name")
     assert re.fullmatch(r"v-long-\w{9}", lease.data["username"])
     await node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+
+
+async def test_root_dynamic_and_static_users_may_have_ed25519_passwords(node, mariadb):
+    root, static = f"root-{uuid4().hex}", f"app-{uuid4().hex}"
+    create = "CREATE USER '{{name}}'@'%' IDENTIFIED VIA ed25519 USING PASSWORD('{{password}}')"
+    rotate = "SET PASSWORD FOR '{{name}}'@'%' = PASSWORD('{{password}}')"
+    mariadb.sql(*(create.replace("{{name}}", name).replace("{{password}}", "first") for name in (root, static)))
+    mariadb.sql(f"GRANT ALL ON *.* TO '{root}'@'%' WITH GRANT OPTION")
+    await node.ask("update", "database/config/my", username=root, password="first", root_rotation_statements=rotate)
+    assert await node.ask("update", "database/rotate-root/my") is None
+    await node.ask("update", "database/reset/my")
+    role = {"db_name": "my", "username": static, "rotation_period": "1h", "rotation_statements": rotate}
+    assert await node.ask("update", "database/static-roles/static", **role) is None
+    await node.ask("update", "database/roles/app", creation_statements=create)
+    responses = [await node.ask("read", f"database/{path}") for path in ("creds/app", "static-creds/static")]
+    for response in responses:
+        assert rows(mariadb, "SELECT 1", response.data["username"], response.data["password"]) == ((1,),)
+    names = (root, static, responses[0].data["username"])
+    assert mariadb.sql(f"SELECT plugin FROM mysql.user WHERE user IN {names}") == [("ed25519",)] * 3
+    await node.ask("update", "sys/leases/revoke", lease_id=responses[0].secret.lease_id, sync=True)
+    assert made_users(mariadb) == []
+    mariadb.sql(f"DROP USER '{root}'@'%', '{static}'@'%'")
+
+
+@pytest.mark.parametrize("owner", ["config/my", "roles/app"])
+async def test_a_missing_password_policy_is_accepted_and_no_user_is_created_without_it(node, mariadb, owner):
+    policy = {"password_policy": "later"}
+    fields = policy if owner == "config/my" else {"credential_config": policy}
+    assert '"later" does not exist' in (await node.ask("update", f"database/{owner}", **fields)).warnings[0]
+    role = {"db_name": "my", "username": "absent", "rotation_period": "1h", "credential_config": policy}
+    for operation, path, body in (("read", "creds/app", {}), ("update", "static-roles/static", role)):
+        with pytest.raises(BadRequest, match='password policy "later" does not exist'):
+            await node.ask(operation, f"database/{path}", **body)
+    assert made_users(mariadb) == []
+    response = await node.ask("update", "database/static-roles/static", **role, skip_import_rotation=True)
+    assert '"later" does not exist' in response.warnings[0]
+    await node.ask("update", "sys/policies/password/later", policy='length = 40\nrule "charset" { charset = "abc" }')
+    response = await node.ask("read", "database/creds/app")
+    assert len(response.data["password"]) == 40
+    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+
+
+async def test_a_read_returns_a_username_only_if_the_field_was_written(node, mariadb):
+    async def write_and_read(**fields):
+        await node.ask("update", "database/config/url", plugin_name="mysql-database-plugin", **fields)
+        return (await node.ask("read", "database/config/url")).data["connection_details"]
+
+    details = await write_and_read(connection_url=f"{ADMIN}:{ADMIN_PASSWORD}@tcp({mariadb.address})/")
+    assert "username" not in details
+    assert details["connection_url"] == f"{ADMIN}:{{{{password}}}}@tcp({mariadb.address})/"
+    assert (await write_and_read(username="unused"))["username"] == "unused"
+    assert (await write_and_read(allowed_roles="*"))["username"] == "unused"
+    template = f"{{{{username}}}}:{{{{password}}}}@tcp({mariadb.address})/"
+    assert (await write_and_read(connection_url=template))["username"] == ADMIN

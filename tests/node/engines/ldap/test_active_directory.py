@@ -209,3 +209,11 @@ async def test_the_auth_method_rotates_by_principal_name_and_keeps_an_interrupte
     assert "constraint violation" in str(await node.refusal("update", "auth/ldap/config/rotate-root"))
     domain.expire_previous_passwords()
     assert (await node.ask("update", "auth/ldap/login/app", "", password="app-pw")).auth
+
+
+async def test_the_auth_method_does_not_rotate_without_its_password_policy(node, tree, domain):
+    await node.ask("update", "sys/auth/ldap", type="ldap")
+    response = await node.ask("update", "auth/ldap/config", **tree.config, schema="ad", password_policy="later")
+    assert '"later" does not exist' in response.warnings[0]
+    assert '"later" does not exist' in str(await node.refusal("update", "auth/ldap/config/rotate-root"))
+    assert domain.get_password("vault") == MANAGER_PASSWORD

@@ -212,3 +212,10 @@ async def test_the_bind_account_is_recognized_in_another_spelling(node, tree):
     await node.ask("update", "ldap/config", binddn=tree.dn(r"v\61ult"))
     with pytest.raises(BadRequest, match="use rotate-root"):
         await write(node, username="vault")
+
+
+async def test_a_missing_password_policy_is_accepted_and_changes_no_password(node, tree):
+    assert '"later" does not exist' in (await node.ask("update", "ldap/config", password_policy="later")).warnings[0]
+    with pytest.raises(BadRequest, match='"later" does not exist'):
+        await node.ask("update", "ldap/rotate-root")
+    assert await tree.accepts("vault", MANAGER_PASSWORD)

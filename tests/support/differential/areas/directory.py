@@ -1,5 +1,6 @@
 """The `database`, `kubernetes` and `ldap` engines, and `auth/ldap`. No database or directory is running."""
 
+from support.differential.areas import AS_WRITTEN, ENTERPRISE, KEPT, LENIENT
 from support.differential.case import Case, Step, With
 from support.differential.values import CA_PEM, CLIENT_KEY_PEM, CLIENT_PEM, URL
 
@@ -38,7 +39,7 @@ _DETAILS = {
 }
 
 CASES = (
-    Case("auth/ldap/config", _LDAP, _LDAP_VALUES),
+    Case("auth/ldap/config", _LDAP, {**_LDAP_VALUES, "rotation_url": "ldaps://127.0.0.1:2 "}),
     Case("auth/ldap/groups/$name", {"policies": "a"}),
     Case("auth/ldap/users/$name", {"policies": "a"}, {"groups": "Beta, alpha,Beta"}),
     Case("database/config/$name", _POSTGRESQL, _DETAILS),
@@ -77,4 +78,33 @@ NOT_COMPARED = {
     "/ldap/static-role/{}": "changes a password in a directory",
 }
 
-EXPECTED = {}
+_EMPTY = "*null|*empty"
+_AUTH_SETTINGS = (
+    "anonymous_group_search|case_sensitive_names|deny_null_bind|discoverdn|enable_samaccountname_login|group*"
+    "|max_page_size|use_*|userfilter|username_as_alias"
+)
+_DEFAULT_SHOWN = "The empty value selects the default on both servers. A read shows that default."
+_NEEDED = "Without a server or a bind account, every request would fail. The stored value stays."
+_NULL_DURATION = "A null duration counts as omitted, as on Vault's other paths."
+
+EXPECTED = {
+    "*ldap/config url|userattr untidy url|userattr": AS_WRITTEN,
+    f"*ldap/config dereference_aliases|userattr|userfilter {_EMPTY} dereference_aliases|user*": _DEFAULT_SHOWN,
+    f"auth/ldap/config url {_EMPTY} *": _NEEDED,
+    f"ldap/config binddn|bindpass {_EMPTY} *": _NEEDED,
+    f"ldap/config credential_type|schema|url {_EMPTY} status": LENIENT,
+    f"ldap/config {_AUTH_SETTINGS} * *": "Only the auth method uses it. We return a warning, and do not store it.",
+    "*ldap/config|ldap/role/*|database/config/* *_timeout|*_ttl|*_lifetime null *": _NULL_DURATION,
+    "auth/ldap/config disable_automated_rotation untidy *": ENTERPRISE,
+    "*ldap/config|database/config/* rotation_policy * *": ENTERPRISE,
+    "auth/ldap/users/*|auth/ldap/groups/*|ldap/config groups|policies|length omitted *": KEPT,
+    "kubernetes/config kubernetes_host omitted status": KEPT,
+    "database/* *_statements untidy *_statements": "A read returns what was written. Vault trims each statement.",
+    "database/config/* - base connection_details.connection_url": "A read never returns the password in a URL.",
+    "database/config/* max_*|-|username_template * connection_details.max_*|connection_details.username_template": (
+        "Vault echoes the request's JSON. We return the parsed value or its default, and omit an empty one."
+    ),
+    "database/config/* username_template *null status": LENIENT,
+    "database/roles/* credential_config empty *": "An empty map removes the password policy. On Vault, it stays.",
+    "database/roles/* credential_type untidy status": "No plugin of ours issues keys or certificates.",
+}
