@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any, ClassVar, Final
 
 import msgspec
@@ -22,6 +21,7 @@ from strongroom_node.engines.database.lexer import (
 )
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.fields import Field, FieldInvalid, Text
+from strongroom_node.sdk.memo import memoize
 
 __all__ = [
     "MYSQL",
@@ -127,7 +127,7 @@ def parse_statements(texts: Sequence[str], dialect: Dialect) -> tuple[Statement,
     return statements
 
 
-@lru_cache(maxsize=256)
+@memoize
 def _parse(texts: tuple[str, ...], dialect: Dialect) -> tuple[Statement, ...]:
     return tuple(
         Statement(dialect, "".join(f"{word} " for word in re.findall(r"\w+", head.upper())[:3]), fragments)

@@ -7,7 +7,6 @@ which. Values are therefore restricted to characters that are literal in all thr
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime
-from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.engines.ldap.records import Role
@@ -16,6 +15,7 @@ from strongroom_node.gotemplate.values import from_bytes, to_bytes
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.ldif import ChangeRecord, LDIFInvalid, parse_ldif
+from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.username_functions import FUNCTION_NAMES, Given, bind_functions
 from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_storage.crypto.entropy import random_base62
@@ -108,7 +108,7 @@ def _render_ldif(field: str, template: str, values: dict[str, Any]) -> Change:
     return Change(text, records)
 
 
-@lru_cache(maxsize=64)
+@memoize
 def _parse_template(template: str) -> Tree:
     return parse(template, {*FUNCTION_NAMES, *_FUNCTIONS})
 
