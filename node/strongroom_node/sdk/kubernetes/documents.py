@@ -18,7 +18,7 @@ class _Loader(yaml.SafeLoader):
     """A safe loader that leaves dates as they are written."""
 
 
-_Loader.add_constructor(_TIMESTAMP, yaml.SafeLoader.construct_yaml_str)
+_Loader.add_constructor(_TIMESTAMP, lambda _loader, node: node.value)
 
 
 def decode_document(text: str, kind: type[T], characters_max: int) -> T:
