@@ -27,7 +27,7 @@ from strongroom_node.sdk.tasks import TaskType
 FIELDS: Final = {
     "name": Text("Name of the role."),
     "db_name": Text("Name of the connection.", of="config"),
-    "username": Text("Existing user whose password is rotated.", common=True),
+    "username": Text("Existing user whose password is rotated.", common=True, ignores_null=True),
     "second_username": Text(
         "Second user. The two alternate, so credentials stay valid until the rotation after the next."
     ),

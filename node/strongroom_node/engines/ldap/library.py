@@ -138,7 +138,7 @@ PATHS = with_folders(
         fields={
             "name": Name("Name of the set."),
             "service_account_names": StringList(
-                "Names of the accounts, as in `userattr`.", common=True, max_items=ACCOUNTS_MAX
+                "Names of the accounts, as in `userattr`.", common=True, max_items=ACCOUNTS_MAX, ignores_null=True
             ),
             "ttl": Duration("Longest check-out without a renewal.", default=int(DAY_SECONDS), common=True),
             "max_ttl": Duration("Longest check-out, including renewals.", default=int(DAY_SECONDS)),

@@ -119,7 +119,9 @@ ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_ro
 
 _NAME: Final = {"name": Name("Name of the static role.", of="static-role")}
 _SHOWN_FIELDS: Final = {
-    "username": Text("Name of the account, as in `userattr`.", common=True, max_length=ACCOUNT_NAME_CHARACTERS_MAX),
+    "username": Text(
+        "Name of the account, as in `userattr`.", common=True, ignores_null=True, max_length=ACCOUNT_NAME_CHARACTERS_MAX
+    ),
     "dn": Text(
         "DN of the account. Without it, `userdn` is searched for the username.",
         common=True,
