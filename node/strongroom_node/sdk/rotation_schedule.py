@@ -79,7 +79,7 @@ class RotationTimes(NamedTuple):
             return now + RESUME_DELAY_SECONDS  # the request is about to set the first password
         if passwords.next or passwords.refusals or not self.period:
             return self.compute_after_step(passwords, now)
-        return max(now, self.compute_next(passwords.changed_at))
+        return max(now, self.compute_next(min(passwords.changed_at, now)))  # a fast clock may have set it
 
     def find_next_window(self, passwords: Passwords, now: float) -> float | None:
         """Return the next scheduled time if the window is closed, or None if the rotation may run now or is pending."""

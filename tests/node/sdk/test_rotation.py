@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.sdk.rotation import Account, PasswordRefused, Passwords, RotationRefused, rotate
+from strongroom_node.sdk.rotation_schedule import RotationTimes
 
 
 class Stopped(Exception):
@@ -116,3 +117,8 @@ async def test_a_password_that_was_set_is_kept_however_often_the_login_fails():
     for _ in range(4):
         await run(users, 1)
         assert users.lets_in(users.stored.given, users.stored.next)
+
+
+def test_a_rotation_stamped_in_the_future_does_not_postpone_the_next_one():
+    passwords = Passwords(given=Account(username="app"), changed_at=9000.0)
+    assert RotationTimes(period=60).compute_after_write(passwords, 100.0) == 160
