@@ -262,7 +262,9 @@ async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[
     return UserRemoval(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)
 
 
-USER: Final = SecretType("creds", _revoke_user, _resolve_renewal_ttls, _revoke_users, _extend_expiry)
+USER: Final = SecretType(
+    "creds", _revoke_user, _resolve_renewal_ttls, _revoke_users, _extend_expiry, account_field="username"
+)
 
 PATHS = (
     Path(

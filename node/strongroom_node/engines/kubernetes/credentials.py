@@ -179,7 +179,7 @@ async def _revoke_lease(engine: KubernetesSecretsEngine, request: Request) -> Re
     return None
 
 
-TOKEN: Final = SecretType("kube_token", _revoke_lease, drop=release_reservation)
+TOKEN: Final = SecretType("kube_token", _revoke_lease, drop=release_reservation, account_field="reserved")
 
 PATHS = (
     Path(

@@ -117,7 +117,7 @@ async def _renew_lease(engine: LDAPSecretsEngine, request: Request) -> Response:
     return Response(secret=Secret(CHECK_OUT.name, ttl=library.ttl, max_ttl=library.max_ttl))
 
 
-CHECK_OUT: Final = SecretType("checkout-creds", _revoke_lease, renew=_renew_lease)
+CHECK_OUT: Final = SecretType("checkout-creds", _revoke_lease, renew=_renew_lease, account_field="service_account_name")
 
 _NAME: Final = {"name": Name("Name of the set.")}
 

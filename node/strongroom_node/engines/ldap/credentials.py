@@ -90,7 +90,9 @@ async def _renew_lease(engine: LDAPSecretsEngine, request: Request) -> Response:
     return Response(secret=Secret(ACCOUNT.name, ttl=role.default_ttl, max_ttl=role.max_ttl))
 
 
-ACCOUNT: Final = SecretType("creds", _revoke_lease, renew=_renew_lease, drop=release_reservation)
+ACCOUNT: Final = SecretType(
+    "creds", _revoke_lease, renew=_renew_lease, drop=release_reservation, account_field="reserved"
+)
 
 PATHS = (
     Path(
