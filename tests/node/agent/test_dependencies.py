@@ -240,3 +240,19 @@ async def test_missing_secret_is_named_in_the_log(app, log):
     async with running_agent(app.configure(app.template("out", app.value_of("typo")))) as agent:
         await agent.wait_for(lambda: agent.metric("template.stale") == 1)
     assert f"no secret at secret/data/{app.name}/typo" in log.getvalue()
+
+
+async def test_identity_token_is_replaced_before_it_expires(app):
+    app.write(f"identity/oidc/key/{app.name}", algorithm="EdDSA", allowed_client_ids="*")
+    app.write(f"identity/oidc/role/{app.name}", key=app.name, ttl="20s")
+    path = f"identity/oidc/token/{app.name}"
+    app.write(f"sys/policies/acl/{app.name}", policy=f'path "{path}" {{ capabilities = ["read"] }}')
+    clock = ManualClock(jitter=0.5)
+    config = app.configure(app.template("out", f'{{{{ (secret "{path}").Data.token }}}}'))
+    async with running_agent(config, clock) as agent:
+        await clock.skip(0.1)
+        first = await wait_for_new(agent, app, "out")
+        app.write(f"identity/oidc/role/{app.name}", ttl="21s")  # makes the next token differ within the same second
+        for seconds in (17.9, 0.1):
+            await clock.skip(seconds)
+        await wait_for_new(agent, app, "out", first)
