@@ -1,4 +1,4 @@
-"""The record beside a destination that says which request each of its `pkiCert` certificates was issued for.
+"""The record next to a destination that says which request each of its `pkiCert` certificates was issued for.
 
 A certificate does not show the role or the arguments of its request, and a file may hold several certificates or only
 parts of one. The record holds everything except the private keys, which stay only where the template puts them.

@@ -11,9 +11,8 @@ from strongroom_node.gotemplate.values import from_bytes, to_bytes
 
 _URL_PARTS: Final = ("scheme", "userinfo", "host", "hostname", "path", "query", "opaque", "fragment")
 _SCHEME: Final = re.compile("[A-Za-z][A-Za-z0-9+.-]*:")
-_HOST: Final = re.compile(
-    r"(?:\[([0-9A-Fa-f.:]*+(?:%25[^\]]*+)?)\]|((?:[^\0- #%/:?@[\\^`{|}]|%[89A-Fa-f].|%25)*+))(?::[0-9]*)?"
-)
+_PORT: Final = re.compile(r":[0-9]*\Z")
+_HOSTNAME: Final = re.compile(r"\[([0-9A-Fa-f.:]*+(?:%25[^\]]*+)?)\]|((?:[^\0- #%/?@[\\^`{|}]|%[89A-Fa-f].|%25)*+)")
 _USERINFO: Final = re.compile("[A-Za-z0-9._:~!$&'()*+,;=%@-]*")
 
 
@@ -73,7 +72,9 @@ def _parse_url(url: str) -> dict[str, Any]:
     if rest.startswith("//") and (scheme or not rest.startswith("///")):
         authority, slash, path = rest[2:].partition("/")
         userinfo, _, host = authority.rpartition("@")
-        if (match := _HOST.fullmatch(host)) is None:
+        hostname, has_port = _PORT.subn("", host)
+        match = _HOSTNAME.fullmatch(hostname)
+        if match is None or (":" in (match[2] or "") and not has_port):  # a list such as `a:1,b:2` is valid
             raise FunctionError("unable to parse url: invalid host or port")
         parts["userinfo"] = _normalize_userinfo(userinfo)
         parts |= {"host": _unescape(host), "hostname": _unescape(match[1] or match[2] or "")}

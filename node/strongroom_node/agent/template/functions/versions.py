@@ -80,7 +80,7 @@ def _satisfies(version: _Version, operator: str, pattern: str, prerelease: str) 
     first_nonzero = next((index for index, number in enumerate(bound.numbers, 1) if number), 3)
     return {
         "=": is_within and order >= 0,
-        "!=": not is_within if count else order != 0,
+        "!=": not is_within or (count == 2 and version.prerelease != bound.prerelease) if count else order != 0,
         ">": order > 0 and not (is_within and count),
         "<": order < 0,
         ">=": order >= 0,
