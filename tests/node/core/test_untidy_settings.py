@@ -23,7 +23,12 @@ CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
             [{**CERTIFICATE, "type": "identity"}, CERTIFICATE],
             {"type": "identity"},
         ),
-        ("sys/auth/aws", "auth/aws/config/sts/123456789012", [{**STS, "external_id": "e"}, STS], {"external_id": "e"}),
+        (
+            "sys/auth/aws",
+            "auth/aws/config/sts/123456789012",
+            [{**STS, "external_id": "e"}, {}],
+            {**STS, "external_id": "e"},
+        ),
         ("sys/auth/radius", "auth/radius/config", [{"host": "h", "secret": "s", "port": 0}], {"port": 1812}),
         ("sys/mounts/pki", "pki/roles/a", [{"not_before_bound": None}], {"not_before_bound": "permit"}),
         ("sys/mounts/ssh", "ssh/roles/a", [{**OTP, "port": None}], {"port": 22}),

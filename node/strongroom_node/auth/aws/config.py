@@ -59,7 +59,7 @@ def _update_identity_config(before: IdentityConfig | None, request: Request) -> 
 
 def _build_sts_role(before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
     """Build an account's STS role setting from the request. Raise BadRequest for an invalid ARN."""
-    role = request.get("sts_role", "")
+    role = request.get("sts_role", before.sts_role if before else "")
     try:
         parse_arn(role)
     except ValueError as error:
