@@ -1,8 +1,6 @@
 """Compare one area in a network namespace that has only loopback, because Vault contacts clouds for some writes."""
 
 import argparse
-import os
-import socket
 import sys
 from contextlib import closing
 from fnmatch import fnmatchcase
@@ -11,15 +9,10 @@ from support.conda import find_program
 from support.differential import areas
 from support.differential.peer import Peer
 from support.differential.walk import Walk
+from support.network_namespace import enter_loopback_only
 from support.server import running_dev
 
 _ENVIRONMENT = {"CHECKPOINT_DISABLE": "1", "AWS_EC2_METADATA_DISABLED": "true", "VAULT_WORKERS": "0"}
-
-
-def _enter_network_namespace():
-    unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
-    command = [sys.executable, "-m", "support.differential", "--isolated", *sys.argv[1:]]
-    os.execvp("unshare", [*unshare, "sh", "-c", 'ip link set lo up && exec "$@"', "sh", *command])
 
 
 def _find_shared_operations(vault, strongroom):
@@ -61,12 +54,8 @@ def main():
     parser.add_argument("area", choices=areas.NAMES)
     parser.add_argument("paths", nargs="?", default="*", help="a glob that selects cases")
     parser.add_argument("--all", action="store_true", help="print the expected differences too")
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments, program = parser.parse_args(), find_program("vault", "vault")
-    if not arguments.isolated:
-        _enter_network_namespace()
-    if [name for _, name in socket.if_nameindex()] != ["lo"]:
-        sys.exit("this network namespace has other interfaces than loopback")
+    enter_loopback_only("support.differential")
     problems = 0
     with (
         running_dev(_ENVIRONMENT, program) as vault_server,

@@ -26,6 +26,7 @@ class Peer:
 
     def __init__(self, server):
         self._connection = http.client.HTTPConnection(server.address.removeprefix("http://"), timeout=TIMEOUT_SECONDS)
+        self._address = server.address
         self._token = server.token
         self.variables = {}
 
@@ -52,7 +53,7 @@ class Peer:
         status, document = self.fetch(method, path, body)
         data = document.get("data") or {}
         self.variables |= {variable: data[key] for variable, key in (keep or {}).items() if key in data}
-        text = json.dumps(data)
+        text = json.dumps(data).replace(self._address, "$address")
         for variable, value in self.variables.items():
             text = text.replace(value, f"${variable}")
         status = 204 if status == 200 and not data else status

@@ -51,7 +51,7 @@ def list_coverage_problems(name, operations):
         if "post" in verbs and ("get" in verbs or _CONFIGURATION.fullmatch(path))
     }
     modules = [load_area(each) for each in NAMES]
-    uncovered = paths - {case.template for module in modules for case in module.CASES}
+    uncovered = paths - {case.template for module in modules for case in module.CASES if not case.probes}
     globs = [glob for module in modules for glob in module.NOT_COMPARED]
     problems = [f"{path}: has no case" for path in uncovered if not any(fnmatchcase(path, glob) for glob in globs)]
     for glob in load_area(name).NOT_COMPARED:

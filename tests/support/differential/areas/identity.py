@@ -108,7 +108,7 @@ CASES = (
         "identity/oidc/provider/$name",
         {"scopes_supported": "$name", "issuer": "https://shop.test"},
         {"issuer": "https://Shop.Test:8200", "scopes_supported": ["$name", "$name"]},
-        (Step("identity/oidc/scope/$name"),),
+        (Step("identity/oidc/scope/$name", {"template": "{}"}),),
     ),
     Case(
         "identity/oidc/role/$name",
@@ -140,5 +140,7 @@ EXPECTED = {
     "identity/mfa/method/* - orphan status": "The server generates method IDs, so a write cannot revive a deleted one.",
     "identity/mfa/method/* username_format omitted *": "A write replaces all settings. Vault keeps only this one.",
     "identity/mfa/method/okta/* base_url|production * base_url|production": "`production` is stored as its `base_url`.",
+    "identity/oidc/provider/* allowed_client_ids untidy *": AS_WRITTEN,
+    "identity/oidc/role/* client_id *null|*empty client_id": "It is random. An empty one keeps the ID that verifiers know.",
     "identity/oidc/assignment/*|identity/oidc/client/* *_ids|assignments|redirect_uris untidy *": AS_WRITTEN,
 }

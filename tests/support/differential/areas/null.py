@@ -112,5 +112,5 @@ _ACTIONS = {
 """Common requests that configure nothing. Null in each of their fields must get Vault's status."""
 
 CASES += tuple(Case(path, base, setup=setup, probes=("create-null",)) for path, (base, setup) in _ACTIONS.items())
-NOT_COMPARED = {}
+NOT_COMPARED = {"/azure/roles/{}": "looks its grants up in Azure, so only null is compared"}
 EXPECTED = {"identity/group|pki/issue/*|transit/hmac/* id|name|cert_metadata|algorithm create-null status": LENIENT}

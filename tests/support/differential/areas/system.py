@@ -65,7 +65,7 @@ EXPECTED = {
     "sys/mounts/$name/tune user_lockout_config untidy status": "A mount that locks no user out returns a warning.",
     "*/$name/tune token_type null|empty token_type": "An empty value leaves the setting unchanged, as for the TTLs.",
     "sys/quotas/rate-limit/* - orphan read-status": "A quota outlives its mount, which can be restored from the trash.",
-    "sys/rotate/config enabled empty enabled": "Vault still returns true after it is set to false.",
+    "sys/rotate/config enabled *empty enabled": "Vault ignores a write that changes only `enabled`.",
     "sys/config/cors * base|untidy allowed_headers": "Our standard headers include those of namespaces and indexes.",
     "sys/quotas/config - unset rate_limit_exempt_paths": "The default names the ceremonies by prefix.",
     "sys/quotas/config * base|omitted *": KEPT,
