@@ -13,6 +13,7 @@ import socket
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from contextvars import Context
 from typing import Any
 
@@ -99,6 +100,11 @@ def run_server(control_path: str) -> int:
 
     assert LMDBBackend.__init__.__kwdefaults__ is not None
     LMDBBackend.__init__.__kwdefaults__["map_bytes_min"] = MAP_BYTES
+    with suppress(ImportError):  # older commits have no watchdog
+        from strongroom_node.telemetry import watchdog
+
+        # Its thread runs on a timer too, and would take the held heartbeat for a stall.
+        vars(watchdog).update(FIRST_SAMPLE_SECONDS=86_400.0, STALL_SECONDS=86_400.0)
     return main()
 
 

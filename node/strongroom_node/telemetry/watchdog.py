@@ -34,7 +34,7 @@ LINES_PER_WINDOW_MAX: Final = 10
 WINDOW_SECONDS: Final = 60.0
 """Limits the log of an overloaded machine, which stalls several times a second."""
 
-_FIRST_SAMPLE_SECONDS: Final = 0.07
+FIRST_SAMPLE_SECONDS: Final = 0.07
 """Earlier than `STALL_SECONDS`, because the thread has to wait for the GIL."""
 
 _FRAMES_MAX: Final = 20
@@ -110,9 +110,9 @@ class StallWatchdog:
         """Sample a stall whenever its duration has doubled, so that the last sample is from its second half."""
         while not stopped.is_set():
             heartbeat = self._heartbeat
-            delay = _FIRST_SAMPLE_SECONDS
+            delay = FIRST_SAMPLE_SECONDS
             is_logged = False
-            while not stopped.wait(min(heartbeat + delay - time.monotonic(), _FIRST_SAMPLE_SECONDS)):
+            while not stopped.wait(min(heartbeat + delay - time.monotonic(), FIRST_SAMPLE_SECONDS)):
                 seconds = time.monotonic() - heartbeat
                 if self._heartbeat != heartbeat:
                     break
