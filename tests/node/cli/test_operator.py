@@ -288,12 +288,13 @@ def test_members_fit_a_terminal(strongroom, vault: FakeVault) -> None:
     node |= {"version": "1.21.0+strongroom.0.2.20261226143648.g64e7ff18.ent", "disk_status": "ok"}
     node |= {"disk_free_bytes": 12_300_000_000, "lag_entries": 0, "lag_seconds": 0}
     standby = {**node, "node_id": "node-2", "active_node": False, "last_echo": "2999-01-01T00:00:00.123456789Z"}
+    standby["version"] = "1.21.0+strongroom.0.2.20261226180742.srcd00c3452.ent"
     vault.answer("GET", "sys/ha-status", {"nodes": [node, standby]})
     assert strongroom("operator", "members", is_terminal=True).out.splitlines() == [
-        "Node      State      API Address      Version         Disk       Lag    Seen",
-        "----      -----      -----------      -------         ----       ---    ----",
-        "node-1    active     10.0.0.1:8200    0.2 g64e7ff1    12.3 GB    0s     n/a",
-        "node-2    standby    10.0.0.1:8200    0.2 g64e7ff1    12.3 GB    0s     1s",
+        "Node      State      API Address      Version           Disk       Lag    Seen",
+        "----      -----      -----------      -------           ----       ---    ----",
+        "node-1    active     10.0.0.1:8200    0.2 g64e7ff1      12.3 GB    0s     n/a",
+        "node-2    standby    10.0.0.1:8200    0.2 srcd00c345    12.3 GB    0s     1s",
     ]
 
 

@@ -25,7 +25,7 @@ COLUMNS: Final = {
 """Vault's columns, which scripts get."""
 
 TERMINAL_COLUMNS: Final = ("Node", "State", "API Address", "Version", "Disk", "Lag", "Seen")
-_BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.(g[0-9a-f]{7})[0-9a-f]*(.*?)(?:\.ent)?$")
+_BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.((?:g|src)[0-9a-f]{7})[0-9a-f]*(.*?)(?:\.ent)?$")
 
 
 def _run(context: Context) -> int:
