@@ -206,7 +206,7 @@ def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Com
     if "path disabled in replication DR secondary mode" in reason:
         return (
             "\nThis cluster is a secondary; send the request to the primary. To see its address:"
-            f'\n"{program} read sys/replication/dr/status"'
+            f'\n"{program} replication status"'
         )
     if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in match.rest):
         return 'Many names, as of users and roles, have ASCII letters, digits, ".", "-", "_" and "@" only.'

@@ -276,7 +276,7 @@ def test_a_forgotten_mount_is_named(strongroom, vault: FakeVault, path: str, eng
 def test_a_secondarys_rejection_says_how_to_find_the_primary(strongroom, vault: FakeVault) -> None:
     rejection = {"errors": ["path disabled in replication DR secondary mode"]}
     vault.answer("GET", "sys/internal/ui/mounts/secret/a", rejection, status=400)
-    assert strongroom("kv", "get", "secret/a").err.endswith('"vault read sys/replication/dr/status"\n')
+    assert strongroom("kv", "get", "secret/a").err.endswith('"vault replication status"\n')
 
 
 def test_what_a_refused_command_needs(strongroom, vault: FakeVault) -> None:
