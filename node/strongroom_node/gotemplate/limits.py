@@ -43,6 +43,11 @@ class Budget:
         if self._steps_left < 0:
             raise FunctionError(f"the template takes more than {self._steps_max:,} steps")
 
+    def require(self, steps: int) -> None:
+        """Raise FunctionError unless this many steps are left. Nothing is deducted otherwise."""
+        if steps > self._steps_left:
+            self.spend(steps)
+
     def spend_on(self, value: object) -> None:
         """Deduct the cost of reading a whole value. Raises FunctionError if it is too large, too deep or cyclic."""
         self.spend(measure(value) // BYTES_PER_STEP)

@@ -1,6 +1,7 @@
 """Regular expressions with Go's syntax, errors and iteration rules, on RE2. Import this module on first use."""
 
 import re
+import time
 from collections.abc import Iterator
 from io import StringIO
 from typing import Any, Final
@@ -12,9 +13,14 @@ from strongroom_node.gotemplate.limits import COPIED_BYTES_PER_STEP, Budget, che
 
 _OPERATIONS_PER_STEP: Final = 256
 """At worst, RE2 runs each instruction of a program for each byte, which takes about 10 ns."""
+_NANOSECONDS_PER_STEP: Final = 3000
+
+_Spans = list[tuple[int, int]]
+"""The start and end of a match, then of each group. An unused group is empty."""
 
 _REFERENCE: Final = re.compile(r"\$(?:\$|\{(\w+)\}|(\w+))")
 _INVALID_BYTE: Final = re.compile("[\ud800-\udfff]")
+_CONTINUATION_BYTES: Final = bytes(range(0x80, 0xC0))
 _GO_MESSAGES: Final = {
     "missing )": "missing closing )",
     "missing ]": "missing closing ]",
@@ -34,6 +40,7 @@ class Regex:
     def __init__(self, pattern: str, budget: Budget) -> None:
         budget.spend(len(pattern))
         self._compiled = _compile(pattern)
+        self._group_numbers = {name.decode(): number for name, number in self._compiled.groupindex.items()}
         self._budget = budget
         budget.spend(self._compiled.programsize // 16)
 
@@ -43,43 +50,75 @@ class Regex:
 
     def find_spans(self, text: str) -> Iterator[tuple[int, int]]:
         """Yield the start and end of each match."""
-        return (match.span() for match in self._iterate(text))
+        return (spans[0] for spans in self._iterate(text))
 
     def replace_all(self, text: str, replacement: str, *, is_literal: bool = False) -> str:
         """Replace every match. Unless the replacement is literal, `$1` and `${name}` in it refer to groups."""
         result, copied = StringIO(newline=""), 0
-        for match in self._iterate(text):
-            result.write(text[copied : match.start()])
-            result.write(replacement if is_literal else self._expand(replacement, text, match))
+        for spans in self._iterate(text):
+            start, end = spans[0]
+            result.write(text[copied:start])
+            result.write(replacement if is_literal else self._expand(replacement, text, spans))
             check_size(result.tell())
-            copied = match.end()
+            copied = end
         return result.getvalue() + text[copied:]
 
-    def _iterate(self, text: str) -> Iterator[Any]:
+    def _iterate(self, text: str) -> Iterator[_Spans]:
         """Yield the matches. As in Go, an empty match directly after another match does not count."""
-        self._budget.spend(1 + len(text) * self._compiled.programsize // _OPERATIONS_PER_STEP)
+        # Go reads an invalid byte as U+FFFD. Offsets in characters stay the same, so results are cut from the original.
+        encoded = _INVALID_BYTE.sub("\ufffd", text).encode()
+        byte_offset = character_offset = 0
         previous_end = -1
-        # Go reads an invalid byte as U+FFFD. The offsets stay the same, so results are cut from the original.
-        for match in self._compiled.finditer(_INVALID_BYTE.sub("\ufffd", text)):
-            # Each search may read the whole rest of the text.
-            self._budget.spend(2 + self._compiled.groups + (len(text) - match.end()) // COPIED_BYTES_PER_STEP)
-            if match.end() > previous_end:
-                yield match
-            previous_end = match.end()
+        for match in self._search(encoded):
+            start, end = match.span()
+            is_inside_character = end < len(encoded) and encoded[end] in _CONTINUATION_BYTES  # RE2 finds `\B` there
+            if end == previous_end or is_inside_character:
+                continue
+            character_offset += _count_characters(encoded[byte_offset:start])
+            byte_offset = start
+            previous_end = end
+            yield [
+                (
+                    character_offset + _count_characters(encoded[start : max(low, start)]),
+                    character_offset + _count_characters(encoded[start : max(high, start)]),
+                )
+                for low, high in map(match.span, range(self._compiled.groups + 1))
+            ]
 
-    def _expand(self, replacement: str, text: str, match: Any) -> str:
+    def _search(self, encoded: bytes) -> Iterator[Any]:
+        """Yield RE2's matches, and charge the CPU time of each search.
+
+        A search cannot be interrupted, so the budget must cover its worst case. Charging that for every match would
+        reject ordinary templates, and only the time shows whether a search read one byte or the whole rest.
+        """
+        self._budget.require(len(encoded) * self._compiled.programsize // _OPERATIONS_PER_STEP)
+        matches = self._compiled.finditer(encoded)
+        while True:
+            started_at = time.thread_time_ns()
+            match = next(matches, None)
+            self._budget.spend(1 + (time.thread_time_ns() - started_at) // _NANOSECONDS_PER_STEP)
+            if match is None:
+                return
+            self._budget.spend(self._compiled.groups * (1 + (match.end() - match.start()) // COPIED_BYTES_PER_STEP))
+            yield match
+
+    def _expand(self, replacement: str, text: str, spans: _Spans) -> str:
         def look_up(reference: re.Match[str]) -> str:
             self._budget.spend(1)
             name = reference[1] or reference[2]
             if name is None:
                 return "$"
-            index = int(name) if re.fullmatch("0|[1-9][0-9]{0,8}", name) else self._compiled.groupindex.get(name)
-            if index is None or index > self._compiled.groups:
+            index = int(name) if re.fullmatch("0|[1-9][0-9]{0,8}", name) else self._group_numbers.get(name)
+            if index is None or index >= len(spans):
                 return ""
-            start, end = match.span(index)
+            start, end = spans[index]
             return text[start:end]
 
         return replace_matches(_REFERENCE, look_up, replacement)
+
+
+def _count_characters(encoded: bytes) -> int:
+    return len(encoded.translate(None, _CONTINUATION_BYTES))
 
 
 def _compile(pattern: str) -> Any:
@@ -88,7 +127,7 @@ def _compile(pattern: str) -> Any:
     options = re2.Options()
     options.log_errors = False  # RE2 would print the pattern, which may be a secret
     try:
-        return re2.compile(pattern, options)
+        return re2.compile(pattern.encode(), options)
     except re2.error as error:
         problem, _, part = error.args[0].decode(errors="replace").partition(": ")
     message = f"error parsing regexp: {_GO_MESSAGES.get(problem, problem)}: `{{}}`"

@@ -1,5 +1,7 @@
 """No template can take unbounded time or memory, whichever function it amplifies with."""
 
+import random
+
 import pytest
 from support.template_values import INPUTS, render
 
@@ -83,6 +85,34 @@ def test_a_regular_expression_is_linear_and_charged():
     assert Regex("^(a+)+$", Budget(20_000)).matches("a" * 1000 + "!") is False
     with pytest.raises(FunctionError, match="more than 20,000 steps"):
         Regex("^(a+)+$", Budget(20_000)).matches("a" * 1_000_000 + "!")
+
+
+def test_searches_that_each_read_the_whole_text_exhaust_the_budget():
+    text = "".join(random.Random(0).choices("ab", k=5000))
+    with pytest.raises(FunctionError, match="more than 20,000 steps"):
+        Regex("[ab]*a[ab]{200}c|[ab]", Budget(20_000)).replace_all(text, "")
+
+
+@pytest.mark.parametrize(
+    ("text", "output"),
+    [
+        ('{{ sprig_repeat 8000 (printf "%255s\\n" "") | regexReplaceAll "\\n" "" | len }}', b"2040000"),
+        (
+            r'{{ range 200 }}{{ if not (regexMatch `^[\pL\pN]{1,64}$` "anordinarynameof26letters0") }}x{{ end }}{{ end }}',
+            b"",
+        ),
+    ],
+)
+def test_cheap_searches_are_not_charged_their_worst_case(text, output):
+    assert render(text) == output
+
+
+@pytest.mark.parametrize(
+    ("pattern", "text", "output"),
+    [(r"\B", "a€b", "a€b"), (r"\B", "€€", "<>€<>€<>"), ("(é)|(x)", "€é€x", "€<é>€<>"), ("é(.)", "é\udcff", "<\udcff>")],
+)
+def test_matches_start_and_end_between_characters(pattern, text, output):
+    assert Regex(pattern, Budget()).replace_all(text, "<$1>") == output
 
 
 @pytest.mark.integration
