@@ -52,12 +52,18 @@ def encode_record(destination: str, result: Result) -> bytes:
 
 def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEMBundle:
     """Return the latest certificate for a request, with its key if a file holds it. This blocks. Raises NotReusable."""
-    records = [_read_record(path) for path in destinations if os.path.lexists(path)]
+    records: list[_Record] = []
+    reason = ""
+    for destination in filter(os.path.lexists, destinations):
+        try:
+            records.append(_read_record(destination))
+        except NotReusable as error:  # this destination may belong to another request
+            reason = str(error)
     bundles = [each for record in records for each in record.certificates if each.request_digest == request_digest]
     if not bundles:
-        raise NotReusable(
-            "the path, the arguments or the server changed, or the key is not stored as PEM" if records else ""
-        )
+        if records and not reason:
+            reason = "the path, the arguments or the server changed, or the key is not stored as PEM"
+        raise NotReusable(reason)
     bundle = max(bundles, key=lambda each: each.not_after)
     for path in (unquote(path, errors="surrogateescape") for record in records for path in record.files):
         with suppress(OSError):

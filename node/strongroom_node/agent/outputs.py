@@ -4,10 +4,16 @@ import os
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
+
+import structlog
 
 from strongroom_node.agent.atomic_file import FileOptions, read_regular_file, remove_temporary_files, replace_file
 from strongroom_node.agent.config.schema import TemplateConfig
+from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.template import FileWrite, Result
+
+_log: Final = structlog.get_logger("agent.template")
 
 
 def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_repeat: bool) -> bool:
@@ -30,7 +36,7 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_
         )
         files.append((Path(config.destination), result.output, options))
         if result.certificates:
-            _write_certificate_record(config, result, is_first=is_first)
+            _write_certificate_record(config, result, is_first=is_first, is_repeat=is_repeat)
     is_changed = False
     for path, contents, options in files:
         if is_first:
@@ -39,17 +45,25 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_
     return is_changed
 
 
-def _write_certificate_record(config: TemplateConfig, result: Result, *, is_first: bool) -> None:
+def _write_certificate_record(config: TemplateConfig, result: Result, *, is_first: bool, is_repeat: bool) -> None:
     from strongroom_node.agent import certificate_record  # noqa: PLC0415  -- loads cryptography
 
     path = certificate_record.build_record_path(config.destination)
     if is_first:
         remove_temporary_files(path)
     options = FileOptions(mode=0o600, user=str(os.geteuid()), create_directories=config.create_dest_dirs)
-    if record := certificate_record.encode_record(config.destination, result):
-        replace_file(path, record, options)
-    else:
-        path.unlink(missing_ok=True)
+    try:
+        if record := certificate_record.encode_record(config.destination, result):
+            replace_file(path, record, options)
+        else:
+            path.unlink(missing_ok=True)
+    except OSError as error:  # the application needs its certificate more than the next start needs the record
+        if not is_repeat:
+            _log.warning(
+                "cannot record a certificate, so a restart issues a new one",
+                template=config.name,
+                error=describe_error(error),
+            )
 
 
 def merge_writes(writes: Iterable[FileWrite]) -> list[FileWrite]:

@@ -149,6 +149,26 @@ async def test_certificate_is_not_reused_without_its_destination_and_a_trusted_r
     assert len(issuer.list_issued()) == 3
 
 
+@pytest.mark.parametrize("obstacle", ["directory", "link to a device", "link to itself"])
+async def test_certificate_is_written_even_if_its_record_cannot_be(issuer, app, log, obstacle):
+    record = app.directory / ".out.pkicert"
+    if obstacle == "directory":
+        record.mkdir()
+    else:
+        record.symlink_to(record if obstacle == "link to itself" else os.devnull)
+    await issuer.run({"out": issuer.call(BOTH)})
+    assert issuer.describe("out") == ["certificate web", "key web"]
+    assert "cannot record a certificate" in log.getvalue()
+
+
+async def test_record_is_private_and_replaces_a_link_without_following_it(issuer, app):
+    record, target = app.directory / ".out.pkicert", app.directory / "target"
+    target.write_text("untouched")
+    record.symlink_to(target)
+    await issuer.run({"out": issuer.call(BOTH)})
+    assert (record.lstat().st_mode, target.read_text()) == (0o100600, "untouched")
+
+
 async def test_certificate_and_key_in_two_templates_match_and_full_pairs_keep_their_own_keys(issuer, app, log):
     bodies = {"cert": "{{ .Cert }}", "key": "{{ .Key }}", "a": BOTH, "b": BOTH}
     for _ in range(2):
@@ -157,6 +177,20 @@ async def test_certificate_and_key_in_two_templates_match_and_full_pairs_keep_th
         assert certificate == key != first != second
         assert len(issuer.list_issued()) == 4
     assert "matches no certificate" not in log.getvalue()
+
+
+async def test_pair_is_reused_although_another_pair_cannot_be(issuer, app):
+    templates = {
+        "web.crt": issuer.call("{{ .Cert }}"),
+        "web.key": issuer.call("{{ .Key }}"),
+        "admin.crt": issuer.call("{{ .Cert }}", "admin"),
+        "admin.key": issuer.call("<{{ base64Encode .Key }}>", "admin"),
+    }
+    await issuer.run(templates)
+    before = app.read("web.crt")
+    await issuer.run(templates)
+    web_certificate, web_key, admin_certificate, admin_key = (issuer.read_parts(name)[0][1] for name in templates)
+    assert (app.read("web.crt"), web_certificate, admin_certificate) == (before, web_key, admin_key)
 
 
 async def test_key_without_a_matching_certificate_causes_a_warning(issuer, log):
