@@ -27,12 +27,12 @@ def list_local_addresses() -> dict[str, str]:
     return addresses
 
 
-def render_address(template: str, interfaces: Interfaces = list_local_addresses, *, must_exist: bool) -> str:
-    """Render a template. An address that this host lacks is "", unless it must exist. Raises TemplateError."""
+def render_address(template: str, interfaces: Interfaces = list_local_addresses) -> str:
+    """Render a template. Raises TemplateError, also if this host lacks the address."""
 
     def take_first(addresses: Iterable[str]) -> str:
         address = next(iter(addresses), "")
-        if must_exist and not address:
+        if not address:
             raise FunctionError("no interface has such an address")
         return address
 

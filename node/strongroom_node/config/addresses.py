@@ -29,6 +29,6 @@ def expand_template(address: str, interfaces: Interfaces = list_local_addresses)
     if "{{" not in address:
         return address
     try:
-        return render_address(address, interfaces, must_exist=True)
+        return render_address(address, interfaces)
     except TemplateError as error:
         raise AddressInvalid(f'the template in "{address}" finds no address: {error.message}') from error
