@@ -93,3 +93,8 @@ def test_a_wrapped_response_has_its_fields():
 def test_a_malformed_response_is_rejected(body):
     with pytest.raises(ValueError):
         parse_secret(body)
+
+
+def test_escaped_space_at_the_end_of_a_path_is_part_of_the_name():
+    template = parse_template('{{ secret " kv//a%20 " }}')
+    assert template.evaluate({}, INPUTS).missing == (SecretRead("kv/a "),)

@@ -80,3 +80,8 @@ def test_invalid_stage_is_rejected(stage, message):
 def test_loopback_address_of_this_host_is_found():
     assert load_local(HostAddress('GetInterfaceIP "lo"')) == "127.0.0.1"
     assert load_local(HostAddress('GetAllInterfaces | include "flag" "loopback" | attr "string"')) == "127.0.0.1/8"
+
+
+@pytest.mark.parametrize("function", ["GetPrivateIP", "GetPublicIP"])
+def test_arguments_that_earlier_releases_ignored_are_still_accepted(function):
+    assert evaluate_expression(f'{function} "eth0"', HOST) == CASES[function]

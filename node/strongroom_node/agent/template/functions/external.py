@@ -32,7 +32,7 @@ DEPENDENCIES_MAX: Final = 10_000
 
 def _parse_path(path: str, operation: str) -> str:
     """Remove empty segments, `.` and `..` as Vault's client does. The server rejects them."""
-    path = posixpath.normpath("/" + path.strip().strip("/")).lstrip("/")
+    path = posixpath.normpath("/" + path.strip("/")).lstrip("/")
     if not path:
         raise FunctionError(f'vault.{operation}: invalid format: ""')
     return path
@@ -114,12 +114,12 @@ class ExternalFunctions:
         """Read a path, or write to it if `key=value` arguments follow."""
         if len(arguments) > 1:
             data = _parse_pairs(arguments[1:])
-            return self._recall(SecretWrite(_parse_path(arguments[0], "write"), data))
+            return self._recall(SecretWrite(_parse_path(arguments[0].strip(), "write"), data))
         return self._recall(SecretRead(*_split_query(arguments[0]))) if arguments else None
 
     def list_secrets(self, path: str) -> StringList:
         """List the keys below a path, sorted."""
-        keys = self._recall(SecretList(_parse_path(path, "list"))) if path else None
+        keys = self._recall(SecretList(_parse_path(path.strip(), "list"))) if path else None
         return StringList(sorted(keys)) if keys else NilStringList()
 
     def issue_certificate(self, *arguments: str) -> Any:
