@@ -228,8 +228,25 @@ async def test_change_of_the_aws_account_needs_read_on_every_synced_secret(sync,
         assert "hidden" not in str(error)
     await node.ask("delete", "sys/mounts/kv")
     assert isinstance(await node.refusal("patch", path, editor, **change), PermissionDenied)
-    await node.ask("update", f"{path}/associations/remove", mount="kv", secret_name="hidden")
+    await node.policy("editor", rule % path + rule % "kv/data/*")
     await node.ask("patch", path, editor, **change)
+
+
+@pytest.mark.parametrize("kind", ["aws-sm"])
+async def test_change_of_the_aws_account_needs_read_on_a_secret_until_its_removal_completes(sync, node, store):
+    """The removal repeats an unconfirmed creation, with the value, to learn the ARN."""
+    await sync.write("hidden", n=1)
+    sync.cloud.inject(store.create_call, status=500)
+    await sync.associate("hidden")
+    await node.ask("update", "sys/sync/config", disabled=True)
+    await sync.associate("hidden", "remove")
+    await node.policy("editor", f'path "{sync.path}" {{ capabilities = ["patch"] }}')
+    editor, change = await node.token("editor"), {"access_key_id": "AKIAOTHERACCOUNT0000"}
+    assert isinstance(await node.refusal("patch", sync.path, editor, **change), PermissionDenied)
+    await node.ask("update", "sys/sync/config", disabled=False)
+    assert await sync.settle(600) == []
+    assert [request.json["SecretString"] for request in sync.cloud.find_requests("CreateSecret")] == ['{"n":1}'] * 2
+    await node.ask("patch", sync.path, editor, **change)
 
 
 async def test_null_leaves_a_setting_of_sync_unchanged(node):

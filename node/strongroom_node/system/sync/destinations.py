@@ -149,7 +149,10 @@ async def _resolve_location(engine: "SystemEngine", destination: Destination) ->
 
 
 async def _require_readable_secrets(engine: "SystemEngine", request: Request, key: str) -> None:
-    """Raise PermissionDenied unless the caller may read each of a destination's secrets."""
+    """Raise PermissionDenied unless the caller may read each of a destination's secrets.
+
+    That includes those that are being removed: a removal may first repeat a creation, which sends the value.
+    """
     parts = engine.parts
     caller = await load_caller(parts, request)
     trashed = {entry.mount.accessor: entry.mount for entry in parts.mounts.trash.list_entries()}
@@ -157,10 +160,11 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, ke
     while secret_ids := parts.sync.list_associations(key, after, SLICE_RECORDS):
         async for secret_id in pace(secret_ids):
             association = parts.sync.get_association(key, secret_id)
-            if association is None or association.is_removed:
+            if association is None:
                 continue
             mount = parts.mounts.get_by_accessor(association.accessor) or trashed.get(association.accessor)
-            if mount is not None and not caller.is_allowed(Operation.READ, f"{mount.path}data/{association.path}"):
+            mount_path = association.mount_path if mount is None else mount.path
+            if not caller.is_allowed(Operation.READ, f"{mount_path}data/{association.path}"):
                 raise caller.deny(
                     "this change may select another account, so the token must be able to read every synced secret"
                 )
