@@ -13,6 +13,7 @@ x-configuration: &configuration |
   {
     "storage": {"mysql": {"address": "database:3306", "username": "vault", "password": "vault_password", "plaintext_connection_allowed": "true"}},
     "listener": {"tcp": {"address": "0.0.0.0:8200", "tls_disable": true}},
+    "enable_unauthenticated_access": [],
     "log_level": "info",
     "default_lease_ttl": "168h",
     "max_lease_ttl": "720h"

@@ -13,6 +13,7 @@ x-configuration: &configuration |
   {
     "storage": {"postgresql": {"connection_url": "postgres://vault:vault_password@database:5432/vault?sslmode=disable"}},
     "listener": {"tcp": {"address": "0.0.0.0:8200", "tls_disable": true}},
+    "enable_unauthenticated_access": [],
     "log_level": "info",
     "default_lease_ttl": "168h",
     "max_lease_ttl": "720h"

@@ -45,6 +45,7 @@ def test_a_configuration_has_nothing_without_meaning(name):
     addresses = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
     loaded = merge_sources([source], {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})
     assert [str(notice) for notice in loaded.notices if "TLS disabled" not in str(notice)] == []
+    assert loaded.config.enable_unauthenticated_access == ()
     assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}
 
 
