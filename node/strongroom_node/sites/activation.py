@@ -73,7 +73,7 @@ async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
     require_phase(state, {Phase.RUNNING}, "only a primary revokes secondaries")
     link = state.links.get(secondary_id)
     if link is None:
-        raise BadRequest("no secondary has this id; sys/replication/dr/status lists them")
+        raise BadRequest('no secondary has this id; the command "replication status" lists them')
     await context.store.write(replace(state, links={n: other for n, other in state.links.items() if other is not link}))
     context.contacts.pop(link.id, None)
     if link.peer_keys:

@@ -33,8 +33,8 @@ COPY_BACKOFF: Final = Backoff(1.0, 60.0)
 
 LOG_TOO_SHORT: Final = "the primary's log was compacted during the full copy; raise keep_log_bytes on the primary"
 DIVERGED: Final = (
-    "the primary has lost entries that this secondary has applied; promote this site, or call update-primary to"
-    " discard them"
+    "the primary has lost entries that this secondary has applied; keep them with"
+    ' "replication promote -force", or discard them with "replication link" (secondary/update-primary)'
 )
 
 

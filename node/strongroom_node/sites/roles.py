@@ -134,7 +134,7 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
         if isinstance(error, LinkRejected) and not is_forced:
             raise BadRequest(
                 f"the primary responds but rejects this site, so it cannot be fenced ({error});"
-                " stop it or call update-primary, or set force=true to have two writable sites"
+                ' stop it, link the sites again with "replication link", or set force=true to have two writable sites'
             ) from error
         return False
     if view.phase == Phase.RUNNING and not is_forced:

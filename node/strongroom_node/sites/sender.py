@@ -124,7 +124,7 @@ class LogSender:
         if current is None or current.peer_keys != link.peer_keys:  # it must not get the key that revocation adds
             raise BadRequest("this secondary was revoked")
         if state.phase not in {Phase.RUNNING, Phase.DEMOTED}:
-            raise BadRequest("the other site is not the primary; call update-primary with a token of the primary")
+            raise BadRequest('the other site is not the primary; link this site to the primary with "replication link"')
         return state.phase
 
     def _start_copy(self, copy_id: bytes) -> _Copy:

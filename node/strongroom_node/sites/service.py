@@ -45,8 +45,8 @@ STATUS_TIMEOUT_SECONDS: Final = 2.0
 
 REKEY_WARNING: Final = (
     "A rekey does not replace the keys of replication links, with which a former node can obtain all later data and"
-    " keys. To lock such a node out: call sys/replication/dr/primary/revoke-secondary first, then rekey the primary and"
-    " the secondary, and then call sys/replication/dr/secondary/update-primary with a new activation token."
+    ' keys. To lock such a node out: first run "replication unlink" (primary/revoke-secondary), then rekey the primary'
+    ' and the secondary, and then run "replication link" (secondary/update-primary).'
 )
 
 

@@ -59,6 +59,36 @@ async def test_runbooks_fail_over_and_back_with_the_prepared_token(pair, cli):
     assert (east.phase, west.phase) == ("running", "stream-wals")
 
 
+async def test_runbooks_work_without_a_token_once_the_closed_ceremony_is_opened(pair, cli):
+    east, west = pair.east, pair.west
+
+    async def generate_operation_token(site):
+        start, submit, decode = (line.replace("$WEST", site.address) for line in read_runbook("Without a token"))
+        site.core.keeper.access.configure(["generate-root"])
+        assert "403" in (await cli(start, VAULT_TOKEN="hvs.expired")).err
+        site.core.keeper.access.configure(["generate-operation-token"])
+        attempt = (await cli(f"{start} -format=json", VAULT_TOKEN="hvs.expired")).json
+        done = (await cli(f"{submit} -format=json -nonce={attempt['nonce']} -- {site.share}", VAULT_TOKEN="")).json
+        site.core.keeper.access.configure([])
+        decode = decode.replace("OTP", attempt["otp"]).replace("ENCODED_TOKEN", done["encoded_token"])
+        return (await cli(decode)).out.strip()
+
+    await pair.link()
+    await pair.partition()
+    west.core.replication.context.current_at -= 3600
+    token = await generate_operation_token(west)
+    for line in read_runbook("Disaster"):
+        assert (result := await cli(line, VAULT_TOKEN=token)).code == 0, result
+    pair.is_partitioned = False
+    new_token = (await west.ask("update", "auth/token/create", policies=["root"])).auth.client_token
+    wait_until_fenced, *lines = read_runbook("Failback")
+    assert (await cli(wait_until_fenced, VAULT_TOKEN=new_token)).code == 0
+    token = await generate_operation_token(east)
+    for line in lines:
+        assert (result := await cli(line, VAULT_TOKEN=new_token, VAULT_SECONDARY_TOKEN=token)).code == 0, result
+    assert (east.phase, west.phase) == ("stream-wals", "running")
+
+
 async def test_link_changes_nothing_without_confirmation_or_a_token_and_frees_its_name_after_a_rejection(pair, cli):
     link, own_token = "replication link -secondary=$WEST west", {"VAULT_SECONDARY_TOKEN": pair.west.token}
     plan = await cli(f"{link} -format=json", **own_token)
@@ -111,6 +141,7 @@ async def test_switchover_does_not_demote_unless_the_secondary_can_take_over_and
         assert "is demoted" in (await cli(f"{switchover} -yes")).err
     resumed = await cli(f"{switchover} -yes -format=json")
     assert (resumed.code, resumed.json["exact"]) == (0, True)
+    assert "it has completed" in (await cli(f"{switchover} -yes")).err
     for line in ("demote -address=$WEST", "promote -address=$EAST"):
         assert (await cli(f"replication {line} -yes")).code == 0
     assert (await cli("replication lost")).out == "No write was lost.\n"

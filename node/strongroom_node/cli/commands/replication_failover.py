@@ -17,6 +17,12 @@ from strongroom_node.cli.progress import ProgressLine
 def _switch_over(context: Context) -> int:
     primary, secondary = Site(context), Site(context, require_secondary_address(context))
     primary_status, secondary_status = primary.read_status(), secondary.read_status()
+    is_same_cluster = primary_status.get("cluster_id") == secondary_status.get("cluster_id")
+    if is_same_cluster and (primary_status["mode"], secondary_status["mode"]) == ("secondary", "primary"):
+        raise CommandFailed(
+            f"{primary.address} is not the primary: {secondary.address} already is. Nothing was changed."
+            " If you are repeating an interrupted switchover, it has completed."
+        )
     if problem := _find_obstacle(primary, primary_status, secondary, secondary_status):
         raise CommandFailed(f"{problem} Nothing was changed.")
     secondary.read(f"checking the token at {secondary.address}", "lost", is_lookup=True)

@@ -205,7 +205,7 @@ async def _await_delivery(parts: Components, key: str, secret_id: str, before: A
     association = get_current()
     warnings = [association.error] if association.error else []
     if association.status is SyncStatus.PENDING and parts.sync.get_config().disabled:
-        warnings.append("sync is disabled in sys/sync/config; the change stays queued")
+        warnings.append('sync is disabled in sys/sync/config; the change stays queued until "sync resume"')
     return _build_response(key, _describe_association(parts, association), warnings)
 
 
