@@ -26,5 +26,7 @@ def create_core(
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, make_side, monotonic)
-    core.namespaces.register(partial(declare_system_type, core=core, shared=SharedSystemState()))
+    core.namespaces.register(
+        partial(declare_system_type, core=core, shared=SharedSystemState(core.namespaces.node.barrier))
+    )
     return core

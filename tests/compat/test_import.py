@@ -121,13 +121,18 @@ class TestOpenBao(ImportSuite):
         assert list_paths(report, "problems").keys() == {"secret/data/config", "secret/data/data/config"}
         assert {"secret/guarded", "auth/jwt/cel/role/ci"} <= list_paths(report, "omitted").keys()
 
-    def test_a_policy_with_a_control_group_is_listed_and_not_imported(self, source, target, tmp_path):
-        factor = (
-            'factor "ops" { controlled_capabilities = ["read"]\n identity { group_names = ["ops"]\n approvals = 2 } }'
-        )
-        source.post(
-            "sys/policies/acl/guarded", policy=f'path "a" {{ capabilities = ["read"]\n control_group {{ {factor} }} }}'
-        )
+    def test_an_imported_control_group_and_deny_rule_hold_against_a_broader_policy(self, source, target, tmp_path):
+        factor = 'controlled_capabilities = ["read"]\n identity { group_names = ["ops"]\n approvals = 2 }'
+        guarded = f'path "secret/data/x" {{ capabilities = ["read"]\n control_group {{ factor "o" {{ {factor} }} }} }}'
+        source.post("sys/policies/acl/guarded", policy=guarded + '\npath "secret/data/y" { capabilities = ["deny"] }')
+        broad = "\n".join(f'path "secret/data/{name}" {{ capabilities = ["read"] }}' for name in "*x")
+        source.post("sys/policies/acl/broad", policy=broad)
+        for name in "xyz":
+            source.post(f"secret/data/{name}", data={"k": MARKED})
+
         report = Importer(source, target, tmp_path).run("-yes")
-        assert "control_group" in list_paths(report, "omitted")["sys/policies/acl/guarded"]
-        assert "guarded" not in target.get("sys/policies/acl", list="true")["keys"]
+
+        assert "are denied" in list_paths(report, "omitted")["sys/policies/acl/guarded"]
+        for policies, readable in ((["broad"], ["x", "y", "z"]), (["guarded", "broad"], ["z"])):
+            client = API(target.address, target.post("auth/token/create", policies=policies)["auth"]["client_token"])
+            assert [name for name in "xyz" if client.is_readable(f"secret/data/{name}")] == readable

@@ -4,7 +4,7 @@
 their notations, and `to_plain(tree)` converts it to dicts and lists.
 """
 
-from strongroom_node.hcl.plain import Block, blocks, plain_value, to_plain
+from strongroom_node.hcl.plain import Block, blocks, is_empty, plain_value, to_plain
 from strongroom_node.hcl.reader import parse
 from strongroom_node.hcl.tree import (
     HCLError,
@@ -32,6 +32,7 @@ __all__ = [
     "Position",
     "Value",
     "blocks",
+    "is_empty",
     "parse",
     "plain_value",
     "to_plain",

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from strongroom_node.hcl.tree import Item, ListValue, Literal, ObjectValue, Position, Value
+from strongroom_node.hcl.tree import Item, Kind, ListValue, Literal, ObjectValue, Position, Value
 
 
 class Block(NamedTuple):
@@ -83,3 +83,10 @@ def to_plain(tree: ObjectValue) -> dict[str, Any]:
             made[item.name] = [made[item.name], value]
             repeated.add(item.name)
     return made
+
+
+def is_empty(value: Value) -> bool:
+    """Return whether a value is `[]` or `null`, as generated files write a setting that is not set."""
+    if isinstance(value, Literal):
+        return value.kind is Kind.NULL
+    return isinstance(value, ListValue) and not value.items

@@ -15,7 +15,7 @@ from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import format_multierror
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
-_UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
+UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
 """Restrictions that are not implemented. A rule with one becomes a deny rule.
 
 Vault applies them to all rules with the same pattern. If the rule were merely dropped, such a rule from another policy,
@@ -36,7 +36,7 @@ _PATH_KEYS: Final = frozenset(
         "pagination_limit",
         "expiration",
         "subscribe_event_types",  # restricts event subscriptions, which are not supported
-        *_UNENFORCED_KEYS,
+        *UNENFORCED_KEYS,
     }
 )
 
@@ -138,17 +138,10 @@ def _parse_rule(written: str, body: hcl.ObjectValue, line: int) -> PathRule:
         raise _ParseError(f"path {_quote_string(written)}: {error}") from None
     if 0 < rule.max_wrapping_ttl < rule.min_wrapping_ttl:
         raise _ParseError("max_wrapping_ttl cannot be less than min_wrapping_ttl")
-    for key in _UNENFORCED_KEYS:
-        if not all(_is_empty(item.value) for item in body.named(key)):
+    for key in UNENFORCED_KEYS:
+        if not all(hcl.is_empty(item.value) for item in body.named(key)):
             return PathRule(path, capability.DENY, expires=rule.expires, line=line, unenforced=key)
     return rule
-
-
-def _is_empty(value: hcl.Value) -> bool:
-    """Return whether a value is `[]` or `null`, as generated policies write a restriction that is not set."""
-    if isinstance(value, hcl.Literal):
-        return value.kind is hcl.Kind.NULL
-    return isinstance(value, hcl.ListValue) and not value.items
 
 
 def _parse_capabilities(body: hcl.ObjectValue) -> int:

@@ -1,13 +1,17 @@
 """The engine mounted at `sys/`, which is passed to the handlers of its paths."""
 
+import time
 from typing import TYPE_CHECKING
 
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
+from strongroom_node.ha.roster import Roster
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
 from strongroom_node.sync.client import ClientCache
 from strongroom_node.system.openapi_cache import DocumentCache
 from strongroom_node.system.scans import ScanScheduler
+from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
@@ -17,9 +21,14 @@ if TYPE_CHECKING:
 class SharedSystemState:
     """What the `sys/` engines of all namespaces share, so that its limits apply per process."""
 
-    def __init__(self) -> None:
+    def __init__(self, barrier: Barrier) -> None:
         self.scans = ScanScheduler()
         self.documents = DocumentCache()
+        self._roster = Roster(barrier, time.monotonic)
+
+    def has_uniform_version(self) -> bool:
+        """Return whether every node of the cluster last reported the version of this one."""
+        return all(record.version == PRODUCT_VERSION for record in self._roster.all().values())
 
 
 class SystemEngine(Engine):
@@ -33,6 +42,7 @@ class SystemEngine(Engine):
         self.parts, self.moves, self.logins = runtime.parts, runtime.moves, runtime.logins
         self._core = core
         self.scans, self.documents = shared.scans, shared.documents
+        self.has_uniform_version = shared.has_uniform_version
         self.sync_clients = ClientCache()
 
     async def close(self) -> None:

@@ -130,7 +130,7 @@ def build_pipeline(
     settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
     namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
-    namespaces.register(partial(_declare_worker_system_type, SharedSystemState()))
+    namespaces.register(partial(_declare_worker_system_type, SharedSystemState(mirror.barrier)))
     parts, pipeline = namespaces.root.parts, namespaces.root.pipeline
     gateway = WorkerGateway(mirror.log, pipeline.handle, namespaces, partial(sender.forward, "", ""))
     site = namespaces.node.site

@@ -110,11 +110,31 @@ def script_policy(server, *texts):
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
-async def test_a_policy_that_needs_an_approval_or_a_second_factor_is_not_imported(strongroom, source, target, policy):
+async def test_a_restricted_policy_is_skipped_unless_the_target_denies_its_rules(strongroom, source, target, policy):
     script_policy(source, policy)
     code, text = await strongroom("-yes")
     assert (code, {request.method for request in target.sent_to("sys/policies/acl/p")}) == (0, {"GET"})
     assert re.search(r"Cannot be imported:\n +1  (control_group|mfa_methods) is not .*\[sys/policies/acl/p\]", text)
+
+
+@pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
+async def test_a_restricted_policy_is_imported_and_listed_if_the_target_denies_its_rules(
+    strongroom, source, target, policy
+):
+    target.script("sys/import", data(SUPPORT | {"denying_policy_keys": ["control_group", "mfa_methods"]}))
+    script_policy(source, policy)
+    listing = r"Cannot be imported:\n +1  (control_group|mfa_methods) is not .* are denied  \[sys/policies/acl/p\]"
+    assert re.search(listing, (await strongroom())[1])
+    script_policy(target, None, policy)
+    code, text = await strongroom("-yes")
+    writes = [json.loads(sent.body) for sent in target.sent_to("sys/policies/acl/p") if sent.method == "POST"]
+    assert (code, writes) == (0, [{"policy": policy}])
+    assert re.search(listing, text)
+
+
+async def test_a_null_restriction_is_not_listed(strongroom, source):
+    script_policy(source, '{"path": {"a": {"capabilities": ["read"], "mfa_methods": null}}}')
+    assert "mfa_methods" not in (await strongroom())[1]
 
 
 async def test_an_earlier_copy_of_a_policy_that_now_needs_an_approval_is_a_problem(strongroom, source, target):
@@ -132,7 +152,7 @@ async def test_an_earlier_copy_of_a_policy_that_now_needs_an_approval_is_a_probl
 async def test_a_restricted_policy_that_the_target_already_has_is_listed(strongroom, source, target):
     for server in (source, target):
         script_policy(server, RESTRICTED_POLICIES[0])
-    assert "grants nothing on the target" in (await strongroom("-yes"))[1]
+    assert "the target's copy may allow access without it" in (await strongroom("-yes"))[1]
 
 
 async def test_the_targets_warnings_are_shown(strongroom, target, tmp_path):

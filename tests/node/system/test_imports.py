@@ -6,7 +6,9 @@ import msgspec
 import pytest
 from support.node import running_node
 
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.engines.kv.engine import VERSIONS
+from strongroom_node.ha.roster import NodeRecord, Roster
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 
 PATH = "sys/import/secret/secret/app"
@@ -176,6 +178,20 @@ async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
     assert "parent namespace" in str(await node.refusal("update", f"a/sys/import/{kind}/{FIRST}", name="inner"))
     await node.ask("update", f"a/sys/import/{kind}/{SECOND}", name="inner")
     assert isinstance(await node.refusal("read", f"identity/{kind}/id/{SECOND}"), NotFound)
+
+
+@pytest.mark.parametrize("prefix", ["", "a/"])
+async def test_denying_policy_keys_are_reported_only_while_all_nodes_have_this_version(node, prefix):
+    await node.ask("update", "sys/namespaces/a")
+    roster = Roster(node.core.parts.barrier, node.now)
+    await roster.store_record("first", NodeRecord(version=PRODUCT_VERSION))
+    for version, keys in (
+        ("1.21.0+strongroom.older", []),
+        ("", []),
+        (PRODUCT_VERSION, ["control_group", "mfa_methods"]),
+    ):
+        await roster.store_record("second", NodeRecord(version=version))
+        assert (await node.ask("read", f"{prefix}sys/import")).data["denying_policy_keys"] == keys
 
 
 async def test_a_namespace_reaches_neither_the_parents_mounts_nor_its_fingerprint_key(node):

@@ -13,15 +13,14 @@ _TEMPLATE_ACCESSOR: Final = re.compile(r"(?<=identity\.entity\.aliases\.)[\w-]+"
 _UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")
 
 
-def _describe_unenforced(text: str) -> str:
-    """Return why a policy cannot be imported if a rule has a restriction that the target does not enforce, or ""."""
+def _list_unenforced_keys(text: str) -> list[str]:
+    """Return the keys of a policy's restrictions that the target does not enforce. `[]` and `null` restrict nothing."""
     try:
         items = [item for block in hcl.blocks(hcl.parse(text), "path") for item in block.body.items]
     except hcl.HCLError:
-        return ""  # the target rejects the policy, and says why
-    names = {item.name for item in items if not isinstance(item.value, hcl.ListValue) or item.value.items}
-    keys = " and ".join(key for key in _UNENFORCED_KEYS if key in names)
-    return keys and f"{keys} is not supported: write a replacement; until then, the policy's deny rules are missing too"
+        return []  # the target rejects the policy, and says why
+    names = {item.name for item in items if not hcl.is_empty(item.value)}
+    return [key for key in _UNENFORCED_KEYS if key in names]
 
 
 class PasswordPolicies(Collection):
@@ -48,14 +47,25 @@ class ACLPolicies(PasswordPolicies):
         """Translate the accessors in the source's templates."""
         accessors = self.migration.accessors
         wanted = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
-        if wanted == target and _describe_unenforced(source["policy"]):
-            self.omit(name, "a rule with control_group or mfa_methods grants nothing on the target: replace it")
+        if keys := _list_unenforced_keys(source["policy"]):
+            restriction = " and ".join(keys)
+            if self._is_denied_on_target(keys):
+                self.omit(name, f"{restriction} is not supported: as imported, the paths of such rules are denied")
+            elif wanted == target:
+                self.omit(name, f"{restriction} is not supported, and the target's copy may allow access without it")
         return wanted, target
 
     def check_importable(self, _name: str, source: Body, _target: Body | None) -> None:
-        """Reject a policy that needs an approval or a second factor."""
-        if reason := _describe_unenforced(source["policy"]):
-            raise NotImportable(reason)
+        """Reject a policy that needs an approval or a second factor, if the target might grant access without them."""
+        keys = _list_unenforced_keys(source["policy"])
+        if not self._is_denied_on_target(keys):
+            raise NotImportable(
+                f"{' and '.join(keys)} is not supported: upgrade all nodes of the target, or write a replacement; "
+                "until then, the policy's deny rules are missing too"
+            )
+
+    def _is_denied_on_target(self, keys: list[str]) -> bool:
+        return set(keys) <= set(self.migration.support.get("denying_policy_keys", ()))
 
     def is_default(self, name: str, target: Body) -> bool:
         """Return whether this is the default policy as the target created it."""

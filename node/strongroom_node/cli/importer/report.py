@@ -13,11 +13,12 @@ SUMMARY_LINES_MAX: Final = 20
 SUMMARY_PATHS_MAX: Final = 3
 
 _URGENT_REASONS: Final = (
-    re.compile(r"control_group|mfa_methods|MFA|Sentinel|CEL|CRL|denied|expires|quota|audit devices|does not have"),
+    re.compile(r"control_group|mfa_methods"),
+    re.compile(r"MFA|Sentinel|CEL|CRL|denied|expires|quota|audit devices|does not have"),
     re.compile(r"\bkey\b"),
     re.compile(r"not return"),
 )
-"""The omissions that come first: restrictions, without which the target allows more; then keys; then other secrets."""
+"""The order of omissions: the restrictions in policies, other restrictions, keys, and then other secrets."""
 
 _VERSION_NUMBERS: Final = re.compile(r" \([\d, ]+\)")
 _COLUMNS: Final = ("total", "created", "updated", "deleted", "equal", "pending", "kept", "problems", "omitted")
