@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun
@@ -67,7 +68,9 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
     if words and words[0].startswith("-"):
         return _run_global_flags(words, environment, streams, program)
     if words and words[0] == "help":
-        return run([*words[1:], "-h"], environment, streams, program)
+        # After "--" or a global flag, "-h" would not stop the command from running.
+        names = takewhile(lambda word: not word.startswith("-"), words[1:])
+        return run([*names, "-h"], environment, streams, program)
     match = find_command(words)
     if match.node is None:
         return _report_unknown_command(match, streams, program)

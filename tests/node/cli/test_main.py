@@ -111,6 +111,12 @@ def test_help_as_a_command_prints_the_usage(strongroom, words: list[str]) -> Non
     assert (outcome.code, outcome.out) == (0, strongroom(*words, "-h").out)
 
 
+@pytest.mark.parametrize(("names", "flag"), [([], "-autocomplete-install"), (["policy", "delete"], "--")])
+def test_help_never_runs_the_command(strongroom, names: list[str], flag: str) -> None:
+    outcome = strongroom("help", *names, flag)
+    assert (outcome.code, outcome.out) == (0, strongroom(*names, "-h").out)
+
+
 def test_flags_before_the_command(strongroom) -> None:
     assert strongroom("-address=x", "status").code == 1
 
