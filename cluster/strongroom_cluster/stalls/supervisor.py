@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Collection
@@ -51,6 +52,7 @@ class ReporterSupervisor:
         self._credentials = credentials
         self._settings: tuple[NodeCredentials, frozenset[str]] | None = None  # of the running reporter
         self._process: subprocess.Popen[bytes] | None = None
+        self._input: socket.socket | None = None  # the reporter exits when this is closed
         self._pulse: Pulse | None = None
         self._beating: asyncio.TimerHandle | None = None
         self._checking: asyncio.TimerHandle | None = None
@@ -105,15 +107,16 @@ class ReporterSupervisor:
             # Opened here, because `hidepid` hides a process without core dumps from its own children too.
             status = os.open("/proc/self/stat", os.O_RDONLY)
             stack.callback(os.close, status)
+            # Not a pipe, which other processes of this user could open through /proc while the reporter starts.
+            self._input, theirs = socket.socketpair()
+            stack.enter_context(theirs)
             inherited = (self._pulse.descriptor, status)
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, a constant and numbers
                 (sys.executable, "-P", "-m", reporter.__name__, *map(str, inherited)),
-                bufsize=0,
-                stdin=subprocess.PIPE,
+                stdin=theirs,
                 pass_fds=inherited,
             )
-        if self._process.stdin is not None:
-            self._process.stdin.write(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
+        self._input.sendall(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
         self._beat_periodically()
 
     def _beat_periodically(self) -> None:
@@ -124,8 +127,9 @@ class ReporterSupervisor:
         if self._beating is not None:
             self._beating.cancel()
         if self._process is not None:
-            with self._process:  # closes its input and waits
-                self._process.kill()
-        if self._pulse is not None:
-            self._pulse.close()
-        self._settings = self._process = self._pulse = None
+            self._process.kill()
+            self._process.wait()
+        for resource in (self._input, self._pulse):
+            if resource is not None:
+                resource.close()
+        self._settings = self._process = self._input = self._pulse = None

@@ -4,6 +4,7 @@ import asyncio
 import ctypes
 import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -104,6 +105,7 @@ async def test_reporter_runs_only_while_there_are_peers(pair):
     await connect(sender, receiver)
     process = Path(f"/proc/{reporter.pid}")
     assert b"PRIVATE" not in (process / "cmdline").read_bytes()
+    assert sender.connections.reporter._input.family == socket.AF_UNIX, "/proc can reopen a pipe, but not a socket"
     assert "Max core file size        0                    0" in (process / "limits").read_text()
     sender.peer_addresses = []
     await until(lambda: not receiver.connected)
