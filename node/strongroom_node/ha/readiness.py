@@ -21,6 +21,7 @@ PROBE_INTERVAL_SECONDS: Final = 0.5
 """Interval between probes. A probe costs two small messages and runs without any client request."""
 
 _RETRY_SECONDS: Final = 0.05
+_TIMEOUT_STEPS: Final = 4  # a stall of this node's event loop uses up one
 
 
 class ProbedLog(Protocol):
@@ -68,13 +69,7 @@ class ReadinessProbe:
         while True:
             reading = asyncio.ensure_future(self._read())
             try:
-                # If both are due, as after a stall of the event loop, the probe completes before this timeout fires. A
-                # stall is therefore not reported as a failure.
-                done, _ = await asyncio.wait([reading], timeout=PROBE_TIMEOUT_SECONDS)
-                if not done and self._log.has_stalled_peer:
-                    # Otherwise a load balancer would remove all nodes while the leader is stalled.
-                    done, _ = await asyncio.wait([reading], timeout=STALL_SECONDS_MAX)
-                if not done:
+                if not await self._wait_for_read(reading):
                     self._is_silent = True
                     _log.warning("reads cannot be answered, health says so", leader=self._log.leader or "")
                     await reading
@@ -83,6 +78,16 @@ class ReadinessProbe:
             finally:
                 reading.cancel()
             await asyncio.sleep(PROBE_INTERVAL_SECONDS)
+
+    async def _wait_for_read(self, reading: asyncio.Future[None]) -> bool:
+        """Return whether the read completes in time, not counting a stall of this node or of a peer."""
+        for _ in range(_TIMEOUT_STEPS):
+            if not reading.done():
+                await asyncio.wait([reading], timeout=PROBE_TIMEOUT_SECONDS / _TIMEOUT_STEPS)
+        if not reading.done() and self._log.has_stalled_peer:
+            # Otherwise a load balancer would remove all nodes while the leader is stalled.
+            await asyncio.wait([reading], timeout=STALL_SECONDS_MAX)
+        return reading.done()
 
     async def _read(self) -> None:
         """Wait until a read index is available."""

@@ -104,6 +104,17 @@ async def test_stalled_peer_delays_the_failure_of_the_probe_only_once(watched, m
     await until(lambda: probe.is_failing)
 
 
+async def test_own_stall_before_the_response_arrives_is_no_failure(watched):
+    probe, log = watched
+    log.may_answer.clear()
+    before = log.asked
+    await until(lambda: log.asked > before)
+    time.sleep(2 * readiness.PROBE_TIMEOUT_SECONDS)
+    for _ in range(4):  # the timeout fires, and the response needs a round trip
+        await asyncio.sleep(0)
+    assert not probe.is_failing
+
+
 async def test_a_loop_that_was_held_up_is_no_failure(watched):
     """The answer has come, and so has the end of the time, while nobody could look."""
     made, log = watched
