@@ -45,6 +45,11 @@ class LeaderLease:
         """Return the total size of the entries that fit in one append."""
         return BATCH_BYTES_MAX if self._session is None else self._session.batch_bytes_max
 
+    @property
+    def is_connected(self) -> bool:
+        """Return whether the term's session is open."""
+        return self._session is not None and self._session.is_open
+
     async def acquire(self, seen: LeaderRow) -> bool:
         """Start a term if the leader row is unchanged since `seen`. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._open()

@@ -224,8 +224,8 @@ class DatabaseLog:
 
     @property
     def stall_term(self) -> int:
-        """Return the term in which this node leads, or 0. A standby has no role that a stall could cost."""
-        return self._lead.term
+        """Return the term in which this node leads, or 0 if it is a standby or has lost the database."""
+        return self._lead.term if self._lead.is_connected else 0
 
     def on_peer_stalled(self, peer: str, term: int) -> None:
         """Record a stall notice, unless it is from another node than the leader of the row that was read last."""

@@ -16,7 +16,7 @@ MULTIPLIER_MAX: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class RaftTimings:
-    """Raft timings in seconds. By default, failover takes 0.1 to 0.2 s after a leader crash, or 1 s if it hangs.
+    """Raft timings in seconds. By default, failover takes 0.1 to 0.2 s after a leader crash, or 1 s after a pause.
 
     Raises ValueError for values that would prevent successful elections or stable leadership.
     """
@@ -76,5 +76,5 @@ class RaftTimings:
         )
 
 
-# The minimum election timeout. A leader that waits this long for a sync is still leader, but may soon be challenged.
+# The minimum election timeout. A sync that takes this long delays writes as much as a failover does.
 SLOW_SYNC_SECONDS: Final = RaftTimings().election_seconds_min

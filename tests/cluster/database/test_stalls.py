@@ -68,3 +68,12 @@ async def test_standby_takes_over_an_expired_lease_only_when_notices_stop(harnes
                 await standby.log.wait_for_change(1)
     finally:
         leader.set_silent(is_silent=False)
+
+
+@pytest.mark.integration
+async def test_leader_without_a_session_reports_no_stall(harness):
+    await harness.start("a")
+    leader = await harness.leader()
+    assert leader.log.stall_term
+    leader.log._lead._session.terminate()
+    assert not leader.log.stall_term
