@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from strongroom_node.core.components import Components
+from strongroom_node.expiration.key_scan import count_keys
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
 from strongroom_node.policy.acl import ACL
@@ -65,7 +66,7 @@ class _LeaseScan:
 
     def __init__(self, engine: "SystemEngine", request: Request, acl: ACL, *, is_revocation: bool = False) -> None:
         """Start after the request's cursor. Raises BadRequest."""
-        self._hidden_count = 0
+        self._hidden_count = self._scanned_count = 0
         self._engine, self._acl, self._paths = engine, acl, PathFilter(engine.parts, acl)
         self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
         self._owner_id: str = request.fields.get("owner", "")
@@ -78,10 +79,11 @@ class _LeaseScan:
     async def run(self, visit: Callable[[OwnedLease], bool]) -> dict[str, Any]:
         """Call `visit` for each lease of the request's owner, or of all, until it returns False.
 
-        Return the response fields `hidden` and `next`. The cursor is encrypted, because it may name a hidden lease.
+        Return the response fields of the scan. The cursor is encrypted, because it may name a hidden lease.
         """
         parts = self._engine.parts
         leases, deadline = parts.scope.view("lease/id/"), parts.now() + DEADLINE_SECONDS
+        is_first = not self._after
         while True:
             lease_ids = leases.walk("", self._after, SLICE_LEASES)
             await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), IDLE_FACTOR)
@@ -89,7 +91,11 @@ class _LeaseScan:
                 return {"hidden": self._hidden_count, "next": ""}
             if self._is_full or parts.now() >= deadline:
                 cursor = encrypt_cursor(self._key, self._binding, Position(name=self._after))
-                return {"hidden": self._hidden_count, "next": cursor}
+                page = {"hidden": self._hidden_count, "next": cursor, "scanned": self._scanned_count}
+                # Counting takes a pass over the keys, which a short page must not cost.
+                if is_first and (self._scanned_count >= LEASES_MAX or not self._is_full):
+                    page["total"] = await count_keys(leases, "", IDLE_FACTOR)
+                return page
 
     def _visit_leases(
         self, leases: StorageView, lease_ids: list[str], visit: Callable[[OwnedLease], bool]
@@ -105,6 +111,7 @@ class _LeaseScan:
                     self._is_full = True
                     return
             self._after = lease_id
+            self._scanned_count += 1
 
     def _is_denied(self, lease: OwnedLease) -> bool:
         """Return whether a `deny` applies to the path that issued a lease, or to a request that names it."""
@@ -226,6 +233,10 @@ async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Respo
 _AFTER: Final = Text("The `next` cursor of the previous response.", query=True, max_length=CURSOR_CHARACTERS_MAX)
 _NEXT: Final = Text("The cursor for `after`; empty when all leases were scanned.")
 _HIDDEN: Final = Int("Number of leases that were skipped because of a `deny`.")
+_PROGRESS: Final = {
+    "scanned": Int("With `next`: the number of leases that this request scanned."),
+    "total": Int("In the first response of a long scan: the number of all leases."),
+}
 _OWNER: Final = Text("The owner's ID, as listed by sys/leases/owners.")
 
 PATHS: Final = allow_in_namespaces(
@@ -251,6 +262,7 @@ PATHS: Final = allow_in_namespaces(
             "leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."),
             "hidden": _HIDDEN,
             "next": _NEXT,
+            **_PROGRESS,
         },
         help="List the leases of an application.",
     ),
@@ -269,6 +281,7 @@ PATHS: Final = allow_in_namespaces(
             "secrets": Int("The number of secrets that were queued for revocation."),
             "hidden": _HIDDEN,
             "next": _NEXT,
+            **_PROGRESS,
         },
         help="Revoke the tokens and secrets of an application.",
     ),

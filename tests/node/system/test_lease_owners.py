@@ -134,5 +134,6 @@ async def test_scan_yields_and_counts_each_lease_once_across_deadlines(node, mon
     while not pages or pages[-1]["next"]:
         pages.append((await node.ask("list", "sys/leases/owners", after=pages[-1]["next"] if pages else "")).data)
     task.cancel()
-    assert len(pages) > 1
+    assert [page.get("total") for page in pages] == [31] + [None] * 7
+    assert [page.get("scanned") for page in pages] == [4] * 7 + [None]
     assert sum(owner["leases"] for page in pages for owner in page["key_info"].values()) == 30 + 1

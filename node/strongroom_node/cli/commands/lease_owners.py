@@ -24,10 +24,10 @@ _COUNTS: Final = {
 
 def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator[dict[str, Any]]:
     """Yield the data of each response until the server has scanned all leases."""
-    cursor, lease_count, hidden_count = "", 0, 0
+    cursor, counts = "", Counter[str]()
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            progress.show_count("Scanning", lease_count, "leases")
+            progress.show_count("Scanning", counts["scanned"], "leases", counts["total"])
             try:
                 data = context.call("Error scanning leases", "GET", path, query={**query, "after": cursor}).data()
             except CommandFailed as error:
@@ -35,11 +35,10 @@ def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator
                     break
                 raise
             yield data
-            lease_count += len(data.get("leases", ())) + sum(one["leases"] for one in data.get("key_info", {}).values())
-            hidden_count += data.get("hidden", 0)
+            counts.update({name: data.get(name, 0) for name in ("hidden", "scanned", "total")})
             if not (cursor := data.get("next", "")):
                 break
-    _report_hidden(context, hidden_count)
+    _report_hidden(context, counts["hidden"])
 
 
 def _report_hidden(context: Context, count: int) -> None:
@@ -111,15 +110,17 @@ def _revoke_owner(context: Context) -> int:
     if not context.flags.get_bool("yes"):
         return _print_plan(context, owner_id, keeps_tokens=keeps_tokens)
     totals, cursor = {"tokens": 0, "secrets": 0, "hidden": 0}, ""
+    counts = Counter[str]()
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            progress.show_count("Revoking", totals["tokens"] + totals["secrets"], "leases")
+            progress.show_count("Scanning and revoking", counts["scanned"], "leases", counts["total"])
             body = {"after": cursor, "keep_tokens": keeps_tokens}
             response = context.call("Error revoking leases", "PUT", f"sys/leases/revoke-owner/{owner_id}", body)
             if response.json().get("warnings"):
                 progress.clear()
                 print_response_warnings(context, response)
             data = response.data()
+            counts.update({name: data.get(name, 0) for name in ("scanned", "total")})
             totals, cursor = {name: count + data.get(name, 0) for name, count in totals.items()}, data["next"]
             if not cursor:
                 break
