@@ -25,8 +25,8 @@ WRITE_CONCURRENCY = 100
 
 POLICY = """
 path "sys/move" { capabilities = ["update"] }
-path "+/data/*" { capabilities = ["create", "read"] }
-path "+/metadata/*" { capabilities = ["list", "delete"] }
+path "+/data/*" { capabilities = ["create", "read", "update"] }
+path "+/metadata/*" { capabilities = ["list", "read", "delete"] }
 """
 
 

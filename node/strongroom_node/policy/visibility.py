@@ -7,7 +7,12 @@ from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.request import Operation
 
+ANY_NAME: Final = "\x00"
+"""A name that only a wildcard matches."""
+
 _READ: Final = Operation.READ
+_CACHED_FOLDERS_MAX: Final = 1024
+"""Above the number of folders in the longest name."""
 
 
 class Visibility(IntEnum):
@@ -21,9 +26,15 @@ class Visibility(IntEnum):
 class SecretFilter:
     """The visibility of one KV mount's secrets. Names and folders are relative to the mount."""
 
-    def __init__(self, acl: ACL, mount_path: str, *, is_versioned: bool) -> None:
-        """Set up the filter for a mount, whose path ends with a slash."""
-        self._acl = acl
+    def __init__(
+        self, acl: ACL, mount_path: str, *, is_versioned: bool, start: str = "", needs_all_listings: bool = False
+    ) -> None:
+        """Set up the filter for a mount, whose path ends with a slash. `start` is the folder that the caller named.
+
+        With `needs_all_listings`, a secret is visible only if the caller could walk to it from `start` by listing.
+        """
+        self._acl, self._start, self._needs_all_listings = acl, start, needs_all_listings
+        self._listable: dict[str, bool] = {}
         self._list_prefix = mount_path + "metadata/" if is_versioned else mount_path
         self._read_prefixes = (mount_path + "data/", self._list_prefix) if is_versioned else (mount_path,)
         self._folder: str | None = None
@@ -38,7 +49,7 @@ class SecretFilter:
         folder = get_folder(name)
         if folder != self._folder:  # names arrive sorted, so one cached folder is enough
             self._folder = folder
-            if not self._may_list(folder):
+            if not (self._may_list(folder) and self._may_learn(folder)):
                 self._folder_visibility = Visibility.HIDDEN
             elif all(self._acl.is_uniform(prefix + folder) for prefix in self._read_prefixes):
                 self._folder_visibility = self._check_read(name)
@@ -59,7 +70,28 @@ class SecretFilter:
         )
 
     def _may_list(self, folder: str) -> bool:
-        return self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
+        if folder not in self._listable:
+            if len(self._listable) == _CACHED_FOLDERS_MAX:
+                self._listable.clear()
+            self._listable[folder] = self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
+        return self._listable[folder]
+
+    def _may_learn(self, folder: str) -> bool:
+        """Return whether the caller may learn each segment of a listable folder's own path."""
+        start = len(self._start)
+        while (end := folder.find("/", start)) >= 0:
+            parent = folder[:start]
+            if not self._may_list(parent) and (self._needs_all_listings or not self._is_in_rule(parent, folder[end:])):
+                return False
+            start = end + 1
+        return True
+
+    def _is_in_rule(self, parent: str, rest: str) -> bool:
+        """Return whether a `list` rule spells out the segment between `parent` and `rest`, or has a `+` for it."""
+        if not self._may_list(parent + ANY_NAME + rest):
+            return True
+        is_under_glob = self._may_list(f"{parent}{ANY_NAME}/{ANY_NAME}{rest}")  # a `+` matches only one segment
+        return not is_under_glob and not is_explicitly_denied(self._acl, self._list_prefix + parent)
 
     def _check_read(self, name: str) -> Visibility:
         """Return the visibility in a listable folder. A `deny` on the data or the metadata hides the secret."""

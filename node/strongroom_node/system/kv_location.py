@@ -10,6 +10,7 @@ from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.visibility import SecretFilter
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.entry import KEY_BYTES_MAX
@@ -44,6 +45,10 @@ class KVLocation:
     def contains(self, name: str) -> bool:
         """Return whether a name is this secret, or is below this folder."""
         return name.startswith(self.name) if self.is_folder else name == self.name
+
+    def create_filter(self, acl: ACL) -> SecretFilter:
+        """Create a filter that shows the secrets which an ACL could find from here by listing."""
+        return SecretFilter(acl, self.engine.mount.path, is_versioned=True, start=self.name, needs_all_listings=True)
 
     def iter_names(self, after: str = "") -> Iterator[str]:
         """Yield the sorted names of the existing secrets at this location that follow `after`."""
@@ -81,33 +86,20 @@ class KVCaller:
         """Return whether the policies allow a request without parameters."""
         return self.acl.check(operation, path).allowed
 
-    def has_capability(self, operation: Operation, path: str) -> bool:
-        """Return whether the deciding rule has an operation's capability, with or without constraints."""
-        return bool(
-            self.acl.is_root or self.acl.check(operation, path).capability_bits & capability.REQUIRED[operation]
-        )
-
     def find_denial(self, operation: Operation, path: str) -> str | None:
         """Return why the policies forbid an operation, or None if they allow it with any parameters.
 
         A tool sends no request that constraints could be applied to. Checking them against the stored values would
         confirm guesses to a caller who cannot read those.
         """
-        if not self.has_capability(operation, path):
+        decision = self.acl.check(operation, path)
+        if not (self.acl.is_root or decision.capability_bits & capability.REQUIRED[operation]):
             return f'the token lacks "{operation}" on {path}'
         permission = self.acl.find_permission(operation, path)
         is_constrained = permission is not None and permission.is_constrained(operation)
-        if (is_constrained and operation is not Operation.LIST) or not self.is_allowed(operation, path):
+        if (is_constrained and operation is not Operation.LIST) or not decision.allowed:
             return f'the token\'s "{operation}" on {path} has constraints, which this tool cannot apply'
         return None
-
-    def is_version_withheld(self, path: str, number: int) -> bool:
-        """Return whether the caller may read a path, but a constraint on the `version` parameter excludes a version."""
-        permission = self.acl.find_permission(Operation.READ, path)
-        if permission is None or not permission.bits & capability.REQUIRED[Operation.READ]:
-            return False
-        wrap_ttl = permission.min_wrapping_ttl or permission.max_wrapping_ttl
-        return not self.acl.check(Operation.READ, path, {"version": str(number)}, wrap_ttl, bool(wrap_ttl)).allowed
 
     def require(self, operation: Operation, path: str) -> None:
         """Raise PermissionDenied, naming the path, unless the policies allow an operation."""

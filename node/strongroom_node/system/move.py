@@ -22,7 +22,7 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVCaller, KVLocation, load_caller, resolve_location
-from strongroom_node.system.move_access import MoveAuthorizer
+from strongroom_node.system.move_access import MoveAuthorizer, SecretTraits
 from strongroom_node.system.move_readers import compare_readers
 from strongroom_node.system.search_cursor import KEY_PURPOSE, Position, decrypt_cursor, encrypt_cursor
 from strongroom_storage.entry import TRANSACTION_BYTES_MAX
@@ -133,8 +133,8 @@ class _Move:
         if packed is None:
             return None
         secret, target_name = record.decode_secret(packed), self.target.name + name[len(self.source.name) :]
-        has_deleted = secret.has_deleted_versions(self._now)
-        self.authorizer.require(name, target_name, has_deleted=has_deleted, has_metadata=secret.has_own_metadata())
+        traits = SecretTraits(secret.current > 1, secret.has_deleted_versions(self._now), secret.has_own_metadata())
+        self.authorizer.require(name, target_name, traits)
         self.target.require_storable(target_name)
         if self.mover.is_same_mount and self.source.contains(target_name):
             mount = self.source.engine.mount.path

@@ -1,12 +1,20 @@
 """The capabilities that moving or copying a KV v2 secret needs. No I/O. See ADR 0051."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
-from strongroom_node.policy.visibility import SecretFilter, Visibility, get_folder
+from strongroom_node.policy.visibility import Visibility, get_folder
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.kv_location import KVCaller, KVLocation
 
 _CHECKED_PREFIXES: Final = ("data", "metadata", "undelete")
+
+
+class SecretTraits(NamedTuple):
+    """The properties of a secret that need further capabilities."""
+
+    has_several_versions: bool = False
+    has_deleted_versions: bool = False
+    has_own_metadata: bool = False
 
 
 class MoveAuthorizer:
@@ -14,9 +22,9 @@ class MoveAuthorizer:
 
     def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation, *, is_copy: bool) -> None:
         self._caller, self._source, self._target, self._is_copy = caller, source, target, is_copy
-        self._filter = SecretFilter(caller.acl, source.engine.mount.path, is_versioned=True)
-        self._allowed: set[tuple[str, bool, bool]] = set()
-        """The folders whose secrets all have the same rules, each with the arguments of `require` that passed."""
+        self._filter = source.create_filter(caller.acl)
+        self._allowed: set[tuple[str, SecretTraits]] = set()
+        """The folders whose secrets all have the same rules, each with traits that passed."""
 
     def require_locations(self) -> None:
         """Check what does not depend on the store, so that these errors reveal nothing about it.
@@ -26,7 +34,7 @@ class MoveAuthorizer:
         if self._source.is_folder:
             self._caller.require(Operation.LIST, self._source.build_api_path("metadata", self._source.name))
         else:
-            self.require(self._source.name, self._target.name, has_deleted=False, has_metadata=False)
+            self.require(self._source.name, self._target.name, SecretTraits())
             self.require_visible(self._source.name)
 
     def is_visible(self, name: str) -> bool:
@@ -40,33 +48,32 @@ class MoveAuthorizer:
             subject = f"every secret below {self._source.path}" if self._source.is_folder else self._source.path
             raise self._caller.deny(f"the token may not list or read {subject}")
 
-    def require(self, name: str, target_name: str, *, has_deleted: bool, has_metadata: bool) -> None:
-        """Check one visible secret, which may have versions that could be undeleted, and metadata of its own.
+    def require(self, name: str, target_name: str, traits: SecretTraits) -> None:
+        """Check one visible secret.
 
-        The caller must be able to read every value. It chooses the target, and may hold another token that reads there.
+        The caller must be able to read every value, and the history with its authors. It chooses the target, and may
+        hold another token that reads there.
         """
         caller, source, target = self._caller, self._source, self._target
         folder = get_folder(name)
-        if caller.acl.is_root or (folder, has_deleted, has_metadata) in self._allowed:
+        if caller.acl.is_root or (folder, traits) in self._allowed:
             return
         source_metadata = source.build_api_path("metadata", name)
         target_metadata = target.build_api_path("metadata", target_name)
         caller.require(Operation.READ, source.build_api_path("data", name))
-        if has_deleted:
+        caller.require(Operation.READ, source_metadata)
+        if traits.has_deleted_versions:
             caller.require(Operation.UPDATE, source.build_api_path("undelete", name))
         if not self._is_copy:
             caller.require(Operation.DELETE, source_metadata)
         caller.require(Operation.CREATE, target.build_api_path("data", target_name))
-        if has_metadata and caller.find_denial(Operation.UPDATE, target_metadata):
+        if traits.has_several_versions:
+            caller.require(Operation.UPDATE, target.build_api_path("data", target_name))
+        if traits.has_own_metadata and caller.find_denial(Operation.UPDATE, target_metadata):
             caller.require(Operation.CREATE, target_metadata)
-        # Only `metadata/` shows a secret's authors and settings.
-        if caller.has_capability(Operation.READ, target_metadata) and caller.find_denial(
-            Operation.READ, source_metadata
-        ):
-            raise caller.deny(f'the token has "read" on {target_metadata}, but not on {source_metadata}')
         if all(
             caller.acl.is_uniform(source.build_api_path(prefix, folder))
             and caller.acl.is_uniform(target.build_api_path(prefix, get_folder(target_name)))
             for prefix in _CHECKED_PREFIXES
         ):
-            self._allowed.add((folder, has_deleted, has_metadata))
+            self._allowed.add((folder, traits))

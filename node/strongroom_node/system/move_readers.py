@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
-from strongroom_node.policy.visibility import SecretFilter, Visibility, get_folder
+from strongroom_node.policy.visibility import Visibility, get_folder
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.kv_location import KVCaller, KVLocation
 from strongroom_node.system.replay import parse_policies, run_by_size
@@ -56,7 +56,7 @@ async def compare_readers(
         return None
     source_prefix, target_prefix = source.build_api_path("data", ""), target.build_api_path("data", target.name)
     readers = await _load_readers(engine, (get_folder(source_prefix + source.name), get_folder(target_prefix)))
-    visibility, count = SecretFilter(caller.acl, source.engine.mount.path, is_versioned=True), 0
+    visibility, count = source.create_filter(caller.acl), 0
 
     def compare() -> Iterator[None]:
         nonlocal count

@@ -77,7 +77,7 @@ class _Search:
 
     async def _scan_mount(self, mount: Mount, after: str) -> Position | None:
         parts, folder = self._engine.parts, self._query.path[len(mount.path) :]
-        secret_filter = SecretFilter(self._acl, mount.path, is_versioned=is_versioned_mount(mount))
+        secret_filter = SecretFilter(self._acl, mount.path, is_versioned=is_versioned_mount(mount), start=folder)
         if secret_filter.find_hidden_folder(folder) is not None:
             return None
         try:

@@ -6,7 +6,7 @@ and the request fails unless the plan is the same. See ADR 0033.
 
 import heapq
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -19,7 +19,7 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
 from strongroom_node.engines.kv.undo import ArchivedFolder, SecretUndo, SecretUndoer
 from strongroom_node.engines.kv.undo_plan import NO_CHANGE, Problem, Step, has_existed
-from strongroom_node.policy.visibility import SecretFilter, Visibility
+from strongroom_node.policy.visibility import ANY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
 from strongroom_node.sdk.path import Path
@@ -53,6 +53,9 @@ _STEP_ACCESSES: Final = {
     Step.UNDELETE: (Operation.UPDATE, "undelete"),
     Step.DELETE: (Operation.DELETE, "data"),
 }
+_READ_ACCESS: Final = (Operation.READ, "data")
+_METADATA_ACCESS: Final = (Operation.UPDATE, "metadata")
+_RESTORE_ACCESSES: Final = ((Operation.CREATE, "data"), _STEP_ACCESSES[Step.UNDELETE])
 _PROBLEM_TEXTS: Final = {
     Problem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
     Problem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
@@ -83,7 +86,7 @@ class FolderUndo:
         self.archive = ArchivedFolder()
         self._parts, self._scans = parts, scans
         self._caller, self._location, self._time = caller, location, time
-        self._filter = SecretFilter(caller.acl, location.engine.mount.path, is_versioned=True)
+        self._filter = location.create_filter(caller.acl)
         self._trash_keys: dict[str, str] = {}
         author = identify_author(caller.request, "undo")
         self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.archive)
@@ -91,13 +94,15 @@ class FolderUndo:
         self._change_descriptions: list[dict[str, Any]] = []
         self._problems: list[dict[str, str]] = []
         self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
+        self._folder_problems: set[str] = set()
+        """Denials whose secrets must not be named."""
         self._key = parts.tokens.derive_key(KEY_PURPOSE)
         self._binding = msgspec.json.encode([caller.request.token, location.engine.mount.uuid, location.path, time])
         self._start = self._parse_cursor()
         if location.is_folder:
             caller.require(Operation.LIST, location.build_api_path("metadata", location.name))
-        elif self._filter.check_named(location.name) is not Visibility.METADATA:
-            caller.require(Operation.UPDATE, location.build_api_path("data", location.name))
+        elif (reason := self._find_history_denial(location.name)) is not None:
+            raise caller.deny(reason)
 
     def _parse_cursor(self) -> _Continuation | None:
         request = self._caller.request
@@ -146,7 +151,7 @@ class FolderUndo:
 
     def _scan(self) -> Iterator[None]:
         """Plan the secrets, one per step. After a cursor, stop at the first change that does not fit."""
-        location, start, has_hidden = self._location, self._start, False
+        location, start = self._location, self._start
         after = "" if start is None else start.name
         if self._time is not None and (start is None or start.needs_trash):
             # Each plan reads its trash entry again, so saved keys cannot be stale.
@@ -157,25 +162,50 @@ class FolderUndo:
         archived = self.archive.names[bisect_right(self.archive.names, after) :]
         for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived)):
             yield
-            if not (location.engine.view.index_of(METADATA + name) or self._may_write(name)):
-                continue  # no listing or read shows a removed secret, so only a caller who may write it learns of it
-            visibility = self._filter.check(name) if location.is_folder else self._filter.check_named(name)
-            if visibility is not Visibility.HIDDEN or not location.is_folder:
-                self._secret_count += 1
-                self._plan_secret(name, visibility)
-            elif location.engine.view.index_of(METADATA + name):  # no listing shows the removed ones
-                has_hidden = True
+            self._visit_name(name)
             if start is not None and self._remaining_count:
                 self._remaining_count = max(start.remaining - len(self._changes), 1)
                 break
         # Whether or not they changed, which the caller must not learn. After a cursor, this would show where they sort.
-        if has_hidden and start is None:
+        for message in sorted(self._folder_problems) if start is None else ():
             self._secret_count += 1
-            self._add_problem(location.name, Problem.DENIED, "the token may not list or read every secret below it")
+            self._add_problem(location.name, Problem.DENIED, message)
 
-    def _may_write(self, name: str) -> bool:
-        path = self._location.build_api_path("data", name)
-        return any(self._caller.has_capability(operation, path) for operation in (Operation.CREATE, Operation.UPDATE))
+    def _visit_name(self, name: str) -> None:
+        """Plan a name if the caller may learn of it. No listing shows a removed secret until it is restored."""
+        location = self._location
+        is_removed = not location.engine.view.index_of(METADATA + name)
+        if is_removed and self._find_restore_denial(name):
+            return
+        if location.is_folder and self._filter.check(name) is Visibility.HIDDEN:
+            if not is_removed:
+                self._folder_problems.add("the token may not list or read every secret below it")
+            return
+        self._secret_count += 1
+        if (reason := self._find_history_denial(name)) is not None:
+            self._add_problem(name, Problem.DENIED, reason)
+            return
+        undo = self._undoer.plan(location.engine.view, name)
+        has_metadata = is_removed and undo.secret is not None and undo.secret.has_own_metadata()
+        if has_metadata and location.is_folder and self._find_denial(name, [_METADATA_ACCESS]):
+            self._folder_problems.add('the token lacks "update" on the metadata of a removed secret below it')
+        elif undo.plan != NO_CHANGE:
+            self._add_plan(undo)
+
+    def _find_denial(self, name: str, accesses: Iterable[tuple[Operation, str]]) -> str | None:
+        """Return the reason for the first access that is denied, if any."""
+        for operation, prefix in accesses:
+            if (reason := self._caller.find_denial(operation, self._location.build_api_path(prefix, name))) is not None:
+                return reason
+        return None
+
+    def _find_history_denial(self, name: str) -> str | None:
+        """Return why the caller may not learn when a secret changed, which plans for different times would show."""
+        reason = self._find_denial(name, [_READ_ACCESS])
+        return reason if reason and self._find_denial(name, [(Operation.READ, "metadata")]) else None
+
+    def _find_restore_denial(self, name: str) -> str | None:
+        return self._find_denial(name, [_READ_ACCESS, *_RESTORE_ACCESSES])
 
     def _scan_trash(self, time: int, after: str) -> Iterator[None]:
         """Find the secret that was at each path at the time. If several qualify, the one removed first was there."""
@@ -187,14 +217,12 @@ class FolderUndo:
             if is_earliest and is_selected and has_existed(entry.secret, time):
                 removal_times[entry.path], self._trash_keys[entry.path] = entry.removed, key
 
-    def _plan_secret(self, name: str, visibility: Visibility) -> None:
-        # Without either capability, the caller must not learn whether or when the secret changed.
-        if visibility is not Visibility.METADATA and self._add_denial(name, [(Operation.UPDATE, "data")]):
-            return
-        undo = self._undoer.plan(self._location.engine.view, name)
-        if undo.plan == NO_CHANGE or self._add_denial(name, self._list_accesses(undo)):
-            return
-        if undo.plan.step is Step.ROLL_BACK and self._add_version_denial(name, undo.plan.version):
+    def _add_plan(self, undo: SecretUndo) -> None:
+        """Add a plan as a change or as a problem."""
+        # An old value must be readable for the caller, or another of its tokens could read it as the latest one.
+        name, reads = undo.name, [_READ_ACCESS] if undo.plan.restore or undo.plan.step is Step.ROLL_BACK else []
+        if (reason := self._find_denial(name, reads + self._list_accesses(undo))) is not None:
+            self._add_problem(name, Problem.DENIED, reason)
             return
         size = 0 if undo.plan.problem else self._undoer.measure(undo)
         if problem := undo.plan.problem or (Problem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
@@ -207,9 +235,9 @@ class FolderUndo:
             self._change_descriptions.append(self._describe_change(undo))
 
     def _list_accesses(self, undo: SecretUndo) -> list[tuple[Operation, str]]:
-        """Return the operation and API prefix of each request that would make the same change by hand."""
+        """Return the operation and API prefix of each write that would make the same change by hand."""
         plan, secret = undo.plan, undo.secret
-        accesses = [(Operation.CREATE, "data"), _STEP_ACCESSES[Step.UNDELETE]] if plan.restore else []
+        accesses = [*_RESTORE_ACCESSES] if plan.restore else []
         if plan.step is Step.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
             version = secret.get_version(plan.version)
             if version is not None and version.is_deleted(self._location.engine.now()):
@@ -217,26 +245,8 @@ class FolderUndo:
         if plan.step:
             accesses.append(_STEP_ACCESSES[plan.step])
         if plan.restores_metadata or (plan.restore and secret is not None and secret.has_own_metadata()):
-            accesses.append((Operation.UPDATE, "metadata"))
+            accesses.append(_METADATA_ACCESS)
         return list(dict.fromkeys(accesses))
-
-    def _add_denial(self, name: str, accesses: list[tuple[Operation, str]]) -> bool:
-        """Add a problem for the first access that is denied, and return whether there was one."""
-        for operation, prefix in accesses:
-            path = self._location.build_api_path(prefix, name)
-            if (reason := self._caller.find_denial(operation, path)) is not None:
-                self._add_problem(name, Problem.DENIED, reason)
-                return True
-        return False
-
-    def _add_version_denial(self, name: str, number: int) -> bool:
-        """Add a problem if the caller may not read a version, but could once it is the latest. Return whether so."""
-        for prefix in ("data", "subkeys"):
-            path = self._location.build_api_path(prefix, name)
-            if self._caller.is_version_withheld(path, number):
-                self._add_problem(name, Problem.DENIED, f"the token may read {path}, but not its version {number}")
-                return True
-        return False
 
     def _add_problem(self, name: str, problem: Problem, message: str) -> None:
         self._problem_count += 1
@@ -293,12 +303,16 @@ class FolderUndo:
         }
 
     def _list_warnings(self) -> list[str]:
-        """Warn if secrets may have been removed since the time without a trace."""
-        kv_engine = self._location.engine
-        window = micros(kv_engine.system.undo_window())
-        if self._time is None or self.archive.time or (window and kv_engine.now() - window <= self._time):
-            return []
-        return [f"{'the time is before the undo_window' if window else 'undo_window is not set'}, so {_NO_TRASH}"]
+        """Warn if secrets that were removed since the time are missing. This does not depend on the store."""
+        location, kv_engine = self._location, self._location.engine
+        window, warnings = micros(kv_engine.system.undo_window()), []
+        reason = self._find_restore_denial(location.name + ANY_NAME if location.is_folder else location.name)
+        if reason and (window or self.archive.time):
+            warnings.append(f"removed secrets are skipped where {reason.replace(ANY_NAME, '*')}")
+        if self._time is not None and not self.archive.time and (not window or self._time < kv_engine.now() - window):
+            cause = "the time is before the undo_window" if window else "undo_window is not set"
+            warnings.append(f"{cause}, so {_NO_TRASH}")
+        return warnings
 
 
 def parse_time(text: str, now: int) -> int:

@@ -108,7 +108,7 @@ def test_the_manual_runs_as_printed(cluster, tmp_path, page):
 
 def test_a_move_is_audited_for_each_secret_and_a_denial_names_its_path(cluster, strongroom):
     put(cluster, "m/from/a", "m/from/b", f"m/private/{HIDDEN}")
-    rules = {"sys/move": "update", "secret/metadata/m/*": "list delete", "secret/data/m/to/*": "create"}
+    rules = {"sys/move": "update", "secret/metadata/m/*": "list read delete", "secret/data/m/to/*": "create"}
     token = create_token(cluster, "mover", rules | {"secret/data/m/from/*": "read", "secret/data/m/private/*": "deny"})
     code, text = strongroom("kv", "move", "-yes", "secret/m/from/", "secret/m/other/", token=token)
     assert (code, 'lacks "create" on secret/data/m/other/a' in text) == (2, True)
@@ -143,7 +143,7 @@ def test_an_undo_lists_its_problems_and_needs_partial_or_a_snapshot(cluster, str
     assert strongroom("operator", "raft", "snapshot", "save", snapshot)[0] == 0
     put(cluster, "u/changed", f"u/{HIDDEN}")
     cluster.root(cluster.leader(), "POST", "secret/destroy/u/destroyed", {"versions": [1]})
-    rules = {"sys/undo*": "update sudo", "secret/+/u/*": "list update", f"secret/data/u/{HIDDEN}": "deny"}
+    rules = {"sys/undo*": "update sudo", "secret/+/u/*": "list read update", f"secret/data/u/{HIDDEN}": "deny"}
     token = create_token(cluster, "undoer", rules)
     code, text = strongroom("kv", "undo", to, "-yes", "secret/u/", token=token)
     assert (code, text.count("PROBLEM"), "Nothing was changed" in text) == (2, 2, True)

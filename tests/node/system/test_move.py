@@ -13,10 +13,10 @@ from strongroom_node.system.move import MoveSize
 
 MOVER = {
     "sys/move": "update",
-    "secret/metadata/team/*": "list delete",
+    "secret/metadata/team/*": "list read delete",
     "secret/data/team/*": "read",
     "secret/undelete/team/*": "update",
-    "secret/data/shop/*": "create",
+    "secret/data/shop/*": "create update",
     "secret/metadata/shop/*": "create",
 }
 
@@ -154,12 +154,13 @@ async def test_the_documented_policy_allows_a_move(node, team):
     ("rules", "message"),
     [
         ({"secret/metadata/team/*": "delete"}, '"list" on secret/metadata/team/'),
-        ({"secret/metadata/team/empty": "list"}, '"delete" on secret/metadata/team/empty'),
+        ({"secret/metadata/team/empty": "list read"}, '"delete" on secret/metadata/team/empty'),
         ({"secret/data/shop/sub/*": "update"}, '"create" on secret/data/shop/sub/api'),
         ({"secret/data/team/*": "list"}, 'lacks "read" on secret/data/team/db'),
         ({"secret/data/team/*": "list", "secret/data/shop/*": "create read"}, 'lacks "read" on secret/data/team/db'),
         ({"secret/data/team/e*": "update"}, 'lacks "read" on secret/data/team/empty'),
-        ({"secret/metadata/shop/*": "create read"}, "but not on secret/metadata/team/db"),
+        ({"secret/metadata/team/*": "list delete"}, 'lacks "read" on secret/metadata/team/db'),
+        ({"secret/data/shop/*": "create"}, 'lacks "update" on secret/data/shop/db'),
         ({"secret/metadata/shop/*": "deny"}, 'lacks "create" on secret/metadata/shop/empty'),
         ({"secret/undelete/team/*": "read"}, 'lacks "update" on secret/undelete/team/sub/api'),
     ],

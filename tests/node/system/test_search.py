@@ -86,6 +86,12 @@ async def test_metadata_is_neither_shown_nor_matched_without_read(node):
     [
         ({"secret/data/*": "read"}, []),
         ({"secret/+/*": "read list", "secret/metadata/prod/links/": "deny"}, ["secret/prod/shop/db"]),
+        ({"secret/metadata/*": "list", "secret/metadata/prod/": "deny"}, []),
+        ({"secret/metadata/*": "list", "secret/metadata/prod/": "read"}, []),
+        ({"secret/+/*": "list", "secret/metadata/prod/": "read"}, []),
+        ({"secret/metadata/+/shop/*": "list", "secret/metadata/": "deny"}, []),
+        ({"secret/metadata/prod/shop/*": "list", "secret/metadata/prod/": "deny"}, ["secret/prod/shop/db"]),
+        ({"secret/metadata/prod/sh*": "list"}, ["secret/prod/shop/db"]),
         ({"secret/data/+/shop/*": "read", "secret/metadata/+/shop/*": "list"}, ["secret/prod/shop/db"]),
     ],
 )
@@ -95,10 +101,32 @@ async def test_only_names_in_listable_folders_are_found(node, rules, expected):
     assert await find_paths(node, await create_token(node, rules), path="secret") == expected
 
 
-def is_visible(rules, read_paths, folder):
+async def test_a_subfolder_of_an_unlistable_folder_is_searched_when_the_caller_names_it(node):
+    await put(node, "secret/links/3f9a/db", 1)
+    token = await create_token(node, {"secret/metadata/*": "list", "secret/metadata/links/": "deny"})
+    assert await find_paths(node, token, path="secret/links") == []
+    assert await find_paths(node, token, path="secret/links/3f9a") == ["secret/links/3f9a/db"]
+
+
+def is_visible(rules, read_prefixes, list_prefix, name):
     """Apply the documented rule with the independent ACL model."""
-    is_denied = any(rules.get(oracle_deciding_pattern(rules.items(), path, False)) == {"deny"} for path in read_paths)
-    return not is_denied and "list" in oracle_capabilities(rules.items(), folder)
+
+    def is_denied(path, is_list):
+        return rules.get(oracle_deciding_pattern(rules.items(), path, is_list)) == {"deny"}
+
+    def join(segments):
+        return list_prefix + "".join(f"{segment}/" for segment in segments)
+
+    def may_list(*segments):
+        return "list" in oracle_capabilities(rules.items(), join(segments))
+
+    folders = name.split("/")[:-1]
+    for depth in range(len(folders)):
+        above, below = folders[:depth], folders[depth + 1 :]
+        is_unknown = not may_list(*above) and may_list(*above, "other", *below)
+        if is_unknown and (may_list(*above, "other", "other", *below) or is_denied(join(above), True)):
+            return False
+    return may_list(*folders) and not any(is_denied(prefix + name, False) for prefix in read_prefixes)
 
 
 @pytest.mark.integration
@@ -117,12 +145,9 @@ async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch)
             pattern = (pattern + generator.choice(["", "/", "*", "/*", "/*"])).replace("+*", "*")
             rules[pattern] = {generator.choice(["read", "list", "list", "update", "deny"])}
         await node.policy("random", "".join(f'path "{p}" {{ capabilities = ["{c}"] }}\n' for p, (c,) in rules.items()))
-        folders = {name: name[: name.rfind("/") + 1] for name in names}
-        expected = [
-            f"secret/{name}"
-            for name in names
-            if is_visible(rules, [f"secret/data/{name}", f"secret/metadata/{name}"], f"secret/metadata/{folders[name]}")
-        ] + [f"v1/{name}" for name in names if is_visible(rules, [f"v1/{name}"], f"v1/{folders[name]}")]
+        prefixes = ("secret/data/", "secret/metadata/")
+        expected = [f"secret/{name}" for name in names if is_visible(rules, prefixes, prefixes[1], name)]
+        expected += [f"v1/{name}" for name in names if is_visible(rules, ["v1/"], "v1/", name)]
         assert await find_paths(node, token, limit=generator.randint(2, 20)) == expected, rules
         visible_total += len(expected)
     assert visible_total > 1000

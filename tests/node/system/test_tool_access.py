@@ -97,11 +97,17 @@ class Case:
         node.time += 1
         self.secrets = await dump_folder(node, "kv/")
 
-    async def require_listed(self, response, named=""):
-        """Check that the token may list each secret that a response or an error names."""
+    async def require_listed(self, response, named="", *, follows_rules=False):
+        """Check that listings lead from the named location to each secret that a response or an error names.
+
+        With `follows_rules`, a listable folder that the policy spells out needs no listing of its parents.
+        """
         for name in {*LIVE, *REMOVED} - {named}:
-            if name in repr(response):
-                await self.require("list", f"kv/metadata/{get_folder(name)}")
+            folders = [name[:end] for end in range(len(name), len(named) - 1, -1) if name[:end] in LOCATIONS]
+            for folder in folders if name in repr(response) else ():
+                await self.require("list", f"kv/metadata/{folder}")
+                if follows_rules and any(f"/metadata/{one}" in self.policy for one in (folder, "+/b/")):
+                    break
 
     async def run_tool(self, path, named, /, **fields):
         """Run a tool that may change secrets. Return the secrets after it, and start again from those before it."""
@@ -111,6 +117,8 @@ class Case:
             response = error.messages
         await self.require_listed(response, named)
         before, after = self.secrets, await dump_folder(self.node, "kv/")
+        for name in set(REMOVED) - {named}:
+            assert name in after or name not in repr(response), f"{name} is named, but not restored:\n{self.policy}"
         if after != before:
             await self.reset_secrets()
         return before, after
@@ -136,8 +144,9 @@ async def test_search_and_watch_reveal_only_what_the_token_can_list_or_read(case
     counts = Counter()
     for _ in range(150):
         await case.set_policy(generate_kv_policy(case.generator))
-        results = (await case.send("update", "sys/search", path="kv/" + case.generator.choice(LOCATIONS)))["results"]
-        await case.require_listed(results)
+        location = case.generator.choice(LOCATIONS)
+        results = (await case.send("update", "sys/search", path=f"kv/{location}"))["results"]
+        await case.require_listed(results, location, follows_rules=True)
         for result in results:
             if result["version"] and await case.send("read", f"kv/data/{result['name']}") is None:
                 await case.require("read", f"kv/metadata/{result['name']}")
@@ -165,7 +174,10 @@ async def test_move_and_copy_do_only_what_the_token_can_do_by_hand(case):
                 if version["deletion_time"]:
                     await case.require("update", f"kv/undelete/{name}", versions=[number])
                 await case.require("read", f"kv/data/{name}", version=number)
+            await case.require("read", f"kv/metadata/{name}")
             await case.create_by_hand(target, metadata, values[-1])
+            for value in values[1:]:
+                await case.require("update", f"kv/data/{target}", data={"value": value})
             if name not in after:
                 await case.require("delete", f"kv/metadata/{name}")
         if after != before:
@@ -174,7 +186,7 @@ async def test_move_and_copy_do_only_what_the_token_can_do_by_hand(case):
     assert 30 < transfers < 110
 
 
-async def test_undo_makes_only_writes_that_the_token_can_make_by_hand(case):
+async def test_undo_does_only_what_the_token_can_do_by_hand(case):
     await case.reset_secrets()
     counts = Counter()
     for _ in range(120):
@@ -184,6 +196,9 @@ async def test_undo_makes_only_writes_that_the_token_can_make_by_hand(case):
         changed = [name for name in after if after[name] != before.get(name)]
         for name in changed:
             metadata, values = after[name]
+            is_written_again = name not in before or len(values) > len(before[name][1])
+            if is_written_again or await case.send("read", f"kv/metadata/{name}") is None:
+                await case.require("read", f"kv/data/{name}", version="1")
             if name not in before:
                 await case.create_by_hand(name, metadata, values[-1])
                 await case.require("update", f"kv/undelete/{name}", versions=[1])

@@ -18,7 +18,7 @@ WINDOW_SECONDS = 72 * 3600.0
 OPERATOR = {
     "sys/undo": "update",
     "secret/metadata/team/*": "list",
-    "secret/data/team/*": "create update delete",
+    "secret/data/team/*": "create read update delete",
     "secret/undelete/team/*": "update",
 }
 
@@ -69,7 +69,7 @@ async def mistake(node):
     return before
 
 
-async def test_each_kind_of_change_is_undone_without_read_access(node, mistake):
+async def test_each_kind_of_change_is_undone_with_the_documented_policy(node, mistake):
     token, before = await create_token(node, OPERATOR), await dump_folder(node, "secret/")
     plan = await undo(node, mistake, token=token, dry_run=True)
     assert await dump_folder(node, "secret/") == before
@@ -98,14 +98,30 @@ async def test_an_undo_can_be_undone(node, mistake):
     assert values == ["wrong", "wrong", None, None]
 
 
-async def test_a_single_secret_needs_only_update(node, mistake):
-    token = await create_token(node, {"sys/undo": "update", "secret/data/team/changed": "update"})
+async def test_a_single_secret_needs_only_read_and_update(node, mistake):
+    token = await create_token(node, {"sys/undo": "update", "secret/data/team/changed": "read update"})
     await undo(node, mistake, "secret/team/changed", token)
     assert await get(node, "secret/team/changed") == "changed"
     for name in ("same", "none"):
         message = await reject(node, PermissionDenied, mistake, f"secret/team/{name}", token)
-        assert message == f'permission denied: the token lacks "update" on secret/data/team/{name}'
+        assert message == f'permission denied: the token lacks "read" on secret/data/team/{name}'
     assert '"list" on secret/metadata/team/' in await reject(node, PermissionDenied, mistake, token=token)
+
+
+async def test_deleting_and_undeleting_need_only_a_readable_history(node, mistake):
+    rules = OPERATOR | {"secret/data/team/*": "update delete", "secret/metadata/team/*": "list read"}
+    assert summarize(await undo(node, mistake, token=await create_token(node, rules), partial=True)) == (
+        {"created": (None, "delete"), "deleted": (None, "undelete")},
+        {"changed": "denied"},
+    )
+
+
+async def test_a_folder_that_no_listing_leads_to_is_not_named(node, mistake):
+    await put(node, "secret/team/hr/layoffs/public/db", 1)
+    rules = OPERATOR | {"secret/metadata/team/*": "read", "secret/metadata/team/": "list"}
+    token = await create_token(node, rules | {"secret/metadata/team/hr/+/public/*": "list"})
+    assert "layoffs" not in repr(await undo(node, mistake, token=token, dry_run=True))
+    assert (await undo(node, mistake, "secret/team/hr/layoffs/public/", token))["changes"]
 
 
 async def test_a_plan_does_not_tell_whether_a_written_value_equals_the_old_one(node):
@@ -150,12 +166,11 @@ async def test_a_time_before_the_oldest_known_gap_is_reported_instead_of_guessed
 @pytest.mark.parametrize(
     ("rules", "message"),
     [
-        ({"secret/data/team/*": "update delete"}, '"create" on secret/data/team/removed'),
-        ({"secret/data/team/*": "create update"}, '"delete" on secret/data/team/created'),
+        ({"secret/data/team/*": "create read update"}, '"delete" on secret/data/team/created'),
+        ({"secret/data/team/changed": "update", "secret/metadata/team/*": "list read"}, '"read" on secret/data/team/c'),
         ({"secret/data/team/changed": "read"}, '"update" on secret/data/team/changed'),
-        ({"secret/data/team/same": "create"}, '"update" on secret/data/team/same'),  # even though it is unchanged
+        ({"secret/data/team/same": "create"}, '"read" on secret/data/team/same'),  # even though it is unchanged
         ({"secret/undelete/team/deleted": "read"}, '"update" on secret/undelete/team/deleted'),
-        ({"secret/undelete/team/removed": "deny"}, '"update" on secret/undelete/team/removed'),
         ({"secret/undelete/team/changed": "read"}, '"update" on secret/undelete/team/changed'),
     ],
 )
@@ -165,7 +180,7 @@ async def test_one_denied_path_stops_the_whole_undo(node, mistake, rules, messag
 
 
 async def test_a_roll_back_is_denied_under_a_rule_with_constraints(node, mistake):
-    rule = 'capabilities = ["update"] denied_parameters = { "data" = [{ "value" = "changed" }] }'
+    rule = 'capabilities = ["read", "update"] denied_parameters = { "data" = [{ "value" = "changed" }] }'
     token = await create_token(node, OPERATOR, f'path "secret/data/team/changed" {{ {rule} }}')
     assert "has constraints" in await reject(node, PermissionDenied, mistake, token=token)
 
@@ -175,8 +190,12 @@ async def test_restoring_a_secret_with_its_own_metadata_needs_the_metadata_path(
     await node.ask("update", "secret/metadata/team/db", max_versions=2)
     before = mark(node)
     await node.ask("delete", "secret/metadata/team/db")
-    message = await reject(node, PermissionDenied, before, token=await create_token(node, OPERATOR))
-    assert '"update" on secret/metadata/team/db' in message
+    token = await create_token(node, OPERATOR)
+    message = await reject(node, PermissionDenied, before, token=token)
+    assert message.endswith('secret/team/: the token lacks "update" on the metadata of a removed secret below it')
+    assert '"update" on secret/metadata/team/db' in await reject(
+        node, PermissionDenied, before, "secret/team/db", token
+    )
     await undo(node, before, token=await create_token(node, OPERATOR | {"secret/metadata/team/*": "list update"}))
     assert await get(node, "secret/team/db") == 1
 
@@ -210,14 +229,21 @@ async def test_the_result_does_not_depend_on_the_names_or_changes_of_hidden_secr
     assert (await get(node, "secret/team/hr/first"), await get(node, "secret/team/changed")) == (2, "changed")
 
 
-@pytest.mark.parametrize("capability", ["list", "read"])
-async def test_a_caller_who_cannot_write_a_removed_secret_learns_nothing_of_it(node, mistake, capability):
-    rules = {"sys/undo": "update", "secret/metadata/team/*": "list", "secret/data/team/*": capability}
-    token = await create_token(node, rules)
-    plan = await undo(node, mistake, token=token, dry_run=True)
-    assert "team/changed" in repr(plan)
-    assert "team/removed" not in repr(plan)
-    kind = NotFound if capability == "read" else PermissionDenied
+@pytest.mark.parametrize(
+    ("rules", "kind"),
+    [
+        ({"secret/data/team/*": "create update delete"}, PermissionDenied),
+        ({"secret/data/team/*": "create update delete", "secret/metadata/team/*": "list read"}, NotFound),
+        ({"secret/data/team/*": "read update delete"}, NotFound),
+        ({"secret/undelete/team/*": "deny"}, NotFound),
+    ],
+)
+async def test_a_caller_who_cannot_restore_a_removed_secret_learns_nothing_of_it(node, mistake, rules, kind):
+    token = await create_token(node, OPERATOR | rules)
+    response = await node.ask("update", "sys/undo", token, path="secret/team/", to=mistake, partial=True)
+    assert "team/removed" not in repr(response.data)
+    assert response.warnings[0].startswith("removed secrets are skipped where the token lacks")
+    assert await get(node, "secret/team/removed") is None
     removed, unknown = [await reject(node, kind, mistake, f"secret/team/{name}", token) for name in ("removed", "none")]
     assert removed.replace("team/removed", "team/none") == unknown
 
@@ -359,13 +385,13 @@ async def test_undo_restores_the_values_of_random_times_after_random_changes(nod
     assert actions >= {"roll_back", "undelete", "delete"}
 
 
-@pytest.mark.parametrize("prefix", ["data", "subkeys"])
 @pytest.mark.parametrize("wrapping", ["", 'min_wrapping_ttl = "1m"'])
-async def test_a_roll_back_does_not_reveal_a_version_that_the_caller_may_not_read(node, prefix, wrapping):
+async def test_a_roll_back_does_not_reveal_a_version_that_the_caller_may_not_read(node, wrapping):
     await put(node, "secret/team/db", "old")
     before = mark(node)
     await put(node, "secret/team/db", "new")
     latest_only = f'capabilities = ["read", "update"] denied_parameters = {{ "version" = [] }} {wrapping}'
-    token = await create_token(node, OPERATOR, f'path "secret/{prefix}/team/db" {{ {latest_only} }}')
+    rules = OPERATOR | {"secret/metadata/team/*": "list read"}
+    token = await create_token(node, rules, f'path "secret/data/team/db" {{ {latest_only} }}')
     assert summarize(await undo(node, before, token=token, partial=True)) == ({}, {"db": "denied"})
     assert await get(node, "secret/team/db") == "new"

@@ -111,7 +111,7 @@ async def test_an_unusable_request_names_its_cause_and_changes_nothing(node, mon
 async def test_it_needs_sudo_and_the_policies_of_each_secret(node):
     archive = await save_snapshot(node)
     await make_mistakes(node)
-    rules = {"sys/undo/snapshot": "update", "secret/+/team/*": "create update delete list"}
+    rules = {"sys/undo/snapshot": "update", "secret/+/team/*": "create read update delete list"}
     with pytest.raises(PermissionDenied):
         await undo(node, archive, token=await create_token(node, rules))
     rules |= {"sys/undo/snapshot": "update sudo", "secret/data/team/removed": "deny"}

@@ -131,8 +131,8 @@ UNDO: Final = Command(
     "[options] PATH",
     """Returns a KV v2 secret, or a folder with its trailing slash, to an earlier state. It writes
 old values as new versions, undeletes versions, restores secrets from the trash, and
-soft-deletes newer secrets. It needs no read access and never prints a value. Without
--yes, the command prints its plan and exits with 2.
+soft-deletes newer secrets. It never prints a value.
+Without -yes, the command prints its plan and exits with 2.
 
     $ vault kv undo -to=14:00 secret/team/
     $ vault kv undo -from=backup.snap -yes secret/team/db""",
