@@ -1,6 +1,7 @@
 """Audit files: what a server has written into one, and an in-process node that has one."""
 
 import asyncio
+import itertools
 import json
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -11,6 +12,8 @@ from support.node import running_node
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.core.host import HostServices
+
+_MARKER_NUMBERS = itertools.count()
 
 
 def entries_in(file: Path) -> list[dict[str, Any]]:
@@ -30,8 +33,9 @@ async def run_audited_node(folder: Path):
 
 
 async def wait_for_entries(node, folder: Path) -> None:
-    """Wait, once in a test, until the file has the entries of all requests so far."""
-    await node.ask("update", "cubbyhole/marker", value="v")
+    """Wait until the file has the entries of all requests so far."""
+    marker = f"cubbyhole/marker-{next(_MARKER_NUMBERS)}-end"
+    await node.ask("update", marker, value="v")
     async with asyncio.timeout(60):
-        while b"cubbyhole/marker" not in (folder / "audit.log").read_bytes():
+        while marker.encode() not in (folder / "audit.log").read_bytes():
             await asyncio.sleep(0.005)

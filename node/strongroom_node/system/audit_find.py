@@ -15,6 +15,7 @@ from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutc
 from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_searchable_file_path, search_device
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
+from strongroom_node.expiration.owners import Owner
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
@@ -22,6 +23,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.audit_filter import AuditFilter
+from strongroom_node.system.lease_owners import describe_owner
 from strongroom_node.system.usage_query import iter_in_slices
 from strongroom_storage.errors import StorageError
 
@@ -100,7 +102,12 @@ async def _merge_results(
     ordered = sorted(await audit_filter.select_accesses(list(sources)), key=lambda access: access.time, reverse=True)
     positions = {node_id: result.position for node_id, result in results.items() if result.position}
     entries = [
-        {**msgspec.structs.asdict(access), "caller": _name_caller(engine, access), "node_id": sources[access]}
+        {
+            **msgspec.structs.asdict(access),
+            "error": audit_filter.redact_error(access),
+            "caller": _name_caller(engine, access),
+            "node_id": sources[access],
+        }
         async for access in iter_in_slices(engine, ordered)
     ]
     return {
@@ -110,6 +117,7 @@ async def _merge_results(
             {"node_id": node_id, "searched_from": result.searched_from or None, "error": result.error}
             for node_id, result in results.items()
         ],
+        "remaining_bytes": sum(offset for _, offset in positions.values()),
         "next": base64.urlsafe_b64encode(msgspec.msgpack.encode(positions)).decode() if positions else "",
     }
 
@@ -125,6 +133,8 @@ def _name_caller(engine: "SystemEngine", access: Access) -> str:
     mount = max((path for path, prefix in prefixes.items() if f"{name}-".startswith(prefix)), key=len, default="")
     if access.role:
         return f"{mount or name} role {access.role}"
+    if mount == "auth/token/" and access.entity_id and engine.parts.identity.get_entity(access.entity_id):
+        return str(describe_owner(engine.parts, Owner(access.entity_id, mount))["name"])
     if mount == "auth/token/":
         return f"{mount} {name} [{', '.join(sorted(access.policies))}]"
     return f"{mount} {name[len(prefixes[mount]) :]}".strip() if mount else name
@@ -204,6 +214,7 @@ PATHS: Final = (
             "entries": AnyValue("The requests, newest first: when, by whom, from where, and with what outcome."),
             "hidden": Int("Number of entries in the searched folders that were skipped because of a `deny`."),
             "nodes": AnyValue("For each node: the time that its search reached, and its error if it failed."),
+            "remaining_bytes": Int("The size of the parts of the files that are still to be searched."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
         help="Find the audited requests to a path.",

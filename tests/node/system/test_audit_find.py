@@ -62,6 +62,20 @@ async def test_denied_entries_are_skipped_and_counted(node, rule, namespace, is_
     assert (list_paths(data), data["hidden"]) == ([f"{namespace}secret/data/db"], 1)
 
 
+@pytest.mark.parametrize("namespace", ["", "a/"])
+async def test_a_denied_name_is_not_shown_in_a_mount_lookup_or_in_the_error_of_a_tool(node, tmp_path, namespace):
+    for name in ("board/pay", "db"):
+        await node.ask("read", f"{namespace}sys/internal/ui/mounts/secret/{name}")
+    await node.refusal("update", f"{namespace}sys/move", to="secret/board/pay", **{"from": "secret/db"})
+    await wait_for_entries(node, tmp_path)
+    assert repr(await find(node, f"{namespace}sys/*")).count("board/pay") == 2
+    token = await create_token(node, AUDITOR | {f"{namespace}secret/data/board/*": "deny"})
+    text = repr(await find(node, f"{namespace}sys/*", token))
+    assert ("board" in text, "mounts/secret/db" in text, "sys/move" in text) == (False, True, True)
+    lookup = f"{namespace}sys/internal/ui/mounts/secret/board/pay"
+    assert isinstance(await node.refusal("update", "sys/audit-find", token, path=lookup), PermissionDenied)
+
+
 async def test_a_response_does_not_confirm_a_guess_of_a_denied_name(node):
     token = await create_token(node, AUDITOR | {"secret/data/+/pay": "deny", "secret/data/board/x*": "deny"})
     right, wrong = [await find(node, f"secret/data/board/{guess}*", token, limit=1) for guess in "pq"]
@@ -89,11 +103,23 @@ async def test_callers_have_the_names_of_their_lease_owners(tmp_path):
         )
         logins = (("auth/ci/up/login/ann-b", {"password": "pw"}), ("auth/approle/login", {"role_id": "id"}))
         tokens = [(await node.ask("update", path, "", **fields)).auth.client_token for path, fields in logins]
-        for token in (*tokens, await node.token("app", display_name="job"), "root"):
+        await node.policy("parent", build_policy({"auth/token/create": "update"}))
+        entity_id = node.core.parts.tokens.lookup(tokens[0]).entity_id
+        await node.ask("update", f"identity/entity/id/{entity_id}", policies=["parent"])
+        child = (await node.ask("update", "auth/token/create", tokens[0])).auth.client_token
+        for token in (*tokens, child, await node.token("app", display_name="job"), "root"):
             await node.refusal("read", "secret/data/db", token)
         await wait_for_entries(node, tmp_path)
         owners = (await node.ask("list", "sys/leases/owners")).data["key_info"].values()
         assert {one["caller"] for one in (await find(node, "secret/db"))["entries"]} == {one["name"] for one in owners}
+
+
+async def test_the_remaining_bytes_fall_to_zero_while_the_cursors_are_followed(node):
+    pages = [await find(node, "a*", limit=1)]
+    while pages[-1]["next"]:
+        pages.append(await find(node, "a*", limit=1, after=pages[-1]["next"]))
+    remaining = [page["remaining_bytes"] for page in pages]
+    assert (len(remaining) > 2, remaining[-1], remaining) == (True, 0, sorted(set(remaining), reverse=True))
 
 
 async def test_a_denied_prefix_of_a_secret_is_named_in_a_warning(node):

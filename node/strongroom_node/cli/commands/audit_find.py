@@ -48,15 +48,21 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
     entries: dict[tuple[str, str], dict[str, Any]] = {}
     nodes: dict[str, dict[str, Any]] = {}
     cursor, hidden_count = "", 0
+    total_bytes = remaining_bytes = 0
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            progress.show_count("Searching", len(entries), "entries")
+            if total_bytes and not body["from"]:  # a start time ends the search at an unknown offset
+                progress.show_bytes("Searching", total_bytes - remaining_bytes, total_bytes)
+            else:
+                progress.show_count("Searching", len(entries), "entries")
             response = context.call("Error searching the audit log", "PUT", "sys/audit-find", {**body, "after": cursor})
             if not cursor:
                 progress.clear()
                 print_response_warnings(context, response)
             data = response.data()
             hidden_count += data.get("hidden", 0)
+            remaining_bytes = data.get("remaining_bytes", 0)
+            total_bytes = total_bytes or remaining_bytes
             entries |= {(entry["time"], entry["request_id"]): entry for entry in data["entries"]}
             nodes |= {node["node_id"]: node for node in data["nodes"]}
             cursor = data["next"]
