@@ -149,14 +149,17 @@ def test_an_undo_lists_its_problems_and_needs_partial_or_a_snapshot(cluster, str
     assert (code, text.count("PROBLEM"), "Nothing was changed" in text) == (2, 2, True)
     assert strongroom("kv", "undo", to, "-partial", "secret/u/", token=token)[0] == 2
     code, text = strongroom("kv", "undo", to, "-partial", "-yes", "secret/u/", token=token)
-    assert (code, text.splitlines()[-1]) == (0, "Success! Changed 1 secret. Skipped 2 problems.")
+    *_, conclusion, warning = text.splitlines()
+    assert (code, conclusion) == (0, "Success! Changed 1 secret. Skipped 2 problems.")
+    assert warning == 'WARNING! removed secrets are skipped where the token lacks "create" on secret/data/u/*.'
     assert wait_for_audit(cluster, "sys/undo", "/u/", 2) == [
         (kind, "update", "secret/data/u/changed") for kind in ("request", "response")
     ]
     code, text = strongroom(
         "kv", "undo", to, f"-from={snapshot}", "-partial", "-yes", "-format=json", "secret/u/", token=token
     )
-    assert (code, [change["path"] for change in json.loads(text)["changes"]]) == (0, ["secret/u/destroyed"])
+    changes = json.loads(text.partition(warning)[0])["changes"]
+    assert (code, [change["path"] for change in changes]) == (0, ["secret/u/destroyed"])
     assert cluster.root(cluster.leader(), "GET", "secret/data/u/destroyed").data["data"] == {"password": MARKED}
     code, text = strongroom("kv", "undo", to, "secret/u/changed", token=token)
     assert (code, text.startswith("Nothing to change.\nUndo does not reverse a move.")) == (0, True)
