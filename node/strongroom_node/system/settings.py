@@ -1,17 +1,18 @@
 """`sys/settings`: a bulk export of the configuration at all paths that are declared as settings."""
 
-import asyncio
 from collections.abc import AsyncIterator, Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.pacing import Pacer
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -23,8 +24,8 @@ if TYPE_CHECKING:
 SETTINGS_MAX: Final = 1000
 """Maximum settings per response, which then has a few hundred KiB."""
 
-SETTINGS_PER_SLICE: Final = 32
-"""Settings read between yields to the event loop."""
+_SETTING_COST: Final = 3
+"""The cost of reading a setting through its handler, relative to that of a record."""
 
 
 class SettingPosition(NamedTuple):
@@ -40,18 +41,17 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     if request.auth is None:
         raise PermissionDenied
     router = engine.parts.router
-    acl = engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies)
+    acl = await engine.parts.acl_resolver.load_acl(request.auth, request.identity_policies)
     after, limit = request.page
     limit = min(limit, SETTINGS_MAX) if limit > 0 else SETTINGS_MAX
     settings: dict[str, Any] = {}
     warnings: list[str] = []
-    number, readable, last = 0, 0, ""
+    readable, last = 0, ""
+    pacer = Pacer()
     async for route, path, name in _iter_settings(router, _locate_setting(router, after) if after else None):
-        number += 1
-        if number % SETTINGS_PER_SLICE == 0:
-            await asyncio.sleep(0)
+        await pacer.add_work(_SETTING_COST)
         full_path = route.mount.path + _fill_pattern(path, name)
-        if not _is_read_allowed(router, acl, path, full_path):
+        if not await _is_read_allowed(engine.parts, acl, path, full_path):
             continue
         if readable == limit:
             return Response(data={"settings": settings, "after": last}, warnings=warnings)
@@ -73,6 +73,7 @@ async def iter_auth_settings(
 
     This does not check whether the caller may read them. A corrupt record is skipped.
     """
+    pacer = Pacer()
     for mount in sorted(engine.parts.mounts.all().values(), key=lambda mount: mount.path):
         if not mount.is_auth or mount.tainted:
             continue
@@ -84,9 +85,8 @@ async def iter_auth_settings(
             is_record = not path.captures or (len(path.captures) == 1 and path.pattern.endswith("}"))
             if not is_record or path.side_effects or path.fields.keys().isdisjoint(fields):
                 continue
-            for number, name in enumerate(await _list_setting_names(route, path)):
-                if number % SETTINGS_PER_SLICE == 0:
-                    await asyncio.sleep(0)
+            for name in await _list_setting_names(route, path):
+                await pacer.add_work(_SETTING_COST)
                 with suppress(FrameInvalid, msgspec.DecodeError):
                     if (values := await _read_setting(route, path, name, request, fields)) is not None:
                         yield mount, mount.path + _fill_pattern(path, name), name, values
@@ -132,10 +132,10 @@ def _fill_pattern(path: Path, name: str) -> str:
     return path.pattern.rpartition("{")[0] + name if name else path.pattern
 
 
-def _is_read_allowed(router: Router, acl: ACL, path: Path, full_path: str) -> bool:
-    spelling = router.find_spelling(full_path)
+async def _is_read_allowed(parts: Components, acl: ACL, path: Path, full_path: str) -> bool:
+    spelling = parts.router.find_spelling(full_path)
     if spelling is not None:
-        acl, full_path = acl.with_spelling(spelling), spelling.one(full_path)
+        acl, full_path = await parts.acl_resolver.load_spelling(acl, spelling), spelling.one(full_path)
     decision = acl.check(Operation.READ, full_path, {})
     return decision.allowed and (decision.sudo or not path.sudo)
 

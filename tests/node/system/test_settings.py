@@ -1,10 +1,13 @@
 """`sys/settings`, and what it means that a path is one: whatever is read there can be written back."""
 
+import threading
+
 import pytest
 from support.node import running_node
 from support.record_suite import EXAMPLES, NAMES
 
 from strongroom_node.auth import registry as auth
+from strongroom_node.policy.table import RuleTable
 from strongroom_node.sdk.errors import BadRequest
 
 SYSTEM = {
@@ -90,3 +93,23 @@ async def test_a_damaged_record_hides_no_other(node):
     answer = await node.ask("read", "sys/settings")
     assert "database/roles/b" in answer.data["settings"]
     assert list(answer.warnings) == ["database/roles/a is omitted: its record is corrupt"]
+
+
+async def test_export_compiles_a_large_policy_for_each_mount_off_the_event_loop(monkeypatch):
+    threads, compile_spelling = set(), RuleTable.compile_spelling
+
+    def record_thread(table, *args):
+        threads.add(threading.current_thread())
+        return compile_spelling(table, *args)
+
+    paths = ["sys/settings", "auth/+/role/a", *(f"+/other{number}" for number in range(500))]
+    async with running_node() as node:
+        await node.policy("large", "\n".join(f'path "{path}" {{ capabilities = ["read"] }}' for path in paths))
+        await node.ask("update", "sys/auth/approle", type="approle")
+        for name in "ab":
+            await node.ask("update", f"auth/approle/role/{name}")
+        token = await node.token("large")
+        monkeypatch.setattr(RuleTable, "compile_spelling", record_thread)
+        assert list((await node.ask("read", "sys/settings", token)).data["settings"]) == ["auth/approle/role/a"]
+    assert threads
+    assert threading.current_thread() not in threads
