@@ -142,8 +142,9 @@ async def test_search_and_watch_reveal_only_what_the_token_can_list_or_read(case
     paths = [f"kv/{prefix}/{name}" for prefix in ("data", "metadata") for name in LIVE]
     paths += [f"kv/metadata/{folder}" for folder in LOCATIONS]
     counts = Counter()
-    for _ in range(150):
-        await case.set_policy(generate_kv_policy(case.generator))
+    for number in range(150):
+        unlistable_parent = "" if number % 10 else format_rule("kv/metadata/a/", ["deny"])
+        await case.set_policy(generate_kv_policy(case.generator) + unlistable_parent)
         location = case.generator.choice(LOCATIONS)
         results = (await case.send("update", "sys/search", path=f"kv/{location}"))["results"]
         await case.require_listed(results, location, follows_rules=True)
