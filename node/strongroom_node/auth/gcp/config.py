@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import CONFIG, ENDPOINTS, GCE_METADATA, IAM_METADATA, ROLE_ID, Config
-from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
+from strongroom_node.sdk.cloud.gcp_mount import CONSTANT_RESPONSE_FIELDS, CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
@@ -102,7 +102,7 @@ PATHS = CONFIG.paths(
         "google_certs_endpoint": Ignored("use custom_endpoint.", deprecated=True),
     },
     describe=_describe_config,
-    answer=_KEY_FIELDS,
+    answer={**_KEY_FIELDS, **CONSTANT_RESPONSE_FIELDS},
     write=_write_config,
     help="Configure the credentials for calls to GCP, and identity aliases.",
 )

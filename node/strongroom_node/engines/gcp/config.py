@@ -5,8 +5,8 @@ from typing import Any
 
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
 from strongroom_node.engines.gcp.records import CONFIG, Config
-from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
-from strongroom_node.sdk.fields import Duration
+from strongroom_node.sdk.cloud.gcp_mount import CONSTANT_RESPONSE_FIELDS, CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
+from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -29,6 +29,7 @@ PATHS = CONFIG.paths(
         "max_ttl": Duration("Maximum TTL of keys, including renewals, and of impersonated tokens."),
     },
     describe=_describe_config,
+    answer={"service_account_email": Text("Always empty."), **CONSTANT_RESPONSE_FIELDS},
     write=_write_config,
     help="Configure the credentials for calls to GCP, and TTLs.",
 )

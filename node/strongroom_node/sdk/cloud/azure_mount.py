@@ -50,6 +50,7 @@ CONFIG_RESPONSE: Final[Mapping[str, Field]] = {
     "root_password_expiration_date": Text("When the client secret expires, if rotate-root created it."),
     "identity_token_audience": Text("Always empty."),
     "identity_token_ttl": Int("Always 0."),
+    "rotation_policy": Text("Always empty."),
 }
 
 

@@ -19,7 +19,7 @@ from strongroom_node.sdk.cloud.gcp import (
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
-from strongroom_node.sdk.fields import Field, Ignored, Text, Unsupported
+from strongroom_node.sdk.fields import Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
@@ -46,6 +46,11 @@ CREDENTIAL_FIELDS: Final[Mapping[str, Field]] = {
 }
 NO_FEDERATION_RESPONSE: Final = {"identity_token_audience": "", "identity_token_ttl": 0}
 """The values of the workload identity fields in a read response."""
+CONSTANT_RESPONSE_FIELDS: Final[Mapping[str, Field]] = {
+    "identity_token_audience": Text("Always empty."),
+    "identity_token_ttl": Int("Always 0."),
+    "rotation_policy": Text("Always empty."),
+}
 
 
 class GCPConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
