@@ -100,8 +100,7 @@ class _Parameter:
         parsed_pattern = _parse_value(self._field, pattern)
         if not isinstance(self._parsed, list):
             return _is_match(self._parsed, parsed_pattern)
-        is_list = isinstance(parsed_pattern, list) and bool(self._texts)
-        return is_list and self._texts == sorted(map(_fold_case, parsed_pattern))
+        return isinstance(parsed_pattern, list) and self._texts == sorted(map(_fold_case, parsed_pattern))
 
     def is_allowed(self, pattern: Any) -> bool:
         """Return whether the value strictly matches an allowed one.
