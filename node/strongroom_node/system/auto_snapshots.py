@@ -91,13 +91,16 @@ PATHS = (
         fields={
             **_NAME,
             "interval": Duration("Time between two snapshots."),
-            "retain": Int("Number of snapshots to retain; older ones are deleted."),
+            "retain": Int("Number of snapshots to retain; older ones are deleted.", ignores_null=True),
             "path_prefix": Text(
-                "Directory for the files: below snapshots/ in the storage directory, or an allowed directory."
+                "Directory for the files: below snapshots/ in the storage directory, or an allowed directory.",
+                ignores_null=True,
             ),
-            "file_prefix": Text("Prefix of the file names."),
-            "storage_type": Text("Where snapshots go: local."),
-            "local_max_space": ByteSize("Total size of the schedule's snapshots: bytes, or a size such as 10GB."),
+            "file_prefix": Text("Prefix of the file names.", ignores_null=True),
+            "storage_type": Text("Where snapshots go: local.", ignores_null=True),
+            "local_max_space": ByteSize(
+                "Total size of the schedule's snapshots: bytes, or a size such as 10GB.", ignores_null=True
+            ),
         },
         read=read_config,
         update=write_config,

@@ -226,7 +226,7 @@ PATHS: Final = (
     ),
     Path(
         "import/group/{id}",
-        fields={**_IDENTITY_FIELDS, "type": Text("internal or external.")},
+        fields={**_IDENTITY_FIELDS, "type": Text("internal or external.", ignores_null=True)},
         update=import_group,
         sudo=True,
         in_namespaces=True,

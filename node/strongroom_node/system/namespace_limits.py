@@ -78,11 +78,13 @@ async def delete_limits(engine: "SystemEngine", request: Request) -> None:
 
 
 _LIMITS: Final[dict[str, Field]] = {
-    "max_bytes": Int("Limit of the stored bytes, without tokens and leases; 0 for none."),
-    "max_leases": Int("Limit of the leases and service tokens; 0 for none."),
-    "max_mounts": Int("Limit of the secrets engines and auth methods; 0 for none."),
-    "max_namespaces": Int("Limit of the descendant namespaces; 0 for none."),
-    "rate": Int("Limit of the requests per second on each node, from all clients together; 0 for none."),
+    "max_bytes": Int("Limit of the stored bytes, without tokens and leases; 0 for none.", ignores_null=True),
+    "max_leases": Int("Limit of the leases and service tokens; 0 for none.", ignores_null=True),
+    "max_mounts": Int("Limit of the secrets engines and auth methods; 0 for none.", ignores_null=True),
+    "max_namespaces": Int("Limit of the descendant namespaces; 0 for none.", ignores_null=True),
+    "rate": Int(
+        "Limit of the requests per second on each node, from all clients together; 0 for none.", ignores_null=True
+    ),
 }
 
 PATHS: Final = allow_in_namespaces(

@@ -136,7 +136,9 @@ PATHS = (
             ),
             "disable_upgrade_migration": Bool("Accepted and without effect."),
             "last_contact_threshold": Duration("Time without contact after which a member is considered unhealthy."),
-            "max_trailing_logs": Int("Maximum number of log entries that a healthy member may lag behind."),
+            "max_trailing_logs": Int(
+                "Maximum number of log entries that a healthy member may lag behind.", ignores_null=True
+            ),
             "min_quorum": Int("Fewer voters than this are never left by a clean-up."),
             "server_stabilization_time": Duration("How long a new member must be healthy before it becomes a voter."),
         },

@@ -110,3 +110,26 @@ async def test_null_does_not_bypass_a_parameter_constraint(node, constraint):
     token = await node.token("roles")
     await node.ask("update", ROLE, token, bind_secret_id=True)
     assert isinstance(await node.refusal("update", ROLE, token, bind_secret_id=None), PermissionDenied)
+
+
+@pytest.mark.parametrize("denied", ["[]", '""'])
+async def test_denied_empty_list_is_denied_in_every_spelling(node, denied):
+    constraint = f'denied_parameters = {{ "token_bound_cidrs" = [{denied}] }}'
+    await node.policy("roles", f'path "{ROLE}" {{\ncapabilities = ["create", "update"]\n{constraint}\n}}')
+    token = await node.token("roles")
+    await node.ask("update", ROLE, token, token_bound_cidrs="10.0.0.0/8")
+    for empty in (None, [], "", ","):
+        assert isinstance(await node.refusal("update", ROLE, token, token_bound_cidrs=empty), PermissionDenied)
+
+
+async def test_null_keeps_the_limits_of_a_namespace(node):
+    limits = {"max_bytes": 1 << 30, "max_leases": 5, "max_mounts": 6, "max_namespaces": 7, "rate": 8000}
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "sys/quotas/namespace/team", **limits)
+    await node.ask("update", "sys/quotas/namespace/team", **dict.fromkeys(limits))
+    assert (await node.ask("read", "sys/quotas/namespace/team")).data == limits
+
+
+async def test_null_token_type_does_not_override_the_config_of_a_new_auth_method(node):
+    await node.ask("update", "sys/auth/new", type="userpass", token_type=None, config={"token_type": "batch"})
+    assert (await node.ask("read", "sys/auth/new/tune")).data["token_type"] == "batch"
