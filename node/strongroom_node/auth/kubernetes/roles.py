@@ -31,15 +31,22 @@ def _describe_role(role: Role) -> dict[str, Any]:
 def _update_role(before: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
     role = before or Role()
-    # As in Vault, a write without the selector removes it. Terraform omits a setting that was removed.
-    changes: dict[str, Any] = {"namespace_selector": ""}
+    changes: dict[str, Any] = {}
     for name, attribute in _FIELDS.items():
         if request.has(name):
             value = request.fields[name]
             changes[attribute] = tuple(value) if isinstance(value, list) else value
+    if changes.get("namespaces", role.namespaces):
+        # As in Vault, a write without the selector removes it, because Terraform omits a setting that was removed.
+        # A role that has only a selector keeps it, so that its other fields can still be updated.
+        changes.setdefault("namespace_selector", "")
     if before is None and not changes.get("alias_source"):
         changes["alias_source"] = UID
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token), **changes)
+    return _validate_role(role)
+
+
+def _validate_role(role: Role) -> Role:
     if not role.names:
         raise BadRequest('"bound_service_account_names" can not be empty')
     if not role.namespaces and not role.namespace_selector:

@@ -46,3 +46,10 @@ async def test_an_update_without_the_namespace_selector_removes_it(mount):
     await mount.request("update", "role/job", BOUND)
     role = await mount.body("read", "role/job")
     assert (role[selector], role["alias_name_source"]) == ("", "serviceaccount_uid")
+
+
+async def test_an_update_keeps_the_selector_of_a_role_without_namespaces(mount):
+    selector = {"bound_service_account_namespace_selector": "{matchLabels: {a: b}}"}
+    await mount.request("update", "role/job", {"bound_service_account_names": "a", **selector})
+    await mount.request("update", "role/job", {"token_ttl": 60})
+    assert (await mount.body("read", "role/job")).items() >= {**selector, "token_ttl": 60}.items()
