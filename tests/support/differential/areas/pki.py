@@ -90,7 +90,6 @@ EXPECTED = {
     "pki/config/issuers default create-* status": LENIENT,
     "pki/issuer/* enable_aia_url_templating untidy *": "Vault drops the setting while the issuer has no URLs.",
     "pki/issuer/* issuer_name|manual_chain *null|*empty status": LENIENT,
-    "pki/key/* - delete status": "Releases delete a key that an issuer uses, which then cannot sign. Vault rejects that.",
     "pki/key/* -|key_name base|omitted key_name": KEPT,
     "pki/roles/* key_type|signature_bits * signature_bits": "Vault returns 256 whatever was written.",
 }

@@ -20,7 +20,6 @@ from strongroom_node.engines.pki.issuer_store import (
     add_key,
     check_name,
     list_crl_sign_warnings,
-    put_issuer,
     remove_from_directory,
     rename_in_directory,
 )
@@ -122,16 +121,16 @@ async def rename(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
-    """Permanently delete a key. Its issuers remain, but can no longer sign."""
+    """Permanently delete a key. Raises BadRequest if an issuer uses it."""
     name = engine.get_key_directory().find(request.fields["key_ref"])
     if name is None:
         return None
     with engine.view.transaction() as tx:
+        for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names:
+            if load_issuer(tx, issuer_id).stored.key == name:
+                raise BadRequest(f"Failed to Delete Key.  Key in Use by Issuer: {issuer_id}; delete that issuer first")
         tx.delete(KEYS + name)
         was_default = remove_from_directory(tx, KEY_DIRECTORY, name)
-        for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names:
-            if (issuer := load_issuer(tx, issuer_id).stored).key == name:
-                put_issuer(tx, issuer_id, msgspec.structs.replace(issuer, key=""))
     await tx.commit()
     if was_default:
         return build_empty_response(

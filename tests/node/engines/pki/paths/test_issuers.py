@@ -132,8 +132,18 @@ async def test_what_is_removed_leaves_nothing_that_points_to_it(authority):
     assert (issuer["manual_chain"], len(issuer["ca_chain"])) == ([name], 1)
     with pytest.raises(BadRequest, match="no default issuer"):
         await authority.request("read", "cert/ca")
-    await authority.request("delete", f"key/{issuer['key_id']}")
-    assert (await authority.body("read", f"issuer/{name}"))["key_id"] == ""
+
+
+async def test_key_can_be_deleted_only_after_its_issuer(authority):
+    issuer = await authority.body("read", "issuer/default")
+    key = f"key/{issuer['key_id']}"
+    with pytest.raises(BadRequest, match=f"Key in Use by Issuer: {issuer['issuer_id']}"):
+        await authority.request("delete", key)
+    assert (await authority.body("read", key))["key_id"] == issuer["key_id"]
+    await authority.request("delete", "issuer/default")
+    await authority.request("delete", key)
+    with pytest.raises(BadRequest, match="unable to find PKI key"):
+        await authority.request("read", key)
 
 
 async def test_wrong_settings_are_refused(authority):
