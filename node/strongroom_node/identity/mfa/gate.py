@@ -64,7 +64,7 @@ class MFAValidator:
         return {enforcement.name: {"any": self._describe_methods(enforcement)} for enforcement in enforcements}
 
     def _describe_methods(self, enforcement: Enforcement) -> list[dict[str, object]]:
-        methods = (self._store.get_method(method_id) for method_id in enforcement.mfa_method_ids)
+        methods = (self._store.get_method(method_id) for method_id in dict.fromkeys(enforcement.mfa_method_ids))
         return [
             {"type": method.type, "id": method.id, "uses_passcode": method.uses_passcode, "name": method.name}
             for method in methods
@@ -83,7 +83,7 @@ class MFAValidator:
 
     async def _satisfy_enforcement(self, enforcement: Enforcement, person: LoginUser, factors: Factors) -> str:
         reasons: list[str] = []
-        for method_id in enforcement.mfa_method_ids:
+        for method_id in dict.fromkeys(enforcement.mfa_method_ids):  # a duplicate must not cost another attempt
             method = self._store.get_method(method_id)
             passcodes = None if method is None else factors.get(method.id, factors.get(method.name or method.id))
             if method is None or passcodes is None:

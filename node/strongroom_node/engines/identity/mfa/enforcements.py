@@ -29,7 +29,7 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create an enforcement, or update the provided fields. Raise BadRequest for a target that does not exist."""
     name = validate_name(request.fields["name"])
-    lists = {field: tuple(dict.fromkeys(request.get(field, []))) for field in ("mfa_method_ids", *_TARGET_FIELDS)}
+    lists = {field: tuple(request.get(field, [])) for field in ("mfa_method_ids", *_TARGET_FIELDS)}
     changes: dict[str, Any] = {field: value for field, value in lists.items() if request.has(field)}
 
     def decide(before: Enforcement) -> Enforcement:

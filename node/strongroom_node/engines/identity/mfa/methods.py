@@ -45,8 +45,12 @@ async def _list_methods(kind: str, engine: IdentityEngine, request: Request) -> 
 
 
 async def _write_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
-    """Create a method or replace its settings. Omitted fields get their defaults."""
+    """Create a method or replace its settings. Omitted fields get their defaults, except `username_format`."""
     name, method_id = validate_name(request.get("method_name", "")), request.get("method_id", "")
+    for method in engine.store.mfa.list_methods():
+        is_same = method.id == method_id if method_id else name and method.name == name
+        if is_same and (template := getattr(method.settings, "username_format", "")):
+            request.fields.setdefault("username_format", template)
     made = await engine.store.mfa.put_method(method_id, name, PARSERS[kind](request))
     return None if method_id else Response(data={"method_id": made})
 

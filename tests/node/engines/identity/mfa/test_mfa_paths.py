@@ -197,3 +197,13 @@ async def test_an_enforcement_for_the_token_method_is_accepted_with_a_warning(id
     (warning,) = (await identity.request("update", "mfa/login-enforcement/a", fields)).warnings
     assert "no effect" in warning
     assert (await identity.body("read", "mfa/login-enforcement/a"))["auth_method_types"] == ["token"]
+
+
+async def test_an_update_keeps_an_omitted_username_format(identity):
+    template = "{{identity.entity.id}}"
+    path = f"mfa/method/duo/{await make(identity, 'duo', **HOST, method_name='phone', username_format=template)}"
+    await identity.request("update", path, HOST)
+    await identity.request("update", "mfa/method/duo", {**HOST, "method_name": "phone"})
+    assert (await identity.body("read", path))["username_format"] == template
+    await identity.request("update", path, {**HOST, "username_format": ""})
+    assert (await identity.body("read", path))["username_format"] == ""
