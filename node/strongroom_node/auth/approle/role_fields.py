@@ -34,7 +34,7 @@ def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
         return Response(data={name: value for name, value in describe_role(role).items() if name in names})
 
     async def write(engine: AppRoleEngine, request: Request) -> Response | None:
-        if not any(request.has(name) for name in names):
+        if field != "token_bound_cidrs" and not any(request.has(name) for name in names):  # as in Vault
             raise BadRequest(f"missing {field}")
         return await update(engine, request)
 

@@ -138,7 +138,7 @@ async def lookup_roles(engine: SSHEngine, request: Request) -> Response | None:
 
 def _parse_role_names(_before: tuple[str, ...] | None, request: Request) -> tuple[str, ...]:
     """Parse the names of the zero-address roles. Raise BadRequest if there are none."""
-    names = tuple(dict.fromkeys(request.get("roles", [])))
+    names = tuple(request.get("roles", []))
     if not names:
         raise BadRequest("Missing roles")
     return names

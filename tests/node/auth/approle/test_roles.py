@@ -69,9 +69,12 @@ async def test_each_field_has_a_path(roles, path, field, given, shown, reset):
     with pytest.raises(UnsupportedPath):
         await roles.request("update", f"role/none/{path}", {field: given})
     await roles.role()
-    with pytest.raises(BadRequest, match=f"missing {field}"):
-        await roles.request("update", f"role/web/{path}", {})
     await roles.request("update", f"role/web/{path}", {field: given, "role_id": "ignored"})
+    if field == "token_bound_cidrs":
+        await roles.request("update", f"role/web/{path}", {})
+    else:
+        with pytest.raises(BadRequest, match=f"missing {field}"):
+            await roles.request("update", f"role/web/{path}", {})
     assert await roles.body("read", f"role/web/{path}") == {field: shown}
     await roles.request("delete", f"role/web/{path}")
     assert await roles.body("read", f"role/web/{path}") == {field: reset}

@@ -155,7 +155,6 @@ EXPECTED = {
     "auth/approle/*/*-cidr-list|auth/approle/*/secret-id-bound-cidrs * create-empty status": (
         "An empty list removes the restriction, as it does on the role's own path."
     ),
-    "auth/approle/*/token-bound-cidrs * omitted status": "A write without its only field is a mistake.",
     "auth/approle/*/policies|auth/approle/*/period token_* untidy policies|period": (
         "Vault also sets the deprecated field. We return it only if the write has used it, as on the role's own path."
     ),

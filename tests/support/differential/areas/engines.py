@@ -103,5 +103,5 @@ EXPECTED = {
     "rabbitmq/roles/* vhost* untidy *": "A read returns what was written. Vault adds the permissions that are empty.",
     "secret/metadata/* delete_version_after patch-null *": "Null resets every field of this merge patch (RFC 7396).",
     "ssh/config/ca public_key create-* status": "Given only a private key, Vault discards it and generates another CA.",
-    "ssh/config/zeroaddress -|roles orphan|untidy read-status|roles": "The list is a set, and is deleted when it is empty.",
+    "ssh/config/zeroaddress - orphan read-status": "The list is deleted with its last role.",
 }
