@@ -22,9 +22,9 @@ from strongroom_storage.transaction import Transaction
 Update = Callable[[AWSAuthEngine, str], Awaitable[None]]
 
 SAFETY_BUFFER_SECONDS: Final = 72 * 3600.0
+"""How long an entry is kept after it expires, as in Vault."""
 TAG_SAFETY_BUFFER_SECONDS: Final = 180 * 24 * 3600.0
 """Vault's default when the tidy configuration of denied role tags is created."""
-"""How long an entry is kept after it expires, as in Vault."""
 PAGE_SIZE: Final = 256
 
 INSTANCES: Final = "identity-accesslist"
