@@ -1,7 +1,7 @@
 """Values that Vault accepts, and what a read returns afterwards. `tests/interop/test_differential.py` found them."""
 
 import pytest
-from support.differential.values import RSA_CERTIFICATE_PEM
+from support.differential.values import PUBLIC_KEY_PEM, RSA_CERTIFICATE_PEM
 from support.node import running_node
 
 OTP = {"key_type": "otp", "default_user": "u"}
@@ -28,6 +28,21 @@ CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
             "auth/aws/config/sts/123456789012",
             [{**STS, "external_id": "e"}, {}],
             {**STS, "external_id": "e"},
+        ),
+        (
+            "sys/auth/jwt",
+            "auth/jwt/config",
+            [{"jwt_validation_pubkeys": PUBLIC_KEY_PEM, "unsupported_critical_cert_extensions": "1.2.3"}],
+            {"unsupported_critical_cert_extensions": ("1.2.3",)},
+        ),
+        (
+            "sys/mounts/rabbitmq",
+            "rabbitmq/roles/a",
+            [{"vhosts": '{"/": {"read": ".*"}}', "vhost_topics": '{"/": {"e": {"read": ".*"}}}'}],
+            {
+                "vhosts": {"/": {"configure": "", "write": "", "read": ".*"}},
+                "vhost_topics": {"/": {"e": {"write": "", "read": ".*"}}},
+            },
         ),
         ("sys/auth/radius", "auth/radius/config", [{"host": "h", "secret": "s", "port": 0}], {"port": 1812}),
         ("sys/mounts/pki", "pki/roles/a", [{"not_before_bound": None}], {"not_before_bound": "permit"}),

@@ -11,7 +11,7 @@ from strongroom_node.auth.jwt.google import GoogleSettings, require_key_access, 
 from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text
+from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text, coerce_fields
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -51,13 +51,14 @@ class _JWKSPairs(Field):
 
 def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration without the client secret and the service account's key."""
-    settings = {name: getattr(config, name, []) for name in _FIELDS if name != "oidc_client_secret"}
+    settings = {name: getattr(config, name) for name in _FIELDS if name != "oidc_client_secret"}
     provider_config = {key: value for key, value in config.provider_config.items() if key != "gsuite_service_account"}
     return settings | {"provider_config": provider_config}
 
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Replace the whole configuration, after fetching every key set that it names."""
+    request.fields |= coerce_fields({"unsupported_critical_cert_extensions": StringList()}, request.data)
     config = apply_request_fields(Config(state_key=random_bytes(32)), request)
     _check_key_source(config)
     _check_client(config)

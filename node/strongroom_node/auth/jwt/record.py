@@ -31,6 +31,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     oidc_response_types: tuple[str, ...] = ()
     provider_config: dict[str, Any] = {}
     jwks_pairs: tuple[dict[str, Any], ...] = ()
+    unsupported_critical_cert_extensions: tuple[str, ...] = ()
+    """Has no effect. It is stored so that a read returns what was written."""
 
     def __repr__(self) -> str:
         """Omit keys and secrets."""

@@ -116,7 +116,13 @@ def _check_permissions(name: str, found: dict[str, dict[str, str]], known: set[s
 
 
 def _describe_role(role: Role) -> dict[str, Any]:
-    return {"tags": role.tags, "vhosts": role.vhosts or None, "vhost_topics": role.vhost_topics or None}
+    """Describe a role. As in Vault, a permission that was omitted is empty."""
+    vhosts = {vhost: {"configure": "", "write": "", "read": "", **rights} for vhost, rights in role.vhosts.items()}
+    topics = {
+        vhost: {exchange: {"write": "", "read": "", **rights} for exchange, rights in exchanges.items()}
+        for vhost, exchanges in role.vhost_topics.items()
+    }
+    return {"tags": role.tags, "vhosts": vhosts or None, "vhost_topics": topics or None}
 
 
 PATHS = (

@@ -170,7 +170,6 @@ EXPECTED = {
     "auth/github/config organization_id *null|*empty status": "If GitHub is unreachable, the first login stores the ID.",
     "auth/github/map/* - unset|delete read-status": "An absent mapping is 404, where Vault returns an empty 200.",
     "auth/jwt/config|auth/radius/config default_role|host untidy *": AS_WRITTEN,
-    "auth/jwt/config unsupported_critical_cert_extensions untidy *": NO_EFFECT,
     "auth/jwt/role/$name bound_claims_type omitted *": KEPT,
     "auth/radius/config port *null|*empty port": "Port 0 cannot work, so it selects the default.",
     "auth/radius/config unregistered_user_policies untidy *": "Policy names are normalized. Vault keeps even spaces.",

@@ -100,7 +100,6 @@ EXPECTED = {
         "The stored token is kept for the same agent, and an agent that cannot be reached for the bootstrap is 503."
     ),
     "consul/roles/* token_type *null|*empty status": LENIENT,
-    "rabbitmq/roles/* vhost* untidy *": "A read returns what was written. Vault adds the permissions that are empty.",
     "secret/metadata/* delete_version_after patch-null *": "Null resets every field of this merge patch (RFC 7396).",
     "ssh/config/ca public_key create-* status": "Given only a private key, Vault discards it and generates another CA.",
     "ssh/config/zeroaddress - orphan read-status": "The list is deleted with its last role.",
