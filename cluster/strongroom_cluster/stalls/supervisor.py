@@ -113,7 +113,7 @@ class ReporterSupervisor:
             inherited = (self._pulse.descriptor, status)
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, a constant and numbers
                 (sys.executable, "-P", "-m", reporter.__name__, *map(str, inherited)),
-                stdin=theirs,
+                stdin=theirs.fileno(),
                 pass_fds=inherited,
             )
         self._input.sendall(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
