@@ -30,7 +30,7 @@ def decode_document(text: str, kind: type[T], characters_max: int) -> T:
         raise ValueError(f"the text exceeds {characters_max} characters")
     try:
         document = _load_document(text.removeprefix("\ufeff"), EXPANSION_MAX * characters_max)
-    except (RecursionError, LookupError, AttributeError):  # PyYAML raises the last two for a scalar with a wrong tag
+    except (RecursionError, LookupError, AttributeError, OverflowError):  # PyYAML's errors for some invalid scalars
         raise ValueError("the text is neither JSON nor YAML") from None
     except yaml.YAMLError as error:
         raise ValueError(" ".join(str(error).split())) from None

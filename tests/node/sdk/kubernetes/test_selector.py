@@ -59,6 +59,7 @@ def test_untidy_labels_are_read_as_kubernetes_reads_them(text, labels):
         "matchLabels: &a {app: *a}",
         "a0: &a0 {a: b}\n" + "".join(f"a{n + 1}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60)),
         "matchLabels: {app: !!bool shop}",
+        "matchLabels:\n  app: " + "1:" * 200 + "1.0",  # a base 60 number that no float can hold
         "matchLabels: {app: shop}\n---\nmatchLabels: {tier: web}",
         "!!python/object:os.system {}",
         "[" * SELECTOR_CHARACTERS_MAX,
