@@ -141,6 +141,8 @@ class AccountRotation:
                 raise  # the earlier attempt may have set the password, so it stays pending
             # A password history rejects the password that the earlier attempt has set.
             if not (self.is_resumed and await self._is_accepted(password)):
+                if self.is_resumed and self.is_root:  # a replica may lack it, and nothing could reset a lost one
+                    await self.engine.store_fallback_password(password)
                 self.refusal = error.messages[0]
                 raise PasswordRefused from None
         self.was_set = True

@@ -126,7 +126,9 @@ def _update_config(before: Config | None, request: Request, now: float) -> Confi
         raise BadRequest(_NEW_SERVER)
     if has_new_server or (updated.bindpass and updated.bindpass != config.passwords.given.password):
         passwords = Passwords(given=Account(username=updated.binddn, password=updated.bindpass))
-        return replace(config, passwords=passwords, fallback_password="")
+        return replace(
+            config, passwords=passwords, fallback_password="" if has_new_server else config.fallback_password
+        )
     return config
 
 
@@ -136,19 +138,19 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
     Raises BadRequest if the rotated password would be lost, and SystemUnreachable.
     """
     was_rotated = before.passwords.changed_at or before.passwords.next
-    if not was_rotated or config.passwords == before.passwords:
-        return config, ""
     is_same_account = normalize_dn(before.bind_name) == normalize_dn(config.bind_name)
     if not config.servers <= before.servers:
-        if is_same_account:
+        if is_same_account and (was_rotated or before.fallback_password):
             await _check_password_for_new_server(before, config)
+        return config, ""
+    if not was_rotated or config.passwords == before.passwords:
         return config, ""
     written_password = config.passwords.given.password
     if is_same_account:
         unchanged = replace(config, passwords=before.passwords, fallback_password=before.fallback_password)
         if not await is_bind_accepted(config, config.bind_name, written_password):
             return unchanged, "the directory rejects the provided bindpass, so the rotated password stays in use"
-        if await _is_rotated_password_accepted(unchanged):
+        if await is_bind_accepted(config, config.bind_name, before.passwords.given.password, before.passwords.next):
             return replace(unchanged, fallback_password=written_password), _BOTH_ACCEPTED
     # Another `binddn` may be another name of the same account, and a replica may not have the rotated password yet.
     return replace(config, fallback_password=before.passwords.next or before.passwords.given.password), ""
@@ -156,18 +158,16 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
 
 async def _check_password_for_new_server(before: Config, config: Config) -> None:
     """Raise BadRequest unless the written password can replace the rotated one, which no new server receives."""
-    if not await is_bind_accepted(config, config.bind_name, config.passwords.given.password):
+    written_password = config.passwords.given.password
+    if not await is_bind_accepted(config, config.bind_name, written_password):
         raise BadRequest(  # a hostile server would reject it to obtain the rotated one
             "the directory rejects the provided bindpass, and the rotated one is never sent to another server: "
             "set a new password in the directory, and provide it with url"
         )
+    other_passwords = [password for password in before.bind_passwords if password != written_password]
     with suppress(SystemUnreachable):  # the former servers may have been shut down
-        if before.schema == "ad" and await _is_rotated_password_accepted(before):
+        if before.schema == "ad" and await is_bind_accepted(before, before.bind_name, *other_passwords):
             raise BadRequest(_ROTATED_PASSWORD_WORKS)
-
-
-async def _is_rotated_password_accepted(config: Config) -> bool:
-    return await is_bind_accepted(config, config.bind_name, config.passwords.given.password, config.passwords.next)
 
 
 async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:

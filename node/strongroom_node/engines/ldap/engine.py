@@ -91,6 +91,13 @@ class LDAPSecretsEngine(Engine):
             if self._is_closed:
                 await self.close()
 
+    async def store_fallback_password(self, password: str) -> None:
+        """Store a password that the bind account may have, to be tried once the directory rejects the current one."""
+        with self.view.transaction() as tx:
+            if (config := CONFIG.get(tx)) is not None and config.passwords.next == password:
+                CONFIG.put(tx, "", config, replace(config, fallback_password=password))
+        await tx.commit()
+
     async def close(self) -> None:
         """Close the idle connections."""
         self._is_closed = True
@@ -114,7 +121,7 @@ class LDAPSecretsEngine(Engine):
         """Store the new order, so that later binds do not start with a failed login."""
         with self.view.transaction() as tx:
             if CONFIG.get(tx) == config:
-                CONFIG.put(tx, "", config, config.with_swapped_passwords())
+                CONFIG.put(tx, "", config, config.with_swapped_passwords(self.system.now()))
         await tx.commit()
 
     def _get_config_for_servers(self, opened_with: Config) -> Config:

@@ -37,7 +37,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rotation_window: float = 0.0
     disable_automated_rotation: bool = False
     fallback_password: str = ""
-    """A second candidate for the bind account's password, after a written one competed with a rotated one.
+    """A second candidate for the bind account's password, after a write or an interrupted rotation.
 
     Active Directory accepts the previous password for an hour, so a bind does not show which of the two will last.
     """
@@ -74,13 +74,14 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         fallback_password = self.fallback_password if passwords.given == self.passwords.given else ""
         return msgspec.structs.replace(self, passwords=passwords, fallback_password=fallback_password)
 
-    def with_swapped_passwords(self) -> Self:
+    def with_swapped_passwords(self, now: float) -> Self:
         """Return the configuration that binds with the fallback first.
 
         The rejected password stays as the fallback: the server that rejected it may not have replicated it yet.
+        The fallback may be a rotated password, which only a `changed_at` protects from later writes.
         """
         account = msgspec.structs.replace(self.passwords.given, password=self.fallback_password)
-        passwords = msgspec.structs.replace(self.passwords, given=account)
+        passwords = msgspec.structs.replace(self.passwords, given=account, changed_at=self.passwords.changed_at or now)
         return msgspec.structs.replace(self, passwords=passwords, fallback_password=self.passwords.given.password)
 
 

@@ -125,6 +125,46 @@ async def test_a_new_server_needs_the_rotated_password_to_be_rejected_and_never_
     assert "rejects the bind" in str(await node.refusal("update", "ldap/rotate-root"))
 
 
+@pytest.mark.parametrize("is_swapped", [False, True])
+async def test_a_rotated_password_survives_later_writes_after_binddn_changed_its_form(node, tree, domain, is_swapped):
+    await node.ask("update", "ldap/rotate-root")
+    config = tree.config | {"binddn": "vault@corp.test"}
+    await node.ask("update", "ldap/config", **config)
+    if is_swapped:
+        domain.expire_previous_passwords()
+        await write_role(node)
+    else:
+        assert "still works" in str(await node.refusal("update", "ldap/config", **config | {"url": tree.slapd.url}))
+        await node.ask("update", "ldap/config", bindpass="Mistyped")
+    await node.ask("update", "ldap/config", **config)
+    domain.expire_previous_passwords()
+    await node.ask("update", "ldap/rotate-root")
+
+
+async def test_a_new_server_is_accepted_with_a_written_password_that_has_taken_over(node, tree, domain):
+    await node.ask("update", "ldap/rotate-root")
+    domain.reset("vault", "Reset")
+    await node.ask("update", "ldap/config", bindpass="Reset")
+    domain.expire_previous_passwords()
+    await write_role(node)
+    await node.ask("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
+    assert (await node.ask("read", "ldap/config")).data["url"] == tree.slapd.url
+
+
+async def test_an_interrupted_root_rotation_keeps_a_password_that_a_replica_lacks(node, domain):
+    with interrupt("replace", 1, "after"):
+        await node.refusal("update", "ldap/rotate-root")
+    passwords = domain.passwords[domain.tree.dn("vault")]
+    rotated = passwords.pop()
+    domain.rejection = 19  # the replica forwards the change, and the provider's password history rejects it
+    await advance(node, 30)
+    assert "constraint violation" in str(await node.refusal("update", "ldap/rotate-root"))
+    domain.rejection = 0
+    passwords[:] = [rotated]
+    await write_role(node)
+    assert (await read_role(node))["password"] == domain.get_password("app")
+
+
 async def test_a_borrowed_password_stops_working_at_the_check_in(node, tree):
     await node.ask("update", "ldap/library/desk", service_account_names="desk1")
     password = (await node.ask("update", "ldap/library/desk/check-out")).data["password"]
