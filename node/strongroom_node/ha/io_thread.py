@@ -1,6 +1,7 @@
 """A single thread for file I/O that always finishes a call once it has started."""
 
 import asyncio
+import io
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -18,15 +19,17 @@ class IOThread:
         """Run `work` on the thread and return its result or raise its error.
 
         A cancelled caller still waits for the call. Otherwise a file could be closed while the thread writes to it, and
-        the thread would continue on whichever file reuses the descriptor.
+        the thread would continue on whichever file reuses the descriptor. A file that the call returns is then closed.
         """
         running = asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
         try:
             return await asyncio.shield(running)
         except asyncio.CancelledError:
             await asyncio.wait([running])
-            if not running.cancelled():
-                running.exception()
+            if not running.cancelled() and running.exception() is None:
+                result = running.result()
+                if isinstance(result, io.IOBase):
+                    result.close()
             raise
 
     def close(self) -> None:

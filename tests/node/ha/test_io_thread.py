@@ -1,6 +1,7 @@
 """What runs on the thread is waited for, also by who is cancelled."""
 
 import asyncio
+import io
 import threading
 
 import pytest
@@ -39,3 +40,15 @@ async def test_who_is_cancelled_waits_for_the_end(fails):
         await running
     assert ended == [1]
     worker.close()
+
+
+async def test_file_opened_for_a_cancelled_caller_is_closed():
+    thread, file, may_return = IOThread("test"), io.BytesIO(), threading.Event()
+    opening = asyncio.ensure_future(thread.run(lambda: may_return.wait() and file))
+    await asyncio.sleep(0)
+    opening.cancel()
+    may_return.set()
+    with pytest.raises(asyncio.CancelledError):
+        await opening
+    thread.close()
+    assert file.closed
