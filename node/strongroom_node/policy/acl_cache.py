@@ -131,7 +131,8 @@ class ACLCache:
     async def precompile(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> ACL:
         """Compile on a thread after `get_acl` raised PolicyNotCompiled. Concurrent callers share the cached result.
 
-        Use the returned ACL. The policies may have changed during the compilation, and `get_acl` would then compile them inline.
+        Use the returned ACL. The policies may have changed during the compilation, and `get_acl` would then compile
+        them inline.
         """
         async with self._compile_lock:
             try:
