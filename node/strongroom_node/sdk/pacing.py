@@ -49,7 +49,8 @@ class Pacer:
     async def add_work(self, records: float = 1.0) -> None:
         """Count work that has been done, and let other tasks run if the slice has ended."""
         self._records += records
-        if self.is_due:
+        # The same as `is_due`, without a call for each record.
+        if self._records >= SLICE_RECORDS or time.perf_counter() - self._started_at >= SLICE_SECONDS:
             self._earlier_seconds = self.spent_seconds
             await asyncio.sleep(0)
             self._records = 0.0
