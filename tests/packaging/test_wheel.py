@@ -58,7 +58,7 @@ def test_wheel_holds_code_types_and_licence_only(wheel: zipfile.ZipFile) -> None
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
     inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith(DEPLOY)]
     ui = PROJECT / "node" / "strongroom_node" / "ui"
-    data_files = {"strongroom_node/engines/gcp/resource_types.txt"}
+    data_files = {f"strongroom_node/engines/gcp/{name}.txt" for name in ("resource_types", "regional_hosts")}
     ui_files = {f"strongroom_node/ui/{path.relative_to(ui)}" for path in ui.rglob("*") if path.is_file()}
     assert {name for name in inside if not name.endswith((".py", ".typed"))} == ui_files | data_files
 

@@ -86,6 +86,6 @@ async def test_a_certificate_of_aws_that_cannot_be_read_is_refused(damage):
     store = await open_memory(clock)
     mount = Mounted(store, AWS, a_mount("aws", is_auth=True), clock)
     given = encode_base64(damaged(damage).encode())
-    with pytest.raises(BadRequest, match="must be a base64-encoded PEM certificate"):
+    with pytest.raises(BadRequest, match="must be a PEM certificate, optionally base64-encoded"):
         await mount.request("update", "config/certificate/a", {"aws_public_cert": given})
     await store.close()

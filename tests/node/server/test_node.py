@@ -187,6 +187,7 @@ async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_p
 async def test_enable_unauthenticated_access_is_reloaded_and_its_absence_is_logged(tmp_path):
     file = tmp_path / "server.hcl"
     base = 'storage "inmem" {}\nlistener "tcp" {\naddress = "127.0.0.1:0"\ntls_disable = true\n}\nworkers = 0\n'
+    base += "disable_mlock = true\n"  # it would lock the test process
     file.write_text(base + "enable_unauthenticated_access = []")
     async with running(ServerOptions(config_paths=(str(file),))) as node:
         await set_up_development(node.core.keeper, node.core.parts)
