@@ -12,6 +12,8 @@ from support.mysql import MySQL, running_mysql
 
 pytestmark = pytest.mark.interop
 
+del test_root_dynamic_and_static_users_may_have_ed25519_passwords  # only MariaDB has that plugin
+
 
 @pytest.fixture(scope="module")
 def mariadb() -> Iterator[MySQL]:
