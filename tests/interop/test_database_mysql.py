@@ -12,7 +12,7 @@ from support.mysql import MySQL, running_mysql
 
 pytestmark = pytest.mark.interop
 
-del test_root_dynamic_and_static_users_may_have_ed25519_passwords  # only MariaDB has that plugin
+del test_root_dynamic_and_static_users_may_have_ed25519_passwords  # noqa: F821 -- only MariaDB has that plugin
 
 
 @pytest.fixture(scope="module")
