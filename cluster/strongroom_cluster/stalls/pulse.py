@@ -5,6 +5,8 @@ import os
 import time
 from typing import Final, Self
 
+from strongroom_storage.memory_file import create_memory_file
+
 _SIZE_BYTES: Final = 16  # two aligned words, each read and written in one instruction
 _TIME: Final = 0
 _TERM: Final = 1
@@ -21,7 +23,7 @@ class Pulse:
     @classmethod
     def create(cls) -> Self:
         """Create a pulse without a beat. Raises OSError."""
-        descriptor = os.memfd_create("strongroom-pulse")
+        descriptor = create_memory_file()
         try:
             os.ftruncate(descriptor, _SIZE_BYTES)
             return cls(descriptor)
