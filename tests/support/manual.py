@@ -56,7 +56,7 @@ def run_steps(
     environment = {**environment, "VAULT_DEV_LISTEN_ADDRESS": replace_ports("127.0.0.1:8200")}
     outputs = _run_script(script, directory, clean_environment(directory, environment)).split(SEPARATOR)
     for step, output in zip(steps, outputs[:-1], strict=True):
-        assert _matches(replace_ports(step.output), output), f"{step.commands}printed:{output}"
+        assert _matches(replace_ports(step.output), drop_progress(output)), f"{step.commands}printed:{output}"
 
 
 def run_on_dev_server(steps: Sequence[Step], directory: Path) -> None:
@@ -64,6 +64,11 @@ def run_on_dev_server(steps: Sequence[Step], directory: Path) -> None:
     with running_dev() as server:
         path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
         run_steps(steps, directory, {"PATH": path, "VAULT_ADDR": server.address, "VAULT_TOKEN": server.token})
+
+
+def drop_progress(output: str) -> str:
+    """Remove the progress lines of a command with steps. Their number depends on the machine's speed."""
+    return re.sub(r"(?m)^Step \d+ of \d+: .*\n", "", output)
 
 
 def _matches(expected: str, output: str) -> bool:

@@ -17,6 +17,7 @@ from cryptography import x509
 from support.certificates import SERVER, Authority
 from support.cluster import Cluster, Node, Unanswered
 from support.database_cluster import DatabaseCluster
+from support.manual import drop_progress
 from support.node import running_node
 from support.raft_node import running_raft_node
 from support.server import BINARY, clean_environment, free_port, stop
@@ -152,7 +153,7 @@ def test_two_drills_of_each_kind_lose_no_acknowledged_write(stage: Stage):
                 leader = stage.cluster.leader()
                 address = balancer if uses_balancer else stage.address(leader)
                 code, out, err = stage.run_cli(address, *words, NO_GAP_LIMIT, "-yes", "-format=json")
-                assert (code, err) == (0, ""), out
+                assert (code, drop_progress(err)) == (0, ""), out
                 report = json.loads(out)
                 assert report["acknowledged_writes"] > 20
                 assert (report["lost_writes"], report["unverified_writes"], report["stale_reads"]) == (0, 0, 0)
