@@ -7,6 +7,7 @@ from support.namespaces import create_namespaces, create_token, list_keys, run_d
 
 from strongroom_node.namespaces import deletion, descendants
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
+from strongroom_node.sdk.request import Operation, Request
 
 
 @pytest.fixture(autouse=True)
@@ -113,3 +114,33 @@ async def test_a_forced_deletion_completes_although_an_engine_fails(node):
     await node.ask("delete", "sys/namespaces/b", force=True)
     await run_due_work(node)
     assert isinstance(await node.refusal("read", "sys/namespaces/b"), NotFound)
+
+
+class SlowBody:
+    """A request body that is decoded only once `may_continue` is set."""
+
+    def __init__(self, **data):
+        self.data = data
+        self.is_awaited = asyncio.Event()
+        self.may_continue = asyncio.Event()
+
+    async def read(self, *, is_known):
+        self.is_awaited.set()
+        await self.may_continue.wait()
+        return self.data
+
+
+@pytest.mark.parametrize("path", ["kv/late", "sys/namespaces/late"])
+async def test_request_in_flight_cannot_write_while_its_namespace_is_being_deleted(node, path):
+    await node.ask("read", "b/accounts/creds")
+    node.accounts.is_down = True  # the lease keeps the deletion from completing
+    body = SlowBody(custom_metadata={"a": "b"})
+    request = Request(Operation.UPDATE, f"b/{path}", token="root", unread=body)
+    writing = asyncio.create_task(node.core.traffic.handle(request))
+    await body.is_awaited.wait()
+    await node.ask("delete", "sys/namespaces/b")
+    body.may_continue.set()
+    with pytest.raises(NotFound, match="namespace not found"):
+        await writing
+    assert (await node.ask("read", "sys/namespaces/b")).data["tainted"]
+    assert not [key for key in list_keys(node) if key.endswith("/late")]

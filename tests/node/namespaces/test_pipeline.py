@@ -4,7 +4,7 @@ import json
 
 import pytest
 from support.edge import edge
-from support.namespaces import create_token
+from support.namespaces import create_namespaces, create_token
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.write_future import WriteFuture
@@ -98,3 +98,13 @@ async def test_a_chroot_listener_confines_its_clients(node):
         for path in ("sys/audit", "sys/init", "sys/generate-root/attempt"):
             assert (await get(path)).errors == ["operation only available in root namespace"]
         assert (await get("sys/health")).status == 200
+
+
+async def test_chroot_listener_does_not_reach_a_namespace_whose_name_only_starts_with_its_own(node):
+    await create_namespaces(node, "ab")
+    inside, outside = await create_token(node, "a/c/"), await create_token(node, "ab/")
+    async with edge(node.core, chroot_namespace="a") as listener:
+        client = await listener.connect()
+        for token, status in ((inside, 200), (outside, 403)):
+            assert (await client.get("/v1/auth/token/lookup-self", f"X-Vault-Token: {token}")).status == status
+            assert (await client.get(f"/v1/auth/token/lookup?token={token}", "X-Vault-Token: root")).status == status

@@ -204,3 +204,13 @@ async def test_only_the_primary_runs_the_work_that_acts_on_external_systems(pair
         await primary.dr("primary/demote")
         await secondary.dr("secondary/promote")
         await pair.converge(secondary, primary)
+
+
+async def test_operation_token_is_rejected_after_24_hours(pair):
+    west, path = pair.west, "sys/storage/raft/configuration"
+    await pair.link()
+    token = await west.generate_operation_token()
+    west.skew_seconds = 24 * 3600 - 300
+    assert await west.read(path, token=token)
+    west.skew_seconds = 24 * 3600
+    assert isinstance(await west.refusal("read", path, token=token), PermissionDenied)

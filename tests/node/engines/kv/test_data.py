@@ -228,3 +228,13 @@ async def test_no_secret_is_in_what_errors_print(v2):
     with pytest.raises(BadRequest) as caught:
         await v2.request("update", "data/a", {"data": {"v": "hunter2" * 200_000}})
     assert "hunter2" not in repr(caught.value)
+
+
+async def test_cas_required_of_a_secret_rejects_writes_without_cas_to_that_secret_only(v2):
+    await put(v2, "a", {"v": 1})
+    await v2.request("update", "metadata/a", {"cas_required": True})
+    for operation in ("update", "patch"):
+        with pytest.raises(BadRequest, match="check-and-set parameter required"):
+            await v2.request(operation, "data/a", {"data": {"v": 2}})
+    assert await put(v2, "a", {"v": 2}, cas=1) == 2
+    assert await put(v2, "b", {"v": 1}) == 1
