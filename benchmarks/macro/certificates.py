@@ -30,11 +30,11 @@ ROLES = {
 
 def authority(server: Server, _size: int, mount: str = MOUNT) -> Items:
     """An authority with its roles; its certificate and its key."""
-    server.ask("POST", f"sys/mounts/{mount}", {"type": "pki"})
+    server.request("POST", f"sys/mounts/{mount}", {"type": "pki"})
     wanted = {"common_name": "Root", "key_type": "ec", "ttl": "700h"}
-    made = server.ask("POST", f"{mount}/root/generate/exported", wanted)["data"]
+    made = server.request("POST", f"{mount}/root/generate/exported", wanted)["data"]
     for name, more in ROLES.items():
-        server.ask("POST", f"{mount}/roles/{name}", {**ROLE, **more})
+        server.request("POST", f"{mount}/roles/{name}", {**ROLE, **more})
     key = load_pem_private_key(made["private_key"].encode(), None)
     return [x509.load_pem_x509_certificate(made["certificate"].encode()), key]
 
@@ -56,7 +56,7 @@ def csr(server: Server, size: int) -> Items:
 def questions(server: Server, size: int, *, with_nonce: bool) -> Items:
     """OCSP requests about a certificate, as they stand in URLs."""
     issuer, _ = server.items(authority, size)
-    made = server.ask("POST", f"{MOUNT}/issue/stored", NAMED)["data"]["certificate"]
+    made = server.request("POST", f"{MOUNT}/issue/stored", NAMED)["data"]["certificate"]
     leaf = x509.load_pem_x509_certificate(made.encode())
     found = []
     for number in range(ITEMS if with_nonce else 1):
@@ -70,9 +70,9 @@ def questions(server: Server, size: int, *, with_nonce: bool) -> Items:
 def full_list(server: Server, size: int) -> Items:
     """An authority with some thousand revoked certificates; its certificate and its key."""
     made = authority(server, size, FULL)
-    server.ask("POST", f"{FULL}/config/crl", {"auto_rebuild": True})  # else the peer makes a list for each of them
+    server.request("POST", f"{FULL}/config/crl", {"auto_rebuild": True})  # else the peer makes a list for each of them
     server.send(Revocation("", "", FULL, lambda *_: made, LISTED), size)
-    server.ask("POST", f"{FULL}/config/crl", {"auto_rebuild": False})
+    server.request("POST", f"{FULL}/config/crl", {"auto_rebuild": False})
     return made
 
 

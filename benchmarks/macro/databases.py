@@ -46,12 +46,12 @@ def make_tables(database: Postgres) -> None:
 
 def furnish(peer: Peer, database: Postgres) -> None:
     make_tables(database)
-    peer.ask("POST", "sys/mounts/database", {"type": "database"})
+    peer.request("POST", "sys/mounts/database", {"type": "database"})
     url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{database.address}/app?sslmode=disable"
     account = {"username": ADMIN, "password": ADMIN_PASSWORD, "allowed_roles": "*"}
     connection = {"plugin_name": "postgresql-database-plugin", "connection_url": url}
-    peer.ask("POST", "database/config/pg", {**account, **connection})
-    peer.ask("POST", "database/roles/r", {"db_name": "pg", "creation_statements": CREATION, "default_ttl": "1h"})
+    peer.request("POST", "database/config/pg", {**account, **connection})
+    peer.request("POST", "database/roles/r", {"db_name": "pg", "creation_statements": CREATION, "default_ttl": "1h"})
 
 
 def one(peer: Peer, connection: HTTPConnection) -> float:
@@ -81,13 +81,13 @@ def bare(database: Postgres, number: int) -> float:
 
 def many(peer: Peer, database: Postgres, count: int) -> float:
     """Seconds until that many users are gone whose token is revoked."""
-    token = peer.ask("POST", "auth/token/create", {"policies": ["root"]})["auth"]["client_token"]
+    token = peer.request("POST", "auth/token/create", {"policies": ["root"]})["auth"]["client_token"]
     peer.send_all([as_text("GET", "database/creds/r", token)] * count)
     with closing(psycopg2.connect(database.url)) as session, session.cursor() as cursor:
         session.autocommit = True
         cursor.execute(USERS)
         before = cursor.fetchone()[0]
-        peer.ask("POST", "auth/token/revoke", {"token": token})
+        peer.request("POST", "auth/token/revoke", {"token": token})
         began = time.monotonic()
         while time.monotonic() < began + GONE_SECONDS_MAX:
             cursor.execute(USERS)

@@ -37,18 +37,18 @@ SPARE = 1.5
 
 def make(peer: Peer, count: int, seconds: float) -> None:
     """Make leases that last so long."""
-    peer.ask("POST", "sys/mounts/ssh/tune", {"default_lease_ttl": f"{max(1, round(seconds))}s"})
+    peer.request("POST", "sys/mounts/ssh/tune", {"default_lease_ttl": f"{max(1, round(seconds))}s"})
     peer.send_all([as_text("POST", "ssh/creds/r", peer.cluster.token, {"ip": "10.0.0.1"})] * count)
 
 
 def fill(peer: Peer, count: int, progress: Progress) -> float:
     """Make the leases; when the first ones end."""
-    peer.ask("POST", "sys/mounts/ssh", {"type": "ssh"})
-    peer.ask("POST", "ssh/roles/r", {"key_type": "otp", "default_user": "u", "cidr_list": "0.0.0.0/0"})
+    peer.request("POST", "sys/mounts/ssh", {"type": "ssh"})
+    peer.request("POST", "ssh/roles/r", {"key_type": "otp", "default_user": "u", "cidr_list": "0.0.0.0/0"})
     began = time.time()
     make(peer, CHUNK, 3600)
     expected = (time.time() - began) * count / CHUNK
-    peer.ask("PUT", "sys/leases/revoke-prefix/ssh")
+    peer.request("PUT", "sys/leases/revoke-prefix/ssh")
     first_end = time.time() + expected * SPARE + 2 * QUIET_WINDOWS * WINDOW_SECONDS
     progress.say(f"making {count:,} leases takes about {expected:.0f} s")
     for start in range(0, count, CHUNK):
@@ -60,7 +60,7 @@ def fill(peer: Peer, count: int, progress: Progress) -> float:
 
 def is_empty(peer: Peer) -> bool:
     path = "sys/leases/lookup/ssh?list=true&limit=1"
-    return peer.cluster.leader().ask("GET", path, None, peer.cluster.token).status == 404
+    return peer.cluster.leader().request("GET", path, None, peer.cluster.token).status == 404
 
 
 def run(count: int, configuration: str, progress: Progress) -> dict[str, float]:

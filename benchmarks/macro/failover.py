@@ -29,7 +29,10 @@ def first_write(peer: Peer, node: Node, until: float) -> None:
     """Write through a node again and again until it is acknowledged."""
     while time.monotonic() < until:
         try:
-            if node.ask("POST", "kv/data/probe", {"data": {}}, peer.token, seconds=ANSWER_SECONDS_MAX).status == 200:
+            if (
+                node.request("POST", "kv/data/probe", {"data": {}}, peer.token, seconds=ANSWER_SECONDS_MAX).status
+                == 200
+            ):
                 return
         except Unanswered:
             continue

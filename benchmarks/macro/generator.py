@@ -121,7 +121,7 @@ class Callers:
         self._epoll.register(connection, select.EPOLLIN)
         self.idle.append(caller)
 
-    def ask(self, caller: Caller, since: float) -> None:
+    def request(self, caller: Caller, since: float) -> None:
         """Send the connection's next request, which fell due at that moment. Without another one it is closed."""
         request = next(caller.requests, None)
         if request is None:
@@ -188,13 +188,13 @@ def run_closed(callers: Callers, seconds: float, tally: Tally) -> None:
     clock = time.perf_counter
     until = clock() + seconds
     while callers.idle:
-        callers.ask(callers.idle.pop(), clock())
+        callers.request(callers.idle.pop(), clock())
     while callers and ((left := until - clock()) > 0 or (not tally.latencies and left > -END_SECONDS_MAX)):
         for caller, answer in callers.answered(max(left, PAUSE_SECONDS)):
             now = clock()
             tally.note(now - caller.since, answer)
             if answer:
-                callers.ask(caller, now)
+                callers.request(caller, now)
 
 
 def run_open(callers: Callers, rate: float, count: int, tally: Tally) -> None:
@@ -207,7 +207,7 @@ def run_open(callers: Callers, rate: float, count: int, tally: Tally) -> None:
     end = start + count / rate + END_SECONDS_MAX
     while done < count and callers and clock() < end:
         while callers.idle and sent < count and (due := start + sent / rate) <= clock():
-            callers.ask(callers.idle.pop(0), due)  # each in turn: servers hang up on who is silent from the start
+            callers.request(callers.idle.pop(0), due)  # each in turn: servers hang up on who is silent from the start
             sent += 1
         next_moment = start + sent / rate if callers.idle and sent < count else end
         for caller, answer in callers.answered(next_moment - clock(), exactly=True):

@@ -33,11 +33,11 @@ path "+/metadata/*" { capabilities = ["list", "read", "delete"] }
 async def measure_moves(count: int, folder: Path) -> list[Figure]:
     figures: list[Figure] = []
     async with running_node(folder=folder) as node:
-        await node.ask("update", "sys/mounts/other", type="kv-v2")
+        await node.request("update", "sys/mounts/other", type="kv-v2")
         for start in range(0, count, WRITE_CONCURRENCY):
             numbers = range(start, min(start + WRITE_CONCURRENCY, count))
             paths = (f"secret/data/team/service{number // 20}/key{number}" for number in numbers)
-            await asyncio.gather(*(node.ask("update", path, data={"password": "x" * 100}) for path in paths))
+            await asyncio.gather(*(node.request("update", path, data={"password": "x" * 100}) for path in paths))
         await node.policy("mover", POLICY)
         tune_interpreter()  # as a server does
         token, source = await node.token("mover"), "secret/team/"
@@ -49,7 +49,7 @@ async def measure_moves(count: int, folder: Path) -> list[Figure]:
             durations = []
             for number in range(ROUNDS):
                 target, start_seconds = f"{mounts[number % 2]}/shop{number}/", time.process_time()
-                response = await node.ask("update", "sys/move", token, to=target, **{"from": source})
+                response = await node.request("update", "sys/move", token, to=target, **{"from": source})
                 durations.append(time.process_time() - start_seconds)
                 if response.data["secrets"] != count:
                     raise RuntimeError(f"moved {response.data['secrets']} of {count} secrets")

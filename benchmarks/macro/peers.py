@@ -59,7 +59,7 @@ class VaultCluster(Cluster):
     def unseal(self, node: Node) -> None:
         """Unseal a node. One that is joining still reports that it is sealed, until it has received the state."""
         self.wait(lambda: self.health(node) != 501, f"{node.name} was invited")
-        node.ask("PUT", "sys/unseal", {"key": self.shares[0]}, seconds=PATIENCE_SECONDS)
+        node.request("PUT", "sys/unseal", {"key": self.shares[0]}, seconds=PATIENCE_SECONDS)
         self.wait(lambda: self.health(node) in {200, 429}, f"{node.name} is unsealed")
 
 
@@ -88,7 +88,7 @@ class Peer:
         nodes = {"leader": [leader], "standby": self.cluster.standbys()[:1], "all": list(self.cluster)}[role]
         return [(node.host, self.tls_ports[node.name] if tls else node.port) for node in nodes]
 
-    def ask(self, method: str, path: str, body: object = None) -> Any:
+    def request(self, method: str, path: str, body: object = None) -> Any:
         return self.cluster.root(self.cluster.leader(), method, path, body, seconds=PATIENCE_SECONDS).body
 
     def send(self, workload: Workload, size: int) -> None:
@@ -110,20 +110,21 @@ class Peer:
     def furnish(self) -> None:
         """Make what the workloads use, and their token."""
         for path, body in FURNITURE:
-            self.ask("POST", path, body)
+            self.request("POST", path, body)
         leader = self.cluster.leader()
         # A new KV mount refuses requests for a moment on some servers.
         probe = {"data": {"value": ""}}
         self.cluster.wait(
-            lambda: leader.ask("POST", "kv/data/probe", probe, self.cluster.token).status == 200, "the mount is ready"
+            lambda: leader.request("POST", "kv/data/probe", probe, self.cluster.token).status == 200,
+            "the mount is ready",
         )
-        made = self.ask("POST", "auth/token/create", {"policies": ["bench"], "ttl": "24h", "no_parent": True})
+        made = self.request("POST", "auth/token/create", {"policies": ["bench"], "ttl": "24h", "no_parent": True})
         self.token = made["auth"]["client_token"]
 
     def enable_audit(self) -> None:
         """Enable a file audit device. Raises AuditMissing."""
         body = {"type": "file", "options": {"file_path": str(self.audit_log)}}
-        response = self.cluster.leader().ask("POST", AUDIT, body, self.cluster.token, seconds=PATIENCE_SECONDS)
+        response = self.cluster.leader().request("POST", AUDIT, body, self.cluster.token, seconds=PATIENCE_SECONDS)
         if response.status >= 300:
             raise AuditMissing(json.dumps(response.body))
 
@@ -134,7 +135,7 @@ class Peer:
         try:
             yield
         finally:
-            self.ask("DELETE", AUDIT)
+            self.request("DELETE", AUDIT)
             for written in self.cluster.folder.glob(f"{self.audit_log.name}*"):
                 written.unlink()
 

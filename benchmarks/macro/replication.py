@@ -34,7 +34,7 @@ async def write_at_rate(node: Node, token: str, rate: float, seconds: float) -> 
         connection, count = Connection(node, token), 0
         for step in range(number, int(rate * seconds), CONNECTIONS):
             await asyncio.sleep(start + step / rate - time.monotonic())
-            status, _ = await connection.ask("POST", f"kv/data/app{step % 1000}", {"data": {"value": "x" * 100}})
+            status, _ = await connection.request("POST", f"kv/data/app{step % 1000}", {"data": {"value": "x" * 100}})
             count += status == 200
         connection.close()
         return count

@@ -36,8 +36,8 @@ class ScriptedSecondary:
     """Enables replication on a node, activates a link, and discards what it pulls."""
 
     def __init__(self, primary: Peer) -> None:
-        primary.ask("POST", DR + "primary/enable")
-        wrapped = primary.ask("POST", DR + "primary/secondary-token", {"id": "bench"})
+        primary.request("POST", DR + "primary/enable")
+        wrapped = primary.request("POST", DR + "primary/secondary-token", {"id": "bench"})
         self._token = messages.decode_token(wrapped["wrap_info"]["token"])
         self._connection = HTTPConnection(*primary.targets("leader")[0], timeout=PATIENCE_SECONDS)
         self._keys = LinkKeys(os.urandom(KEYS_BYTES))

@@ -142,7 +142,7 @@ def missed(rows: Sequence[Mapping[str, Any]]) -> list[str]:
 def run(kind: Kind, most: int, progress: Progress) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = []
     with tempfile.TemporaryDirectory(prefix="strongroom-scale-") as folder, running(OURS, Path(folder)) as peer:
-        peer.ask("POST", "kv/config", {"max_versions": VERSIONS})
+        peer.request("POST", "kv/config", {"max_versions": VERSIONS})
         start, size = 0, LEAST
         while size <= most:
             progress.step(f"{size:,} {kind.name}")

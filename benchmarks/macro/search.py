@@ -34,7 +34,7 @@ path "secret/data/+/private/*" { capabilities = ["deny"] }
 
 async def write_names(node, count: int) -> None:
     """Store copies of one real secret's record; a search never reads the data."""
-    await node.ask("update", "secret/data/probe", data={"key": "value"})
+    await node.request("update", "secret/data/probe", data={"key": "value"})
     view = node.core.parts.router.find("secret/").engine.view
     packed = record.encode(record.decode_secret(view.get(METADATA + "probe")))
     for start in range(0, count, BATCH_NAMES):
@@ -47,7 +47,7 @@ async def write_names(node, count: int) -> None:
 async def search_all(node, token: str, query: dict[str, object]) -> None:
     cursor = None
     while cursor != "":
-        cursor = (await node.ask("update", "sys/search", token, after=cursor or "", **query)).data["next"]
+        cursor = (await node.request("update", "sys/search", token, after=cursor or "", **query)).data["next"]
 
 
 async def measure_reads(node, token: str, search: asyncio.Task[None]) -> list[float]:
@@ -55,7 +55,7 @@ async def measure_reads(node, token: str, search: asyncio.Task[None]) -> list[fl
     while not search.done() or len(latencies) < 2:
         due = time.perf_counter() + READ_INTERVAL_SECONDS
         await asyncio.sleep(READ_INTERVAL_SECONDS)
-        await node.ask("read", "secret/data/probe", token)
+        await node.request("read", "secret/data/probe", token)
         latencies.append(time.perf_counter() - due)
     await search
     return latencies

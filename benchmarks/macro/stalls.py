@@ -23,7 +23,7 @@ async def measure(kind: str, count: int, folder: Path) -> list[Figure]:
     figures: list[Figure] = []
     async with running_node(folder=folder) as node:
         requests = await CROWDS[kind].prepare(node, count)
-        await node.ask("update", "sys/audit/file", type="file", options={"file_path": "discard"})
+        await node.request("update", "sys/audit/file", type="file", options={"file_path": "discard"})
         tune_interpreter()
         for request in requests:
             with pauses() as found:

@@ -63,11 +63,11 @@ async def count_bytecodes(node, mount: str) -> float:
         return trace
 
     for number in range(WRITES):
-        await node.ask("update", f"{mount}/data/other{number}", data={"n": 0})
+        await node.request("update", f"{mount}/data/other{number}", data={"n": 0})
         counts.append(0)
         sys.settrace(trace)
         try:
-            await node.ask("update", f"{mount}/data/other{number}", data={"n": 1})
+            await node.request("update", f"{mount}/data/other{number}", data={"n": 1})
         finally:
             sys.settrace(None)
     return statistics.mean(sorted(counts)[: WRITES * 9 // 10])
@@ -82,14 +82,14 @@ async def measure_overhead(associations: int) -> list[Figure]:
         "client_secret": "s",
     }
     async with running_node() as node:
-        await node.ask("update", "sys/sync/config", disabled=True)
-        await node.ask("update", DESTINATION, **settings)
+        await node.request("update", "sys/sync/config", disabled=True)
+        await node.request("update", DESTINATION, **settings)
         for mount in ("plain", "mixed"):
-            await node.ask("update", f"sys/mounts/{mount}", type="kv-v2")
-            await node.ask("update", f"{mount}/config", max_versions=10)
+            await node.request("update", f"sys/mounts/{mount}", type="kv-v2")
+            await node.request("update", f"{mount}/config", max_versions=10)
         for number in range(associations):
-            await node.ask("update", f"mixed/data/app{number}", data={"n": 0})
-            await node.ask("update", f"{DESTINATION}/associations/set", mount="mixed", secret_name=f"app{number}")
+            await node.request("update", f"mixed/data/app{number}", data={"n": 0})
+            await node.request("update", f"{DESTINATION}/associations/set", mount="mixed", secret_name=f"app{number}")
         plain, mixed = await count_bytecodes(node, "plain"), await count_bytecodes(node, "mixed")
     return [
         ("Bytecodes of a write in a mount without associations", plain, 0.0),

@@ -36,7 +36,7 @@ async def store_days(node, callers: int, days: int) -> None:
             table.add((CounterKey(caller, "read", path, PathKind.EXACT, True), Total(99, now, now)) for path in paths)
         for chunk in table.iter_chunks():
             await node.core.parts.usage.counters.append(chunk)
-        await node.ask("read", "secret/data/probe")
+        await node.request("read", "secret/data/probe")
         await pass_time(node, DAY)
 
 
@@ -66,7 +66,7 @@ async def measure_tool(node, name: str, call: Callable[[], Awaitable[object]]) -
 
 async def measure_usage(callers: int, days: int, folder: Path) -> list[Figure]:
     async with running_node(folder=folder) as node:
-        await node.ask("update", "secret/data/probe", data={"key": "value"})
+        await node.request("update", "secret/data/probe", data={"key": "value"})
         await node.policy("app", POLICY)
         await store_days(node, callers, days)
         view = node.core.parts.barrier.view("counters/requests/")
@@ -76,9 +76,9 @@ async def measure_usage(callers: int, days: int, folder: Path) -> list[Figure]:
         ]
         proposal = {"app": POLICY + 'path "secret/data/team0/*" { capabilities = ["deny"] }'}
         tools = {
-            "policy try": partial(node.ask, "update", "sys/policies/try", proposed_policies=proposal),
-            "policy who": partial(node.ask, "update", "sys/who", path="secret/data/team0/service0/key0"),
-            "usage callers": partial(node.ask, "read", "sys/usage/callers", since="720h"),
+            "policy try": partial(node.request, "update", "sys/policies/try", proposed_policies=proposal),
+            "policy who": partial(node.request, "update", "sys/who", path="secret/data/team0/service0/key0"),
+            "usage callers": partial(node.request, "read", "sys/usage/callers", since="720h"),
         }
         for name, call in tools.items():
             figures += await measure_tool(node, name, call)

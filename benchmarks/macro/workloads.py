@@ -26,7 +26,7 @@ MakeItems = Callable[["Server", int], Items]
 class Server(Protocol):
     """What a preparation may ask of a server, with its root token."""
 
-    def ask(self, method: str, path: str, body: object = None) -> Any:
+    def request(self, method: str, path: str, body: object = None) -> Any:
         """One request; the body of its answer."""
 
     def send(self, workload: "Sendable", size: int) -> None:
@@ -154,7 +154,7 @@ def many_secrets(server: Server, size: int) -> Items:
 def callers(server: Server, _size: int) -> Items:
     """Tokens that may do the same."""
     wanted = {"policies": ["bench"], "ttl": "24h", "no_parent": True}
-    return [server.ask("POST", "auth/token/create", wanted)["auth"]["client_token"] for _ in range(CALLERS)]
+    return [server.request("POST", "auth/token/create", wanted)["auth"]["client_token"] for _ in range(CALLERS)]
 
 
 def batch(server: Server, size: int) -> Items:
@@ -164,7 +164,7 @@ def batch(server: Server, size: int) -> Items:
 
 def ciphertexts(server: Server, size: int) -> Items:
     """What the server makes of a batch."""
-    answer = server.ask("POST", "transit/encrypt/bench", batch(server, size)[0])
+    answer = server.request("POST", "transit/encrypt/bench", batch(server, size)[0])
     return [result["ciphertext"] for result in answer["data"]["batch_results"]]
 
 
@@ -263,11 +263,11 @@ IN_NAMESPACE = {"X-Vault-Namespace": "tenant"}
 
 def tenant_token(server: Server, _size: int) -> Items:
     """Create a namespace with the same KV mount and policy as root, and return its token."""
-    server.ask("POST", "sys/namespaces/tenant", {})
-    server.ask("POST", "tenant/sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
-    server.ask("POST", "tenant/sys/policies/acl/bench", {"policy": POLICY})
+    server.request("POST", "sys/namespaces/tenant", {})
+    server.request("POST", "tenant/sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
+    server.request("POST", "tenant/sys/policies/acl/bench", {"policy": POLICY})
     wanted = {"policies": ["bench"], "ttl": "24h", "no_parent": True}
-    return [server.ask("POST", "tenant/auth/token/create", wanted)["auth"]["client_token"]]
+    return [server.request("POST", "tenant/auth/token/create", wanted)["auth"]["client_token"]]
 
 
 def tenant_secrets(server: Server, size: int) -> Items:

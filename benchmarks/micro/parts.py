@@ -174,7 +174,7 @@ async def _(place: Place) -> Work:
 @case("pipeline: read a secret, without HTTP")
 def _(place: Place) -> Work:
     async def read() -> None:
-        await place.node.ask("read", PATH)
+        await place.node.request("read", PATH)
 
     return read
 
@@ -182,7 +182,7 @@ def _(place: Place) -> Work:
 @case("pipeline: write a secret, without HTTP")
 def _(place: Place) -> Work:
     async def write() -> None:
-        await place.node.ask("update", PATH, data={"value": "v" * 1024})
+        await place.node.request("update", PATH, data={"value": "v" * 1024})
 
     return write
 
@@ -192,6 +192,6 @@ def _(place: Place) -> Work:
     plaintext = "A" * 1364 + "AA=="
 
     async def encrypt() -> None:
-        await place.node.ask("update", "transit/encrypt/bench", plaintext=plaintext)
+        await place.node.request("update", "transit/encrypt/bench", plaintext=plaintext)
 
     return encrypt

@@ -24,11 +24,11 @@ async def run(chosen: Iterable[Case], note: Callable[[Case, float], None]) -> No
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(40))
     with tempfile.TemporaryDirectory(prefix="strongroom-micro-") as folder:
         async with running_node(folder=Path(folder) / "core") as node:
-            await node.ask("update", "sys/mounts/kv", type="kv", options={"version": "2"})
-            await node.ask("update", "sys/mounts/transit", type="transit")
-            await node.ask("update", "transit/keys/bench")
+            await node.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+            await node.request("update", "sys/mounts/transit", type="transit")
+            await node.request("update", "transit/keys/bench")
             for number in range(SECRETS):
-                await node.ask("update", f"kv/data/app/{number}", data={"value": "v" * 1024})
+                await node.request("update", f"kv/data/app/{number}", data={"value": "v" * 1024})
             for number, one in enumerate(chosen):
                 own = Path(folder) / str(number)
                 own.mkdir()

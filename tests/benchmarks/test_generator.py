@@ -18,7 +18,7 @@ class SlowServer:
         self.idle = [self]
         self.answers = answers
 
-    def ask(self, _caller, since):
+    def request(self, _caller, since):
         self.since = since
 
     def answered(self, seconds, *, exactly):

@@ -62,7 +62,7 @@ class Writer:
         print(line, file=self._process.stdin, flush=True)
         assert self._process.stdout.readline() == "done\n"
 
-    async def ask(self) -> int:
+    async def request(self) -> int:
         self.asked += 1
         if self.era < 0:
             raise ProposalRejected("nobody knows")
@@ -82,7 +82,7 @@ def writer(tmp_path: Path) -> Iterator[Writer]:
 
 async def test_reads_are_fresh_by_the_writer_s_word(tmp_path: Path, writer: Writer) -> None:
     writer.do("put 1")
-    mirror = MirrorStore(tmp_path, writer.ask, lambda: writer.standing)
+    mirror = MirrorStore(tmp_path, writer.request, lambda: writer.standing)
     await mirror.start()
     assert (mirror.applied_index, mirror.backend.get(b"k"), writer.asked) == (1, b"\0" * 7 + b"\x01\x001", 2)
     writer.do("put 2")
@@ -101,7 +101,7 @@ async def test_reads_are_fresh_by_the_writer_s_word(tmp_path: Path, writer: Writ
 async def test_a_store_that_was_replaced_is_opened_anew(tmp_path: Path, writer: Writer) -> None:
     writer.do("grow")  # beyond the map with which this process has begun
     writer.do("put 1")
-    mirror = MirrorStore(tmp_path, writer.ask, lambda: writer.standing)
+    mirror = MirrorStore(tmp_path, writer.request, lambda: writer.standing)
     await mirror.start()
     seen, epoch = [], mirror.backend.epoch
     mirror.log.on_replaced.append(lambda: seen.append(mirror.applied_index))
@@ -116,7 +116,7 @@ async def test_a_store_that_was_replaced_is_opened_anew(tmp_path: Path, writer: 
 
 
 async def test_it_never_writes(tmp_path: Path, writer: Writer) -> None:
-    mirror = MirrorStore(tmp_path, writer.ask, lambda: 0)
+    mirror = MirrorStore(tmp_path, writer.request, lambda: 0)
     with pytest.raises(ProposalRejected):
         await mirror.log.propose(b"")
     with pytest.raises(NotActive):

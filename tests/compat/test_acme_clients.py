@@ -76,7 +76,7 @@ async def balanced(addresses: list[str], folder: Path):
 
 
 def is_written(cluster: Cluster, node: Node, path: str, fields: dict[str, object]) -> bool:
-    answer = node.ask("POST", path, fields, cluster.token)
+    answer = node.request("POST", path, fields, cluster.token)
     return answer.status < 300 or "path is already in use" in str(answer.body)
 
 

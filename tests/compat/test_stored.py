@@ -56,7 +56,7 @@ async def old():
                 if path not in OF_A_CLUSTER:
                     tx.put(path, value)
         await tx.commit()
-        await node.ask("update", "sys/seal")
+        await node.request("update", "sys/seal")
         await node.core.keeper.unseal(UnsealBody(key=node.share))
         yield node
 
@@ -65,7 +65,7 @@ async def test_records_are_read_as_the_first_release_read_them(old):
     differs = {}
     for path, expected in STORED["answers"].items():
         operation = "update" if "given" in expected else "read"
-        answer = await old.ask(operation, path.strip(), **expected.get("given", {}))
+        answer = await old.request(operation, path.strip(), **expected.get("given", {}))
         found = json.loads(msgspec.json.encode(answer.data) if answer.raw is None else answer.raw.body)
         if not has_all(found, expected.get("data", expected.get("raw"))):
             differs[path] = (expected, found)
@@ -78,8 +78,8 @@ async def test_credentials_of_the_first_release_log_in(old):
         "auth/userpass/login/ann": {"password": "pw-ann-1"},
         "auth/approle/login": {"role_id": "web-role-id", "secret_id": "web-secret-id"},
     }.items():
-        assert (await old.ask("update", path, "", **given)).auth.policies == ["default", "team"]
-    assert (await old.ask("read", "auth/token/lookup-self", "of-ann")).data["meta"] == {"a": "b"}
+        assert (await old.request("update", path, "", **given)).auth.policies == ["default", "team"]
+    assert (await old.request("read", "auth/token/lookup-self", "of-ann")).data["meta"] == {"a": "b"}
 
 
 @pytest.mark.parametrize("path", OF_A_CLUSTER)
@@ -91,6 +91,6 @@ def test_records_of_a_cluster(path):
 
 
 async def test_leases_of_the_first_release_have_owners(old):
-    owners = (await old.ask("list", "sys/leases/owners")).data["key_info"]
+    owners = (await old.request("list", "sys/leases/owners")).data["key_info"]
     assert "unknown" not in owners
     assert sum(owner["leases"] for owner in owners.values()) == sum(path.startswith("lease/id/") for path in RECORDS)

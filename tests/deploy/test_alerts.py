@@ -39,7 +39,7 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
             "local_max_space": 1 << 30,
             "path_prefix": "d",
         }
-        saved = nodes.leader().ask("POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
+        saved = nodes.leader().request("POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
         assert saved.status in {200, 204}, saved
         see("StrongroomCertificateEnds")
 
@@ -58,13 +58,13 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
         see()
 
         device = {"type": "socket", "options": {"address": f"127.0.0.1:{free_port()}", "skip_test": "true"}}
-        assert nodes.leader().ask("PUT", "sys/audit/dead", device).status == 204
+        assert nodes.leader().request("PUT", "sys/audit/dead", device).status == 204
         assert first.get("nothing") is None
         see("StrongroomAuditBehind", seconds=180)
-        assert nodes.leader().ask("DELETE", "sys/audit/dead").status == 204
+        assert nodes.leader().request("DELETE", "sys/audit/dead").status == 204
         see()
 
-        assert first.ask("PUT", "sys/seal").status == 204
+        assert first.request("PUT", "sys/seal").status == 204
         see("StrongroomNodeSealed", "StrongroomNoFailureTolerance")
         nodes.stop(first)
         nodes.start(first)
@@ -79,12 +79,12 @@ def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, datab
 
             make_credentials(nodes.leader(), database)
             database.stop()
-            assert nodes.leader().ask("GET", "database/creds/readonly").status >= 500
+            assert nodes.leader().request("GET", "database/creds/readonly").status >= 500
             see("StrongroomConnectionDown")
 
             for _ in range(5):
                 before = nodes.leader()
-                assert before.ask("PUT", "sys/step-down").status == 204
+                assert before.request("PUT", "sys/step-down").status == 204
                 nodes.eventually(lambda before=before: nodes.leader() is not before, "another one leads")
             nodes.eventually(lambda: "StrongroomElections" in prometheus.firing, "the alert of many elections")
 

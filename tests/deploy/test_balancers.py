@@ -125,7 +125,7 @@ def test_a_rolling_restart_fails_no_request(tmp_path, make):
                 nodes.start(node)
                 nodes.unseal(node)
                 nodes.eventually(
-                    lambda: nodes.leader().ask("GET", "sys/storage/raft/autopilot/state").data["healthy"], "healthy"
+                    lambda: nodes.leader().request("GET", "sys/storage/raft/autopilot/state").data["healthy"], "healthy"
                 )
         count = clients.count
         print(f"{make.__name__}: {count} requests, {len(clients.failures)} failed, slowest {clients.slowest:.2f} s")

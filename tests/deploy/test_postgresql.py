@@ -37,7 +37,7 @@ async def test_a_server_needs_no_other_rights(tmp_path):
         own = server.url.replace(server.url.split("//")[1].split("@")[0], f"{USER}:of-the-server")
         with running_database_cluster(tmp_path, own, 1, table="strongroom") as cluster:
             (node,) = cluster
-            mounted = node.ask("POST", "sys/mounts/kv", {"type": "kv"}, cluster.token)
+            mounted = node.request("POST", "sys/mounts/kv", {"type": "kv"}, cluster.token)
             assert mounted.status == 204, mounted
-            assert node.ask("POST", "kv/a", {"x": "1"}, cluster.token).status == 204
-            assert node.ask("GET", "kv/a", token=cluster.token).body["data"] == {"x": "1"}
+            assert node.request("POST", "kv/a", {"x": "1"}, cluster.token).status == 204
+            assert node.request("GET", "kv/a", token=cluster.token).body["data"] == {"x": "1"}

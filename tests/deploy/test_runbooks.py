@@ -70,8 +70,8 @@ class Runbook:
         self._nodes = nodes
         self._prometheus = prometheus
         policy = re.search(r"```hcl\n(.*?)```", (RUNBOOKS / "README.md").read_text(), re.DOTALL)[1]
-        assert nodes.leader().ask("PUT", "sys/policies/acl/on-call", {"policy": policy}).status == 204
-        made = nodes.leader().ask("POST", "auth/token/create", {"policies": ["on-call"], "period": "800h"})
+        assert nodes.leader().request("PUT", "sys/policies/acl/on-call", {"policy": policy}).status == 204
+        made = nodes.leader().request("POST", "auth/token/create", {"policies": ["on-call"], "period": "800h"})
         self._token = made.body["auth"]["client_token"]
 
     @property
@@ -150,7 +150,7 @@ def seal_away(nodes, runbook, keys):
     runbook.ends()
 
     token = re.search(r'token +=+ "(.*)"', nodes.seal)[1]
-    keys.ask("POST", "auth/token/revoke", {"token": token})
+    keys.request("POST", "auth/token/revoke", {"token": token})
     nodes.age(HOUR // 4)
     nodes.eventually(lambda: node.log.count("seal is not healthy") > 1, "the node looks at its seal")
     nodes.age(HOUR)
@@ -194,11 +194,11 @@ def audit_refuses(nodes, runbook):
     node = nodes.standbys()[0]
     with small_disk(node) as disk:
         device = {"type": "socket", "options": {"address": f"127.0.0.1:{free_port()}", "skip_test": "true"}}
-        assert nodes.leader().ask("PUT", "sys/audit/dead", device).status == 204
+        assert nodes.leader().request("PUT", "sys/audit/dead", device).status == 204
         disk.fill(left_bytes=200 << 20)
         large = {"input": "", **{f"{number:0200d}": "" for number in range(5000)}}  # names stand in the record
         nodes.eventually(
-            lambda: node.ask("POST", "sys/tools/hash/sha2-256", large).status == 500, "requests are refused"
+            lambda: node.request("POST", "sys/tools/hash/sha2-256", large).status == 500, "requests are refused"
         )
         runbook.comes()
         runbook.look(node, "audit records cannot be kept")
@@ -217,11 +217,11 @@ def rejoin(node):
 def slow(nodes, runbook):
     """One client has a node compute more than it can."""
     node, numbers, is_over = nodes.leader(), count(), threading.Event()
-    assert node.ask("POST", "sys/mounts/transit", {"type": "transit"}).status == 204
+    assert node.request("POST", "sys/mounts/transit", {"type": "transit"}).status == 204
 
     def client():
         while not is_over.wait(0.02):
-            node.ask("POST", f"transit/keys/k{next(numbers)}", {"type": "rsa-4096"}, seconds=120)
+            node.request("POST", f"transit/keys/k{next(numbers)}", {"type": "rsa-4096"}, seconds=120)
 
     with ThreadPoolExecutor(CLIENTS) as clients:
         running = [clients.submit(client) for _ in range(CLIENTS)]
@@ -241,7 +241,7 @@ def strangers(nodes, runbook):
     """A node is removed while it is down, and started again."""
     node = nodes.standbys()[0]
     nodes.stop(node)
-    assert nodes.leader().ask("POST", "sys/storage/raft/remove-peer", {"server_id": node.name}).status == 204
+    assert nodes.leader().request("POST", "sys/storage/raft/remove-peer", {"server_id": node.name}).status == 204
     nodes.start(node)
     runbook.comes()
     runbook.look(nodes.leader(), "refused")

@@ -74,16 +74,16 @@ def test_a_backup_is_saved_checked_copied_and_dated(tmp_path):
     with running_kv_cluster(tmp_path / "nodes", 1) as nodes:
         (node,) = nodes
         policy += '\npath "sys/storage/raft/snapshot-verify" { capabilities = ["update"] }'
-        assert node.ask("PUT", "sys/policies/acl/backup", {"policy": policy}).status == 204
-        assert node.ask("POST", "sys/auth/approle", {"type": "approle"}).status == 204
-        assert node.ask("POST", "auth/approle/role/backup", {"token_policies": ["backup"]}).status == 204
-        role = node.ask("GET", "auth/approle/role/backup/role-id").data["role_id"]
-        secret = node.ask("POST", "auth/approle/role/backup/secret-id").data["secret_id"]
+        assert node.request("PUT", "sys/policies/acl/backup", {"policy": policy}).status == 204
+        assert node.request("POST", "sys/auth/approle", {"type": "approle"}).status == 204
+        assert node.request("POST", "auth/approle/role/backup", {"token_policies": ["backup"]}).status == 204
+        role = node.request("GET", "auth/approle/role/backup/role-id").data["role_id"]
+        secret = node.request("POST", "auth/approle/role/backup/secret-id").data["secret_id"]
         (credentials / "role-id").write_text(role + "\n")
         (credentials / "secret-id").write_text(secret + "\n")
 
         def tokens():
-            return len(node.ask("LIST", "auth/token/accessors").data["keys"])
+            return len(node.request("LIST", "auth/token/accessors").data["keys"])
 
         before = tokens()
         done = run(

@@ -44,7 +44,7 @@ async def use(node: Node, token: str, seen: Seen) -> None:
         began = time.monotonic()
         path, body = ("revoke", {"serial_number": serial}) if serial else ("issue/r", {"common_name": "a.test"})
         try:
-            status, told = await connection.ask("POST", f"pki/{path}", body)
+            status, told = await connection.request("POST", f"pki/{path}", body)
         except (OSError, TimeoutError, ValueError):
             status = 0
         if status != 200:

@@ -56,12 +56,12 @@ async def _replace(drill: Drill, key: str, turn: int, ends: float) -> int:
     while time.monotonic() < ends:
         turn += 1
         if replaced:
-            status, told = await connections[turn % len(connections)].ask("GET", f"{MOUNT}/data/{key}")
+            status, told = await connections[turn % len(connections)].request("GET", f"{MOUNT}/data/{key}")
             found = told["data"]["metadata"]["version"] if status == 200 else None  # type: ignore[index]  # its shape
             if found != version:
                 raise AssertionError(f"{key}: version {version} was acknowledged, and read was {status} {told}")
         body = {"options": {"cas": version}, "data": {"v": turn}}
-        status, told = await connections[(turn + 1) % len(connections)].ask("POST", f"{MOUNT}/data/{key}", body)
+        status, told = await connections[(turn + 1) % len(connections)].request("POST", f"{MOUNT}/data/{key}", body)
         if status != 200:
             raise AssertionError(f"{key}: replacing version {version} was refused with {status}: {told}")
         version = told["data"]["version"]  # type: ignore[index]  # that is its shape

@@ -67,7 +67,7 @@ async def _leap(node: Node, seconds: int) -> None:
     """Set a node's clock so much off, and see that it is."""
     with (node.folder / CLOCK_FILE).open("r+b") as file:
         file.write(struct.pack("=q", seconds))
-    health = await asyncio.to_thread(node.ask, "GET", "sys/health")
+    health = await asyncio.to_thread(node.request, "GET", "sys/health")
     wrong = health.body["server_time_utc"] - time.time() - seconds
     if abs(wrong) > 60:
         raise AssertionError(f"{node.name}'s clock was to be {seconds:+} s off, and is {wrong:+.0f} s away from that")
@@ -75,7 +75,7 @@ async def _leap(node: Node, seconds: int) -> None:
 
 async def _accepts(node: Node, token: str) -> None:
     connection = Connection(node, token)
-    status, told = await connection.ask("GET", "auth/token/lookup-self")
+    status, told = await connection.request("GET", "auth/token/lookup-self")
     connection.close()
     if status != 200:
         raise AssertionError(f"{node.name} answered a valid token with {status}: {told}")

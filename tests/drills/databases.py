@@ -86,7 +86,7 @@ async def use(node: Node, token: str, seen: Seen, servers: dict[str, DatabaseSer
     while not seen.is_ending:
         began, kind = time.monotonic(), secrets.choice(list(servers))
         try:
-            status, answer = await connection.ask("GET", f"database/creds/{kind}")
+            status, answer = await connection.request("GET", f"database/creds/{kind}")
         except (OSError, TimeoutError, ValueError):
             status, answer = 0, None
         if status != 200:
@@ -104,7 +104,7 @@ async def use(node: Node, token: str, seen: Seen, servers: dict[str, DatabaseSer
         seen.held[made["lease_id"]] = (kind, *account)
         if secrets.randbelow(10):
             try:
-                status, _ = await connection.ask(
+                status, _ = await connection.request(
                     "POST", "sys/leases/revoke", {"lease_id": made["lease_id"], "sync": True}
                 )
             except (OSError, TimeoutError, ValueError):
@@ -168,11 +168,11 @@ async def settled(drill: Drill, servers: dict[str, DatabaseServer], since: float
         for kind, server in servers.items():
             users = set(await ask_database(kind, server, ADMIN, ADMIN_PASSWORD, USERS[kind]))
             answer = await asyncio.to_thread(
-                leader.ask, "GET", f"sys/leases/lookup/database/creds/{kind}?list=true", None, drill.cluster.token
+                leader.request, "GET", f"sys/leases/lookup/database/creds/{kind}?list=true", None, drill.cluster.token
             )
             leases = answer.data["keys"] if answer.status == 200 else []
             lost = await asyncio.to_thread(
-                leader.ask, "GET", f"database/unleased/{kind}?list=true", None, drill.cluster.token
+                leader.request, "GET", f"database/unleased/{kind}?list=true", None, drill.cluster.token
             )
             if len(users) != len(leases) or lost.status != 404:
                 wrong.append(f"{kind}: {len(users)} users, {len(leases)} leases, {lost.body}")

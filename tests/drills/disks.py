@@ -117,7 +117,7 @@ def _lose_confirmed(data: Path, written: int, *, is_store_lost: bool) -> str:
 async def _require_answer(node: Node, token: str) -> None:
     """A node that says it is healthy answers a read at once."""
     connection = Connection(node, token)
-    status, told = await connection.ask("GET", f"{MOUNT}/data/k0")
+    status, told = await connection.request("GET", f"{MOUNT}/data/k0")
     connection.close()
     if status != 200:
         raise AssertionError(f"{node.name} is healthy and answers a read with {status}: {told}")

@@ -36,7 +36,7 @@ class Connection:
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
 
-    async def ask(self, method: str, path: str, body: object = None) -> tuple[int, object]:
+    async def request(self, method: str, path: str, body: object = None) -> tuple[int, object]:
         if self._writer is None:
             try:
                 self._reader, self._writer = await asyncio.open_connection(self._node.host, self._node.port)
@@ -118,13 +118,13 @@ class Load:
         connection = Connection(leader, self.cluster.token)
         found: dict[str, dict[int, int]] = {}
         for number in range(self.keys):
-            status, body = await connection.ask("GET", f"{MOUNT}/data/k{number}")
+            status, body = await connection.request("GET", f"{MOUNT}/data/k{number}")
             if status != 200:
                 continue
             newest, _ = seen(body)
             kept = found[f"k{number}"] = {}
             for version in range(max(1, newest - VERSIONS_KEPT + 1), newest + 1):
-                status, body = await connection.ask("GET", f"{MOUNT}/data/k{number}?version={version}")
+                status, body = await connection.request("GET", f"{MOUNT}/data/k{number}?version={version}")
                 kept[version] = seen(body)[1]
         connection.close()
         return found
@@ -164,14 +164,14 @@ class Load:
         refused: int | None = None
         while not self._is_ending:
             try:
-                status, told = await connection.ask("GET", f"{MOUNT}/data/{_CONTESTED}")
+                status, told = await connection.request("GET", f"{MOUNT}/data/{_CONTESTED}")
                 if status not in {200, 404}:
                     continue
                 version = seen(told)[0] if status == 200 else 0
                 if version == refused:
                     raise Violation(f"{node.name} refused to replace version {version}, which is the newest")
                 body = {"options": {"cas": version}, "data": {"v": 0}}
-                status, _ = await connection.ask("POST", f"{MOUNT}/data/{_CONTESTED}", body)
+                status, _ = await connection.request("POST", f"{MOUNT}/data/{_CONTESTED}", body)
                 refused = version if status == 400 else None
                 self.replaced += status == 200
             except (OSError, TimeoutError, ValueError):
@@ -182,7 +182,7 @@ class Load:
 
     async def _run(self, connection: Connection, operation: Operation, method: str, body: object) -> None:
         try:
-            status, told = await connection.ask(method, f"{MOUNT}/data/{operation.key}", body)
+            status, told = await connection.request(method, f"{MOUNT}/data/{operation.key}", body)
         except ConnectionRefusedError:
             operation.fate = Fate.REFUSED
         except (OSError, TimeoutError, ValueError):

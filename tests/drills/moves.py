@@ -60,7 +60,7 @@ def restored_seconds(source: Cluster, archive: bytes, cluster: Cluster) -> float
     began = time.monotonic()
     cluster.token = source.token
     cluster.wait(
-        lambda: cluster.health(node) == 200 and node.ask("GET", f"{MOUNT}/k", token=source.token).status == 200,
+        lambda: cluster.health(node) == 200 and node.request("GET", f"{MOUNT}/k", token=source.token).status == 200,
         "it serves what was restored",
     )
     cluster.root(node, "POST", f"{MOUNT}/k", {"v": 2})

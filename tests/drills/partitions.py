@@ -60,7 +60,7 @@ async def cut_off(drill: Drill) -> None:
                 cluster.kill(node)
             connection = Connection(alone, cluster.token)
             began = time.monotonic()
-            status, told = await connection.ask("GET", f"{MOUNT}/data/k0")
+            status, told = await connection.request("GET", f"{MOUNT}/data/k0")
             connection.close()
             if status != 503:
                 raise AssertionError(f"{alone.name} answered {status} without a majority: {told}")

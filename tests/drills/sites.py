@@ -71,7 +71,7 @@ class NewSecretWriters:
         while not self._is_stopping:
             name, status = next(self._names), 0
             with suppress(OSError, TimeoutError, ValueError):
-                status, _ = await connection.ask("POST", f"{MOUNT}/data/{name}", {"data": {"v": name}})
+                status, _ = await connection.request("POST", f"{MOUNT}/data/{name}", {"data": {"v": name}})
             if status != 400:
                 (self.acknowledged if status == 200 else self.unknown).add(name)
             await asyncio.sleep(REFUSED_PAUSE_SECONDS)

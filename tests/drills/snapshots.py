@@ -75,7 +75,7 @@ def _require_moment(cluster: Cluster, node: Node, load: Load, began: float, ende
         writes = [each for each in load.history.operations if each.is_write and each.key == f"k{key}"]
         before = [each.version for each in writes if each.fate is Fate.DONE and each.ended < began]
         later = {each.value for each in writes if each.began > ended}
-        answer = node.ask("GET", f"{MOUNT}/data/k{key}", token=cluster.token)
+        answer = node.request("GET", f"{MOUNT}/data/k{key}", token=cluster.token)
         version, value = seen(answer.body) if answer.status == 200 else (0, 0)
         if version < max(before, default=0):
             raise Violation(

@@ -78,7 +78,7 @@ def prepare(cluster: Cluster) -> None:
 
 def _can(cluster: Cluster, node: Node, method: str, path: str, body: object = None) -> bool:
     try:
-        return node.ask(method, path, body, cluster.token, seconds=20).status < 300
+        return node.request(method, path, body, cluster.token, seconds=20).status < 300
     except Unanswered:
         return False
 
@@ -172,7 +172,7 @@ def test_small_disks(tmp_path: Path) -> None:
                 disk.fill(1 << 20)
             cluster.wait(lambda: not writes(cluster, cluster["n0"]), "the disks are full")
             began = time.monotonic()
-            answer = cluster["n1"].ask("POST", "full/data/probe", {"data": {}}, cluster.token)
+            answer = cluster["n1"].request("POST", "full/data/probe", {"data": {}}, cluster.token)
             assert (answer.status, time.monotonic() - began < 2) == (503, True)
             found = re.search(r"(\d+) MiB must be free on n\d|with (\d+) MiB free on", answer.body["errors"][0])
             assert found, answer.body

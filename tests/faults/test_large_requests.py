@@ -73,18 +73,18 @@ def test_no_request_costs_the_active_node_its_office(tmp_path: Path) -> None:
         cluster.root(leader, "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.root(leader, "POST", "sys/mounts/transit", {"type": "transit"})
         cluster.root(leader, "POST", "transit/keys/large", {})
-        since = leader.ask("GET", "sys/leader").body["active_time"]
+        since = leader.request("GET", "sys/leader").body["active_time"]
         with Stream(leader.port) as strangers:
             for method, path, data in LARGEST:
-                answer = leader.ask(method, path, data, cluster.token, seconds=60)
+                answer = leader.request(method, path, data, cluster.token, seconds=60)
                 assert answer.status < 300, (path, json.dumps(answer.body)[:300])
             holder = answer.body["auth"]["client_token"]
-            assert leader.ask("GET", "secret/data/7/x", token=holder, seconds=60).status in {403, 404}
+            assert leader.request("GET", "secret/data/7/x", token=holder, seconds=60).status in {403, 404}
             cluster.wait(lambda: len(strangers.statuses) >= 20, "strangers were answered", 120)
         assert set(strangers.statuses) <= {400, 403, 413}
-        told = leader.ask("GET", "sys/leader").body
+        told = leader.request("GET", "sys/leader").body
         assert (told["is_self"], told["active_time"]) == (True, since)
-        assert len(leader.ask("GET", "sys/policies/acl/large", token=cluster.token).data["policy"]) == len(POLICY)
+        assert len(leader.request("GET", "sys/policies/acl/large", token=cluster.token).data["policy"]) == len(POLICY)
 
 
 def list_largest_requests():
@@ -157,8 +157,8 @@ def test_the_largest_requests_of_each_engine_keep_the_leader_at_the_default_elec
         leader = cluster.leader()
         for name in engines - {"cubbyhole"}:
             cluster.root(leader, "POST", f"sys/mounts/{name}", {"type": "kv-v2" if name == "kv" else name})
-        since = leader.ask("GET", "sys/leader").body["active_time"]
+        since = leader.request("GET", "sys/leader").body["active_time"]
         for path, data in requests:
             cluster.root(leader, "POST", path, data, seconds=60)
-            status = leader.ask("GET", "sys/leader").body
+            status = leader.request("GET", "sys/leader").body
             assert (status["is_self"], status["active_time"]) == (True, since), path

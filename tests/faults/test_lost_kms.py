@@ -44,7 +44,7 @@ def cluster(request, tmp_path, stack):
     transit, cluster.seal = start_transit_seal(stack)
 
     def initialise(node):
-        response = node.ask("PUT", "sys/init", {"recovery_shares": 3, "recovery_threshold": 2}, seconds=60).body
+        response = node.request("PUT", "sys/init", {"recovery_shares": 3, "recovery_threshold": 2}, seconds=60).body
         cluster.token, cluster.shares = response["root_token"], response["recovery_keys_base64"][:2]
         cluster.unseal(node)
 
@@ -84,7 +84,7 @@ def change_seal(cluster, node, *flags):
 def assert_serves_secret(cluster, node):
     cluster.unseal(node)
     cluster.leader()
-    cluster.wait(lambda: node.ask("GET", "kv/app", token=cluster.token).status == 200, f"{node.name} serves")
+    cluster.wait(lambda: node.request("GET", "kv/app", token=cluster.token).status == 200, f"{node.name} serves")
     assert cluster.root(node, "GET", "kv/app").data == {"password": "hunter2"}
 
 
@@ -136,4 +136,4 @@ def test_a_node_that_was_restarted_too_early_comes_back(cluster):
         cluster.wipe(stranded)
     cluster.start(stranded)
     assert_serves_secret(cluster, stranded)
-    assert stranded.ask("GET", "sys/seal-status").body["type"] == "static"
+    assert stranded.request("GET", "sys/seal-status").body["type"] == "static"

@@ -19,11 +19,11 @@ def test_namespaces_work_on_every_node_and_survive_the_leader(tmp_path: Path) ->
         created = cluster.root(first, "PUT", "a/auth/token/create", {"policies": ["p"], "num_uses": 1000})
         token = created.body["auth"]["client_token"]
         for number, node in enumerate(2 * list(cluster)):
-            assert node.ask("PUT", "c/kv/x", {"n": number}, token, in_a).status == 204
+            assert node.request("PUT", "c/kv/x", {"n": number}, token, in_a).status == 204
             for other in cluster:
-                assert other.ask("GET", "a/c/kv/x", token=token).data == {"n": number}
+                assert other.request("GET", "a/c/kv/x", token=token).data == {"n": number}
                 assert cluster.root(other, "GET", "c/kv/x", headers=in_a).data == {"n": number}
-            assert node.ask("GET", "auth/token/lookup-self", token=token).data["namespace_path"] == "a/"
+            assert node.request("GET", "auth/token/lookup-self", token=token).data["namespace_path"] == "a/"
             assert cluster.root(node, "PUT", "auth/token/lookup", {"token": token}).data["namespace_path"] == "a/"
         cluster.root(first, "PUT", "a/c/auth/token/create", {"ttl": "3s"})
         cluster.kill(cluster.leader())
@@ -36,8 +36,10 @@ def test_namespaces_work_on_every_node_and_survive_the_leader(tmp_path: Path) ->
         (standby,) = cluster.standbys()
         for path in ("a/sys/namespaces/c", "sys/namespaces/a"):
             cluster.root(standby, "DELETE", path)
-            cluster.wait(lambda path=path: standby.ask("GET", path, token=cluster.token).status == 404, "it is deleted")
-        assert standby.ask("GET", "auth/token/lookup-self", token=token).status == 403
+            cluster.wait(
+                lambda path=path: standby.request("GET", path, token=cluster.token).status == 404, "it is deleted"
+            )
+        assert standby.request("GET", "auth/token/lookup-self", token=token).status == 403
 
 
 @pytest.mark.slow

@@ -32,7 +32,7 @@ def trio(tmp_path_factory: pytest.TempPathFactory):
 
 
 def save(node) -> bytes:
-    answer = node.ask("GET", SNAPSHOT)
+    answer = node.request("GET", SNAPSHOT)
     assert answer.status == 200, answer
     assert answer.headers["Content-Type"] == "application/gzip"
     return answer.raw
@@ -46,22 +46,22 @@ def meta(archive: bytes) -> dict:
 def test_any_node_saves_and_all_have_what_is_restored(trio: KVCluster) -> None:
     leader = trio.leader()
     leader.put("a", value="saved")
-    old = leader.ask("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
+    old = leader.request("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
     archives = [save(node) for node in trio]
     assert all(meta(archive)["configuration"]["servers"] for archive in archives)
     leader.put("a", value="later")
     leader.put("b", value="later")
-    newer = leader.ask("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
-    leader.ask("POST", "sys/mounts/more", {"type": "kv"})
+    newer = leader.request("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
+    leader.request("POST", "sys/mounts/more", {"type": "kv"})
     for archive in archives:
-        answer = trio.leader().ask("PUT", SNAPSHOT, archive)
+        answer = trio.leader().request("PUT", SNAPSHOT, archive)
         assert (answer.status, answer.raw) == (204, b"")
         for node in trio:
             assert node.get("a") == {"value": "saved"}
             assert node.get("b") is None
             assert node.get("a", token=old) == {"value": "saved"}
-            assert node.ask("GET", "kv/data/a", token=newer).status == 403
-            assert node.ask("GET", "more/x").status == 404
+            assert node.request("GET", "kv/data/a", token=newer).status == 403
+            assert node.request("GET", "more/x").status == 404
         assert not any(node.is_sealed for node in trio)
     trio.leader().put("a", value="after")
     assert {node.get("a")["value"] for node in trio} == {"after"}
@@ -98,22 +98,22 @@ def test_who_watches_sees_what_happens_at_other_nodes(trio: KVCluster) -> None:
     (newer,) = {index(node, one, known) for node, one in zip(trio, waiting, strict=True)}
     assert newer > known
     waiting = [watch(node, newer) for node in trio]
-    assert leader.ask("PUT", SNAPSHOT, archive).status == 204
+    assert leader.request("PUT", SNAPSHOT, archive).status == 204
     assert all("ended" in one or one["changed"] for one in answers(waiting))
     leader = trio.leader()
     ((restored,),) = (one["changed"].values() for one in answers([watch(leader, None)]))
     waiting = [watch(leader, restored)]
-    assert leader.ask("PUT", "sys/step-down").status == 204
+    assert leader.request("PUT", "sys/step-down").status == 204
     assert answers(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is no longer active; retry"}]
 
 
 def test_a_standby_sends_restores_to_the_active_node(trio: KVCluster) -> None:
     leader, standby = trio.leader(), trio.standbys()[0]
     archive = save(standby)
-    answer = standby.ask("PUT", SNAPSHOT, archive)
+    answer = standby.request("PUT", SNAPSHOT, archive)
     assert answer.status == 307
     assert answer.headers["Location"] == f"{leader.address}/v1/{SNAPSHOT}"
-    large = standby.ask("PUT", SNAPSHOT, io.BytesIO(bytes(64 << 20)), headers={"Content-Length": str(64 << 20)})
+    large = standby.request("PUT", SNAPSHOT, io.BytesIO(bytes(64 << 20)), headers={"Content-Length": str(64 << 20)})
     assert large.status == 307
 
 
@@ -121,29 +121,29 @@ def test_who_may_not_is_refused_before_the_body(trio: KVCluster) -> None:
     for node in trio:
         for token in ("", "hvs.unknown"):
             size = str(1 << 40)
-            answer = node.ask("PUT", SNAPSHOT, io.BytesIO(b"x"), token=token, headers={"Content-Length": size})
+            answer = node.request("PUT", SNAPSHOT, io.BytesIO(b"x"), token=token, headers={"Content-Length": size})
             assert answer.status == 403
-        assert node.ask("GET", SNAPSHOT, token="").status == 403
+        assert node.request("GET", SNAPSHOT, token="").status == 403
     leader = trio.leader()
-    leader.ask("POST", "sys/policies/acl/saver", {"policy": f'path "{SNAPSHOT}" {{ capabilities = ["read"] }}'})
-    saver = leader.ask("POST", "auth/token/create", {"policies": ["saver"]}).body["auth"]["client_token"]
+    leader.request("POST", "sys/policies/acl/saver", {"policy": f'path "{SNAPSHOT}" {{ capabilities = ["read"] }}'})
+    saver = leader.request("POST", "auth/token/create", {"policies": ["saver"]}).body["auth"]["client_token"]
     archive = save(leader)
-    assert leader.ask("GET", SNAPSHOT, token=saver).status == 200
-    assert leader.ask("PUT", SNAPSHOT, archive, token=saver).status == 403
-    assert leader.ask("PUT", f"{SNAPSHOT}-force", archive, token=saver).status == 403
+    assert leader.request("GET", SNAPSHOT, token=saver).status == 200
+    assert leader.request("PUT", SNAPSHOT, archive, token=saver).status == 403
+    assert leader.request("PUT", f"{SNAPSHOT}-force", archive, token=saver).status == 403
 
 
 def test_other_paths_stay_bounded(trio: KVCluster) -> None:
     leader = trio.leader()
     for path in ("kv/data/a", f"{SNAPSHOT}/x", "sys/storage/raft/%73napshot"):
         size = str(1 << 40)
-        assert leader.ask("PUT", path, io.BytesIO(b"x"), headers={"Content-Length": size}).status == 413
+        assert leader.request("PUT", path, io.BytesIO(b"x"), headers={"Content-Length": size}).status == 413
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b"no snapshot", b"\x1f\x8b" + bytes(100)])
 def test_what_is_no_snapshot_is_refused(trio: KVCluster, body: bytes) -> None:
     for path in (SNAPSHOT, f"{SNAPSHOT}-force"):
-        answer = trio.leader().ask("PUT", path, body)
+        answer = trio.leader().request("PUT", path, body)
         assert answer.status == 400, answer
         assert answer.errors
 
@@ -156,7 +156,7 @@ def test_an_edited_snapshot_is_refused_and_nothing_changes(trio: KVCluster) -> N
     for part in range(0, 50, 7):
         at = len(archive) * part // 50 + 20
         for bad in (archive[:at], archive[:at] + bytes([archive[at] ^ 1]) + archive[at + 1 :]):
-            answer = leader.ask("PUT", SNAPSHOT, bad)
+            answer = leader.request("PUT", SNAPSHOT, bad)
             assert answer.status == 400, (part, answer)
     assert leader.get("edited") == {"value": "now"}
     assert not list(leader.data.glob("staged/*"))
@@ -170,16 +170,16 @@ def test_a_snapshot_of_another_cluster_needs_force(trio: KVCluster, tmp_path: Pa
     with running_kv_cluster(tmp_path / "other", 3) as other:
         leader = other.leader()
         leader.put("moved", value="of the other")
-        answer = leader.ask("PUT", SNAPSHOT, archive)
+        answer = leader.request("PUT", SNAPSHOT, archive)
         assert answer.status == 400
         assert "snapshot-force" in answer.errors
         assert leader.get("moved") == {"value": "of the other"}
-        assert leader.ask("PUT", f"{SNAPSHOT}-force", archive).status == 204
+        assert leader.request("PUT", f"{SNAPSHOT}-force", archive).status == 204
         other.eventually(lambda: all(node.is_sealed for node in other), "all are sealed")
-        assert leader.ask("GET", "kv/data/moved").status == 503
+        assert leader.request("GET", "kv/data/moved").status == 503
         old = other.shares[0]
         other.token, other.shares[0] = trio.token, trio.shares[0]
-        assert leader.ask("PUT", "sys/unseal", {"key": old}, token="").status == 400
+        assert leader.request("PUT", "sys/unseal", {"key": old}, token="").status == 400
         for node in other:
             other.unseal(node)
         other.eventually(lambda: other.leader() is not None, "one is active again")
@@ -210,8 +210,8 @@ def test_a_seal_that_opens_by_itself_opens_what_was_restored(tmp_path: Path) -> 
         first.leader().put("moved", value="from a")
         archive = save(first.leader())
         leader = second.leader()
-        assert leader.ask("PUT", SNAPSHOT, archive).status == 400
-        assert leader.ask("PUT", f"{SNAPSHOT}-force", archive).status == 204
+        assert leader.request("PUT", SNAPSHOT, archive).status == 400
+        assert leader.request("PUT", f"{SNAPSHOT}-force", archive).status == 204
         second.token = first.token
         second.eventually(lambda: all(node.get("moved") == {"value": "from a"} for node in second), "all have it")
         assert second.voters() == {node.name for node in second}
@@ -222,14 +222,14 @@ def test_a_seal_that_opens_by_itself_opens_what_was_restored(tmp_path: Path) -> 
 def test_a_snapshot_of_another_seal_is_refused_even_with_force(trio: KVCluster, tmp_path: Path) -> None:
     with running_kv_cluster(tmp_path / "c", 1, static_seal(tmp_path)) as other:
         archive = save(other.leader())
-        answer = trio.leader().ask("PUT", f"{SNAPSHOT}-force", archive)
+        answer = trio.leader().request("PUT", f"{SNAPSHOT}-force", archive)
         assert answer.status == 400
         assert "static" in answer.errors
-        answer = other.leader().ask("PUT", f"{SNAPSHOT}-force", save(trio.leader()))
+        answer = other.leader().request("PUT", f"{SNAPSHOT}-force", save(trio.leader()))
         assert answer.status == 400
         (tmp_path / "d").mkdir()
         with running_kv_cluster(tmp_path / "d" / "n", 1, static_seal(tmp_path / "d")) as stranger:
-            answer = stranger.leader().ask("PUT", f"{SNAPSHOT}-force", archive)
+            answer = stranger.leader().request("PUT", f"{SNAPSHOT}-force", archive)
             assert answer.status == 400
             assert "cannot unwrap" in answer.errors
         assert not trio.leader().is_sealed
@@ -239,12 +239,12 @@ def test_before_a_rekey(trio: KVCluster) -> None:
     leader = trio.leader()
     leader.put("rekeyed", value="before")
     archive, share = save(leader), trio.shares[0]
-    begun = leader.ask("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}, token="").body
-    done = leader.ask("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}, token="").body
+    begun = leader.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}, token="").body
+    done = leader.request("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}, token="").body
     trio.shares[0] = done["keys_base64"][0]
     leader.put("rekeyed", value="after")
-    assert leader.ask("PUT", SNAPSHOT, archive).status == 400
-    assert leader.ask("PUT", f"{SNAPSHOT}-force", archive).status == 204
+    assert leader.request("PUT", SNAPSHOT, archive).status == 400
+    assert leader.request("PUT", f"{SNAPSHOT}-force", archive).status == 204
     trio.shares[0] = share
     trio.eventually(lambda: all(node.is_sealed for node in trio), "all are sealed")
     for node in trio:
@@ -258,14 +258,14 @@ def test_a_key_term_of_another_history(trio: KVCluster) -> None:
     leader = trio.leader()
     leader.put("term", value="base")
     base = save(leader)
-    leader.ask("PUT", "sys/rotate")
+    leader.request("PUT", "sys/rotate")
     leader.put("term", value="first")
     first = save(leader)
-    assert leader.ask("PUT", SNAPSHOT, base).status == 204
+    assert leader.request("PUT", SNAPSHOT, base).status == 204
     leader = trio.leader()
-    leader.ask("PUT", "sys/rotate")
+    leader.request("PUT", "sys/rotate")
     leader.put("term", value="second")
-    assert leader.ask("PUT", SNAPSHOT, first).status == 204
+    assert leader.request("PUT", SNAPSHOT, first).status == 204
     trio.eventually(lambda: all(node.get("term") == {"value": "first"} for node in trio), "all read the first")
     trio.leader().put("term", value="third")
     assert {node.get("term")["value"] for node in trio} == {"third"}
@@ -307,7 +307,7 @@ def test_what_the_archive_tells(trio: KVCluster) -> None:
 
 
 def numbered(node, folder: str) -> dict[int, str]:
-    listed = node.ask("LIST", f"kv/metadata/{folder}/")
+    listed = node.request("LIST", f"kv/metadata/{folder}/")
     names = listed.data["keys"] if listed.status == 200 else []
     return {int(name): node.get(f"{folder}/{name}")["value"] for name in names}
 
@@ -334,7 +334,7 @@ def test_saved_under_load_it_is_one_moment(trio: KVCluster) -> None:
         stop.set()
         writer.join(30)
     for before, archive, after in archives:
-        assert trio.leader().ask("PUT", SNAPSHOT, archive).status == 204
+        assert trio.leader().request("PUT", SNAPSHOT, archive).status == 204
         for node in trio:
             found = numbered(node, "count")
             assert sorted(found) == list(range(len(found)))
@@ -353,7 +353,7 @@ def test_two_restores_at_once(trio: KVCluster) -> None:
     outcomes: dict[int, int] = {}
 
     def restore(number: int) -> None:
-        outcomes[number] = leader.ask("PUT", SNAPSHOT, archives[number]).status
+        outcomes[number] = leader.request("PUT", SNAPSHOT, archives[number]).status
 
     threads = [threading.Thread(target=restore, args=(number,)) for number in range(2)]
     for thread in threads:
@@ -383,11 +383,11 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
         outcomes = []
 
         def restore() -> None:
-            outcomes.append(leader.ask("PUT", SNAPSHOT, archive).status)
+            outcomes.append(leader.request("PUT", SNAPSHOT, archive).status)
 
         thread = threading.Thread(target=restore)
         thread.start()
-        removed = leader.ask("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name})
+        removed = leader.request("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name})
         rejection = ""
         try:
             nodes.unseal(late)
@@ -400,7 +400,7 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
         assert outcomes == [204]
         if removed.status != 204:  # the log took nothing while the entry was on its way
             nodes.eventually(
-                lambda: nodes.leader().ask("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name}).status == 204,
+                lambda: nodes.leader().request("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name}).status == 204,
                 "the node can be removed",
             )  # fmt: skip
         nodes.stop(gone)
@@ -421,7 +421,7 @@ def kill_amid_restore(folder: Path, delays: list[float]) -> None:
             leader.put(f"old/{number}", value=secrets.token_hex(100_000))
         archive = save(leader)
         for number in range(size):
-            leader.ask("DELETE", f"kv/metadata/old/{number}")
+            leader.request("DELETE", f"kv/metadata/old/{number}")
             leader.put(f"new/{number}", value="x")
         current = save(leader)
         seen = set()
@@ -444,14 +444,14 @@ def kill_amid_restore(folder: Path, delays: list[float]) -> None:
             assert states[0] in {(size, 0), (0, size)}, states
             assert len(set(states)) == 1, states
             seen.add(states[0])
-            assert second.ask("PUT", SNAPSHOT, current).status == 204
+            assert second.request("PUT", SNAPSHOT, current).status == 204
         assert nodes.voters() == {node.name for node in nodes}
         print("outcomes", seen)
 
 
 def ask_quietly(node, archive: bytes) -> None:
     with contextlib.suppress(OSError):
-        node.ask("PUT", SNAPSHOT, archive)
+        node.request("PUT", SNAPSHOT, archive)
 
 
 @pytest.mark.slow

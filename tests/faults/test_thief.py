@@ -109,7 +109,7 @@ class Loot:
 
     def may_join(self, node: Node) -> bool:
         """Whether the stolen root key answers the question at the door."""
-        asked = node.ask("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "thief"}).data
+        asked = node.request("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "thief"}).data
         challenge = base64.b64decode(asked["challenge"])
         try:
             solve_challenge(derive_join_key(self.root_key), challenge, JoinCandidate("thief", "127.0.0.1:1"))
@@ -167,8 +167,8 @@ def test_who_had_a_members_keys_is_shut_out(tmp_path: Path, order: str) -> None:
         others = [node for node in cluster if node is not broken]
         # All of it works, so that the rest of this test says something.
         assert loot.finds(tmp_path / "loot", b"old-value")
-        assert others[0].ask("GET", "secret/a", token=loot.token("reader")).status == 200
-        assert others[0].ask("GET", "secret/a", token=loot.token("root")).status == 403
+        assert others[0].request("GET", "secret/a", token=loot.token("reader")).status == 200
+        assert others[0].request("GET", "secret/a", token=loot.token("root")).status == 403
         assert loot.is_believed(others[0], others[1].name)
         assert loot.may_join(cluster.leader())
         at = {name: server["address"] for name, server in cluster.servers().items()}
@@ -198,8 +198,8 @@ def test_who_had_a_members_keys_is_shut_out(tmp_path: Path, order: str) -> None:
             for name in (*cluster.nodes, "thief"):
                 assert not loot.is_believed(node, name)
             for policy in ("reader", "root"):
-                assert node.ask("GET", "secret/a", token=loot.token(policy)).status == 403
-            assert node.ask("GET", "secret/a", token=cluster.token).data["value"] == "new-value"
+                assert node.request("GET", "secret/a", token=loot.token(policy)).status == 403
+            assert node.request("GET", "secret/a", token=cluster.token).data["value"] == "new-value"
         assert not loot.may_join(cluster.leader())
         cluster.pause(others[0])
         shutil.copytree(others[0].folder / "data", tmp_path / "later")

@@ -68,7 +68,9 @@ def require_restored(cluster: Cluster) -> None:
     cluster.root(cluster.leader(), "PUT", "kv/later", {"v": 1})
     assert snapshot(cluster, "POST", taken)[0] == 204
     for node in cluster:
-        cluster.wait(lambda node=node: node.ask("GET", "kv/later", token=cluster.token).status == 404, "it is restored")
+        cluster.wait(
+            lambda node=node: node.request("GET", "kv/later", token=cluster.token).status == 404, "it is restored"
+        )
         cluster.root(node, "PUT", f"kv/{node.name}", {"v": node.name})
         assert all(cluster.root(other, "GET", f"kv/{node.name}").data == {"v": node.name} for other in cluster)
 

@@ -61,11 +61,11 @@ async def node(unit, monkeypatch):
 
     monkeypatch.setattr(Connection, "open", record)
     async with running_node() as running:
-        await running.ask("update", "sys/mounts/ldap", type="ldap")
-        await running.ask("update", "ldap/config", **unit.config)
-        await running.ask("update", "sys/auth/ldap", type="ldap")
-        await running.ask("update", "auth/ldap/config", **unit.config, groupdn=unit.base)
-        await running.ask("update", "sys/policies/password/weak", policy=WEAK_POLICY)
+        await running.request("update", "sys/mounts/ldap", type="ldap")
+        await running.request("update", "ldap/config", **unit.config)
+        await running.request("update", "sys/auth/ldap", type="ldap")
+        await running.request("update", "auth/ldap/config", **unit.config, groupdn=unit.base)
+        await running.request("update", "sys/policies/password/weak", policy=WEAK_POLICY)
         yield running
     async with asyncio.timeout(60):  # closing a TLS connection takes a round trip
         while not all(connection._wire.is_gone for connection in opened):
@@ -73,11 +73,11 @@ async def node(unit, monkeypatch):
 
 
 async def write_static_role(node, unit, account="app"):
-    await node.ask("update", f"ldap/static-role/{account}", username=unit.name(account), rotation_period="1h")
+    await node.request("update", f"ldap/static-role/{account}", username=unit.name(account), rotation_period="1h")
 
 
 async def read_static_password(node):
-    return (await node.ask("read", "ldap/static-cred/app")).data["password"]
+    return (await node.request("read", "ldap/static-cred/app")).data["password"]
 
 
 async def reset_password(unit, account):
@@ -88,20 +88,20 @@ async def reset_password(unit, account):
 async def issue_account(node, unit, *, deletes_account=True):
     account = f"CN={{{{.Username}}}},{unit.base}"
     membership = f"dn: {unit.dn('team')}\nchangetype: modify\n%s: member\nmember: {account}\n\n"
-    await node.ask(
+    await node.request(
         "update",
         "ldap/role/team",
         creation_ldif=f"{ACCOUNT_LDIF % unit.base}\n{membership % 'add'}",
         deletion_ldif=membership % "delete" + (f"dn: {account}\nchangetype: delete\n" if deletes_account else ""),
         username_template="v_{{random 18}}",
     )
-    return await node.ask("read", "ldap/creds/team")
+    return await node.request("read", "ldap/creds/team")
 
 
 async def test_rewriting_the_original_bindpass_keeps_the_rotated_password(node, unit):
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     assert await unit.accepts("vault", PASSWORD), "the previous password binds for an hour"
-    response = await node.ask("update", "ldap/config", **unit.config)
+    response = await node.request("update", "ldap/config", **unit.config)
     with unit.controller.expire_previous_passwords():
         assert not await unit.accepts("vault", PASSWORD)
         await write_static_role(node, unit)
@@ -109,33 +109,33 @@ async def test_rewriting_the_original_bindpass_keeps_the_rotated_password(node, 
 
 
 async def test_bindpass_written_after_a_reset_takes_over_when_the_rotated_password_expires(node, unit):
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     await reset_password(unit, "vault")
-    await node.ask("update", "ldap/config", bindpass=RESET_PASSWORD)
+    await node.request("update", "ldap/config", bindpass=RESET_PASSWORD)
     with unit.controller.expire_previous_passwords():
         await write_static_role(node, unit)
-        await node.ask("update", "ldap/rotate-root")
-        await node.ask("update", "ldap/rotate-role/app")
+        await node.request("update", "ldap/rotate-root")
+        await node.request("update", "ldap/rotate-role/app")
 
 
 async def test_a_new_server_is_accepted_only_once_the_rotated_password_is_rejected(node, unit):
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     servers = {"url": "ldaps://127.0.0.1,ldaps://127.0.0.1:1"}
-    assert "still works" in str(await node.refusal("update", "ldap/config", **servers, bindpass=PASSWORD))
+    assert "still works" in str(await node.expect_error("update", "ldap/config", **servers, bindpass=PASSWORD))
     await reset_password(unit, "vault")
     await reset_password(unit, "vault")
-    await node.ask("update", "ldap/config", **servers, bindpass=RESET_PASSWORD)
+    await node.request("update", "ldap/config", **servers, bindpass=RESET_PASSWORD)
     await write_static_role(node, unit)
 
 
 async def test_a_borrowed_password_stops_working_at_the_check_in(node, unit):
-    await node.ask("update", "ldap/library/desk", service_account_names=unit.name("app"))
+    await node.request("update", "ldap/library/desk", service_account_names=unit.name("app"))
     assert not await unit.accepts("app", PASSWORD)
-    password = (await node.ask("update", "ldap/library/desk/check-out")).data["password"]
+    password = (await node.request("update", "ldap/library/desk/check-out")).data["password"]
     assert await unit.accepts("app", password)
-    await node.ask("update", "ldap/library/desk/check-in")
+    await node.request("update", "ldap/library/desk/check-in")
     assert not await unit.accepts("app", password)
-    assert await unit.accepts("app", (await node.ask("update", "ldap/library/desk/check-out")).data["password"])
+    assert await unit.accepts("app", (await node.request("update", "ldap/library/desk/check-out")).data["password"])
 
 
 @pytest.mark.parametrize("change", ["none", "moved", "deleted"])
@@ -148,7 +148,7 @@ async def test_revocation_deletes_the_account_wherever_it_is(node, unit, change)
             await move_entry(admin, dn, f"CN=renamed-{name},CN=Users,{BASE}")
         elif change == "deleted":
             await admin.delete(dn)
-    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert not await unit.controller.accepts(f"{name}@corp.test", response.data["password"])
 
 
@@ -157,21 +157,21 @@ async def test_revocation_removes_a_moved_member_from_a_moved_group(node, unit):
     async with unit.controller.connect() as admin:
         for dn in response.data["distinguished_names"]:
             await move_entry(admin, dn, dn.replace(unit.base, f"CN=Users,{BASE}"))
-    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert (await unit.read("team")).texts("member") == [unit.dn("app")]
 
 
 async def test_rejected_rotations_cause_no_failed_login(node, unit):
     await write_static_role(node, unit)
-    await node.ask("update", "ldap/config", password_policy="weak")
+    await node.request("update", "ldap/config", password_policy="weak")
     for _ in range(8):
-        assert "0000052D" in str(await node.refusal("update", "ldap/rotate-role/app"))
+        assert "0000052D" in str(await node.expect_error("update", "ldap/rotate-role/app"))
         node.time += 61
         await node.core.parts.expiration.revoke_all_due()
     assert (await unit.read("app")).texts("badPwdCount") == ["0"]
     assert await unit.accepts("app", await read_static_password(node))
-    await node.ask("update", "ldap/config", password_policy="")
-    await node.ask("update", "ldap/rotate-role/app")
+    await node.request("update", "ldap/config", password_policy="")
+    await node.request("update", "ldap/rotate-role/app")
     assert await unit.accepts("app", await read_static_password(node))
 
 
@@ -186,11 +186,11 @@ async def test_the_bind_account_is_found_under_every_name_that_binds(node, unit,
         "canonical": entry.texts("canonicalName")[0],
         "sid": "-".join(map(str, ("S-1-5", *authorities))),
     }[form]
-    await node.ask("update", "ldap/config", binddn=binddn)
+    await node.request("update", "ldap/config", binddn=binddn)
     role = {"username": unit.name("vault"), "rotation_period": "1h"}
-    assert "use rotate-root" in str(await node.refusal("update", "ldap/static-role/vault", **role))
-    await node.ask("update", "ldap/config", userdn=f"CN=Users,{BASE}")
-    await node.ask("update", "ldap/rotate-root")
+    assert "use rotate-root" in str(await node.expect_error("update", "ldap/static-role/vault", **role))
+    await node.request("update", "ldap/config", userdn=f"CN=Users,{BASE}")
+    await node.request("update", "ldap/rotate-root")
     assert (await unit.read("vault")).texts("pwdLastSet") != entry.texts("pwdLastSet")
 
 
@@ -204,7 +204,7 @@ async def test_names_that_bind_only_on_windows_are_resolved(unit):
 @pytest.mark.parametrize("template", ["{}@other.test", "OTHER\\{}"])
 async def test_a_name_in_another_domain_does_not_select_a_local_account(node, unit, template):
     role = {"username": "app", "dn": template.format(unit.name("app")), "rotation_period": "1h"}
-    assert "no entry" in str(await node.refusal("update", "ldap/static-role/app", **role))
+    assert "no entry" in str(await node.expect_error("update", "ldap/static-role/app", **role))
 
 
 @pytest.mark.parametrize(
@@ -218,26 +218,26 @@ async def test_a_name_in_another_domain_does_not_select_a_local_account(node, un
     ],
 )
 async def test_login_gets_the_policies_of_the_users_groups(node, unit, settings):
-    await node.ask("update", "auth/ldap/config", **settings)
-    await node.ask("update", f"auth/ldap/groups/{unit.name('team')}", policies="team")
+    await node.request("update", "auth/ldap/config", **settings)
+    await node.request("update", f"auth/ldap/groups/{unit.name('team')}", policies="team")
     path = f"auth/ldap/login/{unit.name('app')}"
-    assert "failed to bind" in str(await node.refusal("update", path, "", password="wrong"))
-    assert "team" in (await node.ask("update", path, "", password=PASSWORD)).auth.policies
+    assert "failed to bind" in str(await node.expect_error("update", path, "", password="wrong"))
+    assert "team" in (await node.request("update", path, "", password=PASSWORD)).auth.policies
 
 
 async def test_an_empty_groupfilter_grants_no_groups(node, unit):
-    await node.ask("update", "auth/ldap/config", groupfilter="")
-    await node.ask("update", f"auth/ldap/groups/{unit.name('team')}", policies="team")
-    response = await node.ask("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)
+    await node.request("update", "auth/ldap/config", groupfilter="")
+    await node.request("update", f"auth/ldap/groups/{unit.name('team')}", policies="team")
+    response = await node.request("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)
     assert "team" not in response.auth.policies
 
 
 async def test_the_auth_method_rotates_a_bind_account_that_is_named_by_its_principal_name(node, unit):
-    await node.ask("update", "auth/ldap/config", binddn=f"{unit.name('vault')}@corp.test")
-    await node.ask("update", "auth/ldap/config/rotate-root")
+    await node.request("update", "auth/ldap/config", binddn=f"{unit.name('vault')}@corp.test")
+    await node.request("update", "auth/ldap/config/rotate-root")
     with unit.controller.expire_previous_passwords():
         assert not await unit.accepts("vault", PASSWORD)
-        assert (await node.ask("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)).auth
+        assert (await node.request("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)).auth
 
 
 async def test_the_auth_method_keeps_the_password_of_an_interrupted_rotation(node, unit, monkeypatch):
@@ -249,8 +249,8 @@ async def test_the_auth_method_keeps_the_password_of_an_interrupted_rotation(nod
 
     with monkeypatch.context() as patched:
         patched.setattr(Connection, "replace", replace_and_disconnect)
-        await node.refusal("update", "auth/ldap/config/rotate-root")
-    await node.ask("update", "auth/ldap/config", password_policy="weak")
-    await node.refusal("update", "auth/ldap/config/rotate-root")
+        await node.expect_error("update", "auth/ldap/config/rotate-root")
+    await node.request("update", "auth/ldap/config", password_policy="weak")
+    await node.expect_error("update", "auth/ldap/config/rotate-root")
     with unit.controller.expire_previous_passwords():
-        assert (await node.ask("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)).auth
+        assert (await node.request("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)).auth

@@ -141,6 +141,6 @@ def test_the_lock_passes_from_vault_to_our_nodes_and_back(consul, name, tmp_path
         first = cluster.leader()
         wait_until(lambda: is_published(first) and len(list_passing(consul, name, "standby")) == 2)
         while (second := cluster.leader()) is first:  # a busy machine may take too long to take over
-            assert first.ask("PUT", "sys/step-down", token=cluster.token).status in {204, 503}
+            assert first.request("PUT", "sys/step-down", token=cluster.token).status in {204, 503}
         wait_until(lambda: is_published(second))
     lead_with_vault(tmp_path / "after", lock)

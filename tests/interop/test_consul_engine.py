@@ -37,9 +37,9 @@ def access(consul):
 async def node(access, monkeypatch):
     monkeypatch.setattr(credentials, "IN_FLIGHT_SECONDS_MAX", 0.01)
     async with running_node() as running:
-        await running.ask("update", "sys/mounts/consul", type="consul")
-        await running.ask("update", "consul/config/access", "root", access)
-        await running.ask("update", "consul/roles/app", consul_policies="readers", ttl="1h")
+        await running.request("update", "sys/mounts/consul", type="consul")
+        await running.request("update", "consul/config/access", "root", access)
+        await running.request("update", "consul/roles/app", consul_policies="readers", ttl="1h")
         yield running
 
 
@@ -48,26 +48,28 @@ def list_accessors(consul):
 
 
 async def revoke_all(node):
-    await node.ask("update", "sys/leases/revoke-prefix/consul/creds", sync=True)
+    await node.request("update", "sys/leases/revoke-prefix/consul/creds", sync=True)
 
 
 @pytest.mark.parametrize("role", [{"consul_policies": "readers"}, {"consul_roles": "reading", "local": True}], ids=str)
 async def test_a_token_has_exactly_its_role_s_permissions_until_it_is_revoked(node, consul, role):
-    await node.ask("update", "consul/roles/app", ttl=60, **role)
-    lease = await node.ask("read", "consul/creds/app")
+    await node.request("update", "consul/roles/app", ttl=60, **role)
+    lease = await node.request("read", "consul/creds/app")
     token = lease.data["token"]
     assert consul.call("GET", "acl/token/self", token=token)[1]["Local"] == role.get("local", False)
     assert consul.call("GET", "kv/shop/a", token=token)[0] == 200
     assert consul.call("PUT", "kv/shop/a", 2, token=token)[0] == 403
     node.time += 50
-    assert (await node.ask("update", "sys/leases/renew", lease_id=lease.secret.lease_id)).secret.ttl == 60
+    assert (await node.request("update", "sys/leases/renew", lease_id=lease.secret.lease_id)).secret.ttl == 60
     await revoke_all(node)
     assert consul.call("GET", "kv/shop/a", token=token)[0] == 403
 
 
 async def test_a_service_identity_keeps_its_datacenters(node, consul):
-    await node.ask("update", "consul/roles/app", service_identities="web:dc1,dc2")
-    token = consul.call("GET", "acl/token/self", token=(await node.ask("read", "consul/creds/app")).data["token"])[1]
+    await node.request("update", "consul/roles/app", service_identities="web:dc1,dc2")
+    token = consul.call("GET", "acl/token/self", token=(await node.request("read", "consul/creds/app")).data["token"])[
+        1
+    ]
     assert token["ServiceIdentities"] == [{"ServiceName": "web", "Datacenters": ["dc1", "dc2"]}]
 
 
@@ -78,8 +80,8 @@ async def test_a_service_identity_keeps_its_datacenters(node, consul):
 )
 async def test_a_rejected_token_leaves_nothing(node, consul, role, reason):
     before = list_accessors(consul)
-    await node.ask("update", "consul/roles/app", **role)
-    error = await node.refusal("read", "consul/creds/app")
+    await node.request("update", "consul/roles/app", **role)
+    error = await node.expect_error("read", "consul/creds/app")
     assert isinstance(error, BadRequest)
     assert reason in str(error)
     await revoke_all(node)
@@ -97,7 +99,7 @@ async def test_an_interrupted_creation_leaves_no_token(node, consul, monkeypatch
 
     with monkeypatch.context() as patched:
         patched.setattr(WebClient, "send_request", interrupt)
-        assert isinstance(await node.refusal("read", "consul/creds/app"), SystemUnreachable)
+        assert isinstance(await node.expect_error("read", "consul/creds/app"), SystemUnreachable)
     assert len(list_accessors(consul) - before) == is_after
     node.time += 61
     await revoke_all(node)
@@ -105,26 +107,26 @@ async def test_an_interrupted_creation_leaves_no_token(node, consul, monkeypatch
 
 
 async def test_a_deleted_token_counts_as_revoked_only_while_the_engine_s_token_works(node, consul, access):
-    accessor = (await node.ask("read", "consul/creds/app")).data["accessor"]
-    await node.ask(
+    accessor = (await node.request("read", "consul/creds/app")).data["accessor"]
+    await node.request(
         "update", "consul/config/access", "root", {**access, "token": "0f0e0d0c-0b0a-0908-0706-050403020100"}
     )
-    assert isinstance(await node.refusal("read", "consul/creds/app"), SystemRejected)
-    assert "config/access" in str(await node.refusal("update", "sys/leases/revoke-prefix/consul/creds", sync=True))
+    assert isinstance(await node.expect_error("read", "consul/creds/app"), SystemRejected)
+    assert "config/access" in str(await node.expect_error("update", "sys/leases/revoke-prefix/consul/creds", sync=True))
     assert consul.call("DELETE", f"acl/token/{accessor}")[0] == 200
-    await node.ask("update", "consul/config/access", "root", access)
+    await node.request("update", "consul/config/access", "root", access)
     await revoke_all(node)
 
 
 async def test_the_engine_bootstraps_acls_once_and_keeps_that_token(node, consul):
     assert "failed to bootstrap" in str(
-        await node.refusal("update", "consul/config/access", "root", {"address": consul.address})
+        await node.expect_error("update", "consul/config/access", "root", {"address": consul.address})
     )
     with running_consul(is_bootstrapped=False) as fresh:
         for _ in range(2):
-            await node.ask("update", "consul/config/access", "root", {"address": f"unix://{fresh.unix_socket}"})
-        await node.ask("update", "consul/roles/app", token_type="management")
-        token = (await node.ask("read", "consul/creds/app")).data["token"]
+            await node.request("update", "consul/config/access", "root", {"address": f"unix://{fresh.unix_socket}"})
+        await node.request("update", "consul/roles/app", token_type="management")
+        token = (await node.request("read", "consul/creds/app")).data["token"]
         assert fresh.call("PUT", "kv/any", 1, token=token) == (200, True)
 
 

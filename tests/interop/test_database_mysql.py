@@ -23,22 +23,22 @@ def mariadb() -> Iterator[MySQL]:
 
 async def test_a_definer_that_cannot_be_dropped_is_locked_out(node, mariadb, maker):
     creation = CREATE + "GRANT CREATE VIEW ON app.* TO '{{name}}'@'%'"
-    await node.ask("update", "database/roles/app", creation_statements=creation)
-    lease = await node.ask("read", "database/creds/app")
+    await node.request("update", "database/roles/app", creation_statements=creation)
+    lease = await node.request("read", "database/creds/app")
     account = lease.data["username"], lease.data["password"]
     rows(mariadb, "CREATE VIEW app.mine AS SELECT 1", *account)
     revocation = {"lease_id": lease.secret.lease_id, "sync": True}
-    assert "definer" in str(await node.refusal("update", "sys/leases/revoke", **revocation))
+    assert "definer" in str(await node.expect_error("update", "sys/leases/revoke", **revocation))
     with pytest.raises(pymysql.OperationalError, match="locked"):
         rows(mariadb, "SELECT 1", *account)
     rows(mariadb, "DROP VIEW app.mine")
-    await node.ask("update", "sys/leases/revoke", **revocation)
+    await node.request("update", "sys/leases/revoke", **revocation)
     assert made_users(mariadb) == []
 
 
 async def test_a_rotation_resumes_although_the_password_may_not_be_set_twice(node, mariadb, monkeypatch):
     rows(mariadb, "CREATE USER app@'%' IDENTIFIED BY 'first' PASSWORD HISTORY 5")
-    await node.ask("update", "database/static-roles/static", db_name="my", username="app", rotation_period="1h")
+    await node.request("update", "database/static-roles/static", db_name="my", username="app", rotation_period="1h")
 
     async def stop(*_arguments):
         raise ConnectionError
@@ -46,18 +46,18 @@ async def test_a_rotation_resumes_although_the_password_may_not_be_set_twice(nod
     with monkeypatch.context() as patched:
         patched.setattr("strongroom_node.engines.database.password_rotation.PasswordRotation.log_in", stop)
         with pytest.raises(ConnectionError):
-            await node.ask("update", "database/rotate-role/static")
-    await node.ask("update", "database/rotate-role/static")
-    data = (await node.ask("read", "database/static-creds/static")).data
+            await node.request("update", "database/rotate-role/static")
+    await node.request("update", "database/rotate-role/static")
+    data = (await node.request("read", "database/static-creds/static")).data
     assert rows(mariadb, "SELECT 1", "app", data["password"]) == ((1,),)
     rows(mariadb, "DROP USER app@'%'")
 
 
 async def test_a_user_that_requires_tls_manages_users(node, mariadb, maker):
     rows(mariadb, "ALTER USER maker@'%' REQUIRE SSL")
-    assert "Error 1045" in str(await node.refusal("update", "database/config/my"))
-    await node.ask("update", "database/config/my", connection_url=f"tcp({mariadb.address})/?tls=skip-verify")
-    await node.ask("update", "database/rotate-root/my")
-    lease = await node.ask("read", "database/creds/app")
-    await node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+    assert "Error 1045" in str(await node.expect_error("update", "database/config/my"))
+    await node.request("update", "database/config/my", connection_url=f"tcp({mariadb.address})/?tls=skip-verify")
+    await node.request("update", "database/rotate-root/my")
+    lease = await node.request("read", "database/creds/app")
+    await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
     assert made_users(mariadb) == []

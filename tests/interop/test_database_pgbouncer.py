@@ -51,28 +51,28 @@ def ask(postgres: Postgres):
 
 
 async def test_a_rotation_that_an_outage_interrupted_completes(node, ask, user, postgres, pooler):
-    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     first = await given(node)
     postgres.stop()
     try:
-        assert isinstance(await node.refusal("update", "database/rotate-role/app"), Unavailable)
+        assert isinstance(await node.expect_error("update", "database/rotate-role/app"), Unavailable)
     finally:
         postgres.start()
     pooler.stop()  # it would remember the outage for a while
     pooler.start()
-    assert await node.ask("update", "database/rotate-role/app") is None
+    assert await node.request("update", "database/rotate-role/app") is None
     assert await given(node) != first
     assert rows(pooler, "SELECT 1", *await given(node)) == [(1,)]
 
 
 async def test_a_wrong_password_is_not_an_outage(node, pooler):
     await connect(node, pooler.address, password="wrong", verify_connection=False)
-    assert isinstance(await node.refusal("read", "database/creds/readonly"), SystemRejected)
+    assert isinstance(await node.expect_error("read", "database/creds/readonly"), SystemRejected)
 
 
 async def test_session_state_does_not_reach_the_poolers_other_clients(node, pooler):
     creation = 'CREATE ROLE "{{name}}"; SET ROLE pg_monitor; SET search_path = nowhere'
-    await node.ask("update", "database/roles/leaky", db_name="pg", creation_statements=creation)
-    lease = await node.ask("read", "database/creds/leaky")
+    await node.request("update", "database/roles/leaky", db_name="pg", creation_statements=creation)
+    lease = await node.request("read", "database/creds/leaky")
     assert rows(pooler, "SELECT current_user::text, current_schema()::text") == [("vaultadmin", "public")]
-    await node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)

@@ -24,17 +24,17 @@ def redis(request):
 
 
 async def configure(node, redis):
-    await node.ask("update", "sys/mounts/database", type="database")
-    await node.ask("update", "database/config/cache", allowed_roles="*", **redis.connection)
+    await node.request("update", "sys/mounts/database", type="database")
+    await node.request("update", "database/config/cache", allowed_roles="*", **redis.connection)
     await write_role(node, '["~orders:*", "+get", "+set"]')
 
 
 async def write_role(node, rules, **more):
-    return await node.ask("update", "database/roles/app", db_name="cache", creation_statements=rules, **more)
+    return await node.request("update", "database/roles/app", db_name="cache", creation_statements=rules, **more)
 
 
 async def revoke_all(node):
-    await node.ask("update", "sys/leases/revoke-prefix/database/creds", sync=True)
+    await node.request("update", "sys/leases/revoke-prefix/database/creds", sync=True)
 
 
 @pytest.fixture
@@ -46,13 +46,13 @@ async def node(redis, monkeypatch):
 
 
 async def test_a_user_has_exactly_its_rules_until_its_lease_is_revoked(node, redis):
-    lease = await node.ask("read", "database/creds/app")
+    lease = await node.request("read", "database/creds/app")
     assert lease.data["username"].startswith("V_TOKEN_APP_")
     assert await redis.execute("SET", "orders:1", "x", **lease.data) == "OK"
     for command in (("GET", "other"), ("DEL", "orders:1"), ("ACL", "USERS")):
         with pytest.raises(RedisError, match="NOPERM"):
             await redis.execute(*command, **lease.data)
-    await node.ask("update", "sys/leases/renew", lease_id=lease.secret.lease_id)
+    await node.request("update", "sys/leases/renew", lease_id=lease.secret.lease_id)
     redis.stop()
     redis.start()
     assert await redis.execute("GET", "orders:1", **lease.data) is None
@@ -64,7 +64,7 @@ async def test_a_user_has_exactly_its_rules_until_its_lease_is_revoked(node, red
 
 async def test_a_role_without_rules_may_read_only(node, redis):
     await write_role(node, "")
-    account = (await node.ask("read", "database/creds/app")).data
+    account = (await node.request("read", "database/creds/app")).data
     assert await redis.execute("GET", "any", **account) is None
     with pytest.raises(RedisError, match="NOPERM"):
         await redis.execute("SET", "any", "x", **account)
@@ -72,33 +72,33 @@ async def test_a_role_without_rules_may_read_only(node, redis):
 
 async def test_no_rule_removes_the_password(node, redis):
     await write_role(node, '["reset", "nopass", "~*", "+get"]')
-    account = (await node.ask("read", "database/creds/app")).data
+    account = (await node.request("read", "database/creds/app")).data
     assert await redis.execute("GET", "any", **account) is None
     with pytest.raises(RedisError, match="WRONGPASS"):
         await redis.execute("GET", "any", username=account["username"], password="other")
 
 
 async def test_a_caller_s_name_stays_text_in_a_key_pattern(node, redis):
-    await node.ask("update", "database/config/cache", username_template="{{ .DisplayName }}")
+    await node.request("update", "database/config/cache", username_template="{{ .DisplayName }}")
     await write_role(node, '["~{{name}}:*", "+get"]')
     await mount_scripted(node, "s")
     await node.policy("app", 'path "database/creds/app" { capabilities = ["read"] }')
     caller = await log_in(node, "s", alias="a", display_name="*", token={"policies": ["app"]})
-    account = (await node.ask("read", "database/creds/app", caller.client_token)).data
+    account = (await node.request("read", "database/creds/app", caller.client_token)).data
     assert await redis.execute("GET", "s-*:key", **account) is None
     with pytest.raises(RedisError, match="NOPERM"):
         await redis.execute("GET", "s-other:key", **account)
     caller = await log_in(node, "s", alias="b", display_name="x +@all", token={"policies": ["app"]})
-    assert isinstance(await node.refusal("read", "database/creds/app", caller.client_token), BadRequest)
+    assert isinstance(await node.expect_error("read", "database/creds/app", caller.client_token), BadRequest)
     assert await redis.list_added_users() == ["s-*"]
 
 
 async def test_an_invalid_rule_and_an_existing_name_change_nothing(node, redis):
     await write_role(node, '["+nosuchcommand"]')
-    assert "+nosuchcommand" in str(await node.refusal("read", "database/creds/app"))
+    assert "+nosuchcommand" in str(await node.expect_error("read", "database/creds/app"))
     await redis.execute("ACL", "SETUSER", "taken", "on", ">own", "+ping")
-    await node.ask("update", "database/config/cache", username_template="taken")
-    assert "already exists" in str(await node.refusal("read", "database/creds/app"))
+    await node.request("update", "database/config/cache", username_template="taken")
+    assert "already exists" in str(await node.expect_error("read", "database/creds/app"))
     await revoke_all(node)
     assert await redis.list_added_users() == ["taken"]
     assert await redis.execute("PING", username="taken", password="own") == "PONG"
@@ -106,11 +106,11 @@ async def test_an_invalid_rule_and_an_existing_name_change_nothing(node, redis):
 
 async def test_a_static_role_keeps_the_user_s_rules_and_creates_no_user(node, redis):
     role = {"db_name": "cache", "username": "app", "rotation_period": "1h"}
-    assert "does not exist" in str(await node.refusal("update", "database/static-roles/fixed", **role))
+    assert "does not exist" in str(await node.expect_error("update", "database/static-roles/fixed", **role))
     assert await redis.list_added_users() == []
     await redis.execute("ACL", "SETUSER", "app", "on", ">first", "~*", "+get")
-    assert await node.ask("update", "database/static-roles/fixed", **role) is None
-    password = (await node.ask("read", "database/static-creds/fixed")).data["password"]
+    assert await node.request("update", "database/static-roles/fixed", **role) is None
+    password = (await node.request("read", "database/static-creds/fixed")).data["password"]
     assert await redis.execute("GET", "any", username="app", password=password) is None
     with pytest.raises(RedisError, match="WRONGPASS"):
         await redis.execute("GET", "any", username="app", password="first")
@@ -139,11 +139,11 @@ async def interrupt_each_command(node, monkeypatch, *request):
     """Yield after each interrupted run of a request, until a run has too few commands to be interrupted."""
     for number in range(1, 20):
         for is_after in (False, True):
-            await node.ask("update", "database/reset/cache")
+            await node.request("update", "database/reset/cache")
             with monkeypatch.context() as patched:
                 interruption = Interruption(patched, number, is_after)
                 try:
-                    await node.ask(*request)
+                    await node.request(*request)
                 except (SystemUnreachable, BadRequest):
                     assert interruption.left <= 0
             assert not any(word.startswith(">") for words in interruption.sent for word in words)
@@ -165,9 +165,9 @@ async def test_the_engine_works_after_an_interrupted_root_rotation_and_a_restart
     async for _ in interrupt_each_command(node, monkeypatch, "update", "database/rotate-root/cache"):
         redis.stop()
         redis.start()
-        await node.ask("update", "database/reset/cache")
-        await node.ask("read", "database/creds/app")
-        await node.ask("update", "database/rotate-root/cache")
+        await node.request("update", "database/reset/cache")
+        await node.request("read", "database/creds/app")
+        await node.request("update", "database/rotate-root/cache")
     with pytest.raises(RedisError, match="WRONGPASS"):
         await redis.execute("PING", username="strongroom", password="initial")
 
@@ -176,40 +176,40 @@ async def test_a_rotation_warns_if_a_restart_would_undo_it():
     with running_redis(has_acl_file=False) as redis:
         async with running_node() as node:
             await configure(node, redis)
-            (warning,) = (await node.ask("update", "database/rotate-root/cache")).warnings
+            (warning,) = (await node.request("update", "database/rotate-root/cache")).warnings
             assert "no aclfile" in warning
-            await node.ask("read", "database/creds/app")
+            await node.request("read", "database/creds/app")
 
 
 async def test_a_user_without_acl_save_can_revoke(node, redis):
     await redis.execute("ACL", "SETUSER", "strongroom", "-acl|save")
-    await node.ask("read", "database/creds/app")
+    await node.request("read", "database/creds/app")
     await revoke_all(node)
     assert await redis.list_added_users() == []
 
 
 async def test_a_lease_is_revoked_once_redis_is_back(node, redis):
-    await node.ask("read", "database/creds/app")
+    await node.request("read", "database/creds/app")
     redis.stop()
-    error = await node.refusal("read", "database/creds/app")
+    error = await node.expect_error("read", "database/creds/app")
     assert isinstance(error, SystemUnreachable)
     assert "cache" in str(error)
-    await node.refusal("update", "sys/leases/revoke-prefix/database/creds", sync=True)
+    await node.expect_error("update", "sys/leases/revoke-prefix/database/creds", sync=True)
     redis.start()
     assert len(await redis.list_added_users()) == 1
-    await node.ask("update", "database/reset/cache")
+    await node.request("update", "database/reset/cache")
     await revoke_all(node)
     assert await redis.list_added_users() == []
 
 
 async def test_the_server_s_certificate_is_verified(node, redis):
     other_ca = trustme.CA().cert_pem.bytes().decode()
-    assert "not trusted" in str(await node.refusal("update", "database/config/cache", ca_cert=other_ca))
+    assert "not trusted" in str(await node.expect_error("update", "database/config/cache", ca_cert=other_ca))
     assert "not trusted" in str(
-        await node.refusal("update", "database/config/cache", host="localhost", password="initial")
+        await node.expect_error("update", "database/config/cache", host="localhost", password="initial")
     )
-    await node.ask("update", "database/config/cache", ca_cert=other_ca, insecure_tls=True)
-    error = await node.refusal("update", "database/config/cache", password="marked-secret")
+    await node.request("update", "database/config/cache", ca_cert=other_ca, insecure_tls=True)
+    error = await node.expect_error("update", "database/config/cache", password="marked-secret")
     assert "WRONGPASS" in str(error)
     assert "marked-secret" not in str(error)
 
@@ -230,6 +230,6 @@ async def test_a_replica_without_its_primary_issues_and_revokes_users(node, redi
         await redis.execute("REPLICAOF", *map(str, primary.getsockname()))
         with pytest.raises(RedisError, match="MASTERDOWN"):
             await redis.execute("PING")
-        assert [(await node.ask("read", "database/creds/app")).data["username"]] == await redis.list_added_users()
+        assert [(await node.request("read", "database/creds/app")).data["username"]] == await redis.list_added_users()
         await revoke_all(node)
         assert await redis.list_added_users() == []

@@ -38,24 +38,24 @@ async def test_a_token_has_exactly_the_permissions_of_its_role_until_revocation(
     if kind == "existing":
         rule = {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}
         cluster.create(f"{RBAC}/namespaces/{namespace}/roles", "pods", rules=[rule])
-        await node.ask("update", "k8s/roles/app", generated_role_rules="", kubernetes_role_name="pods")
+        await node.request("update", "k8s/roles/app", generated_role_rules="", kubernetes_role_name="pods")
     elif kind != "Role":
-        await node.ask("update", "k8s/roles/app", kubernetes_role_type="ClusterRole")
-    response = await node.ask("update", "k8s/creds/app", cluster_role_binding=kind == "cluster-wide")
+        await node.request("update", "k8s/roles/app", kubernetes_role_type="ClusterRole")
+    response = await node.request("update", "k8s/creds/app", cluster_role_binding=kind == "cluster-wide")
     token = response.data["service_account_token"]
     wait_until(lambda: "pods" in list_allowed(cluster, namespace, token))
     assert list_allowed(cluster, namespace, token) == (["pods", "other", "all"] if kind == "cluster-wide" else ["pods"])
-    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     wait_until(lambda: not list_allowed(cluster, namespace, token))
     assert list(list_objects(cluster, namespace)) == (["roles/pods"] if kind == "existing" else [])
 
 
 async def test_a_missing_permission_is_named_and_leaves_nothing(node, cluster, namespace):
-    await node.ask("update", "k8s/config", service_account_jwt=cluster.create_account(namespace, "weak"))
-    await node.ask("update", "k8s/roles/app", generated_role_rules="", kubernetes_role_name="pods")
+    await node.request("update", "k8s/config", service_account_jwt=cluster.create_account(namespace, "weak"))
+    await node.request("update", "k8s/roles/app", generated_role_rules="", kubernetes_role_name="pods")
     for verb in ("create", "delete"):
         cluster.grant(namespace, "weak", verb, "serviceaccounts")
-    assert 'cannot create resource "rolebindings"' in str(await node.refusal("update", "k8s/creds/app"))
+    assert 'cannot create resource "rolebindings"' in str(await node.expect_error("update", "k8s/creds/app"))
     assert list(list_objects(cluster, namespace)) == ["serviceaccounts/weak"]
 
 

@@ -157,7 +157,7 @@ def test_three_nodes_unseal_with_a_generated_key_after_a_restart(hsm, tmp_path):
             cluster.kill(node)
         for node in cluster:
             cluster.start(node)
-        status = cluster.leader().ask("GET", "sys/seal-status").body
+        status = cluster.leader().request("GET", "sys/seal-status").body
         assert (status["type"], status["sealed"]) == ("pkcs11", False)
         assert all("hmac_key_label" in node.log and PIN not in node.log for node in cluster)
     pkcs11.unload(hsm.library)

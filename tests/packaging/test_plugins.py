@@ -81,7 +81,7 @@ def test_plugins_of_an_installed_package_work_on_three_nodes(tmp_path):
     seal = 'seal "vendor" {{ key = "0123456789abcdef" }}\n'
     with running_cluster(tmp_path, seal=seal, environment=environment) as cluster:
         node = cluster.standbys()[0]
-        assert node.ask("GET", "sys/seal-status").body["type"] == "vendor"
+        assert node.request("GET", "sys/seal-status").body["type"] == "vendor"
         path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
         run_steps(read_steps(PAGE), tmp_path, {"PATH": path, "VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token})
 
@@ -92,7 +92,7 @@ def test_plugins_of_an_installed_package_work_on_three_nodes(tmp_path):
             *catalog["database"],
         }
         cluster.root(node, "POST", "sys/auth/guest", {"type": "guest"})
-        assert "guest" in node.ask("POST", "auth/guest/login").body["auth"]["policies"]
+        assert "guest" in node.request("POST", "auth/guest/login").body["auth"]["policies"]
 
         connection = {"plugin_name": "memory-database-plugin", "host": "127.0.0.1", "port": 1, "username": "root"}
         cluster.root(node, "POST", "sys/mounts/database", {"type": "database"})
@@ -102,6 +102,6 @@ def test_plugins_of_an_installed_package_work_on_three_nodes(tmp_path):
         cluster.root(node, "PUT", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
         for name, reason in (("broken", "cannot be imported"), ("wrong", "EngineType")):
-            response = node.ask("POST", f"sys/mounts/{name}", {"type": name}, cluster.token)
+            response = node.request("POST", f"sys/mounts/{name}", {"type": name}, cluster.token)
             assert response.status == 400
             assert re.search(f"strongroom-passwords .*{reason}", response.errors)

@@ -83,11 +83,11 @@ class World:
         """One request or round. It may be refused: what it leaves is looked at in the end."""
         outside = self.picks.choice(self.outsides)
         with suppress(RequestError, StorageError):
-            await self.ask(what, outside)
+            await self.send_request(what, outside)
             self.done[what if what == "expire" else f"{what} ({outside.mount})"] += 1
 
-    async def ask(self, what: str, outside: Outside) -> None:
-        ask = self.node.ask
+    async def send_request(self, what: str, outside: Outside) -> None:
+        ask = self.node.request
         lease_id = self.picks.choice(
             [lease_id for lease_id in self.living if lease_id.startswith(outside.mount)] or [""]
         )

@@ -65,7 +65,7 @@ async def leases_of(node: Node, outside: Outside) -> set[str]:
     for role in outside.roles:
         folder = f"{outside.mount}/creds/{role}"
         with suppress(NotFound):
-            listed = await node.ask("list", f"sys/leases/lookup/{folder}")
+            listed = await node.request("list", f"sys/leases/lookup/{folder}")
             found |= {f"{folder}/{key}" for key in listed.data["keys"]}
     return found
 
@@ -84,19 +84,19 @@ class Database:
         session = await asyncpg.connect(self._server.url)
         await session.execute("CREATE ROLE maker SUPERUSER LOGIN PASSWORD 'first'; CREATE ROLE fixed LOGIN")
         await session.close()
-        await node.ask("update", "sys/mounts/database", type="database")
+        await node.request("update", "sys/mounts/database", type="database")
         url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{self.relay.address}/app?sslmode=disable"
         account = {"username": "maker", "password": "first", "allowed_roles": "*"}
         plugin = "postgresql-database-plugin"
-        await node.ask("update", "database/config/pg", plugin_name=plugin, connection_url=url, **account)
+        await node.request("update", "database/config/pg", plugin_name=plugin, connection_url=url, **account)
         for role, ttl in TTLS.items():
             times = {"default_ttl": ttl, "max_ttl": "24h"}
-            await node.ask("update", f"database/roles/{role}", db_name="pg", creation_statements=CREATION, **times)
+            await node.request("update", f"database/roles/{role}", db_name="pg", creation_statements=CREATION, **times)
         fixed = {"db_name": "pg", "username": "fixed", "rotation_period": "1h"}
-        await node.ask("update", "database/static-roles/fixed", **fixed)
+        await node.request("update", "database/static-roles/fixed", **fixed)
 
     async def rotate(self, node: Node, chance: random.Random) -> None:
-        await node.ask("update", chance.choice(["database/rotate-role/fixed", "database/rotate-root/pg"]))
+        await node.request("update", chance.choice(["database/rotate-role/fixed", "database/rotate-root/pg"]))
 
     async def accounts(self, _node: Node) -> set[str]:
         session = await asyncpg.connect(self._server.url)
@@ -105,7 +105,7 @@ class Database:
         return {mark.rpartition(" ")[2] if mark else name for name, mark in marks}
 
     async def check(self, node: Node) -> None:
-        fixed = (await node.ask("read", "database/static-creds/fixed")).data
+        fixed = (await node.request("read", "database/static-creds/fixed")).data
         account = {"user": fixed["username"], "password": fixed["password"], "database": "app", "ssl": False}
         await (await asyncpg.connect(host="127.0.0.1", port=self._server.port, **account)).close()
 
@@ -124,13 +124,13 @@ class AWS:
     async def prepare(self, node: Node) -> None:
         keys = self._moto.make_user("maker")
         self._moto.make_user("fixed")
-        await node.ask("update", "sys/mounts/aws", type="aws")
+        await node.request("update", "sys/mounts/aws", type="aws")
         address = f"http://{self.relay.address}"
         account = {"access_key": keys.access_key, "secret_key": keys.secret_key}
-        await node.ask("update", "aws/config/root", iam_endpoint=address, sts_endpoint=address, **account)
-        await node.ask("update", "aws/config/lease", lease="20m", lease_max="24h")
-        await node.ask("update", "aws/roles/s3", credential_type="iam_user", policy_document=POLICY)
-        await node.ask("update", "aws/static-roles/fixed", username="fixed", rotation_period="1h")
+        await node.request("update", "aws/config/root", iam_endpoint=address, sts_endpoint=address, **account)
+        await node.request("update", "aws/config/lease", lease="20m", lease_max="24h")
+        await node.request("update", "aws/roles/s3", credential_type="iam_user", policy_document=POLICY)
+        await node.request("update", "aws/static-roles/fixed", username="fixed", rotation_period="1h")
 
     async def rotate(self, node: Node, _chance: random.Random) -> None:
         """The keys of `config/root`; those of the static role change by themselves.
@@ -139,13 +139,13 @@ class AWS:
         """
         async with self._operator:
             try:
-                await node.ask("update", "aws/config/rotate-root")
+                await node.request("update", "aws/config/rotate-root")
             except BadRequest:
                 for key in set(keys_of(self._moto, "maker")) - {await self._root_key(node)}:
                     self._moto.call("iam", "DeleteAccessKey", UserName="maker", AccessKeyId=key)
 
     async def _root_key(self, node: Node) -> str:
-        return (await node.ask("read", "aws/config/root")).data["access_key"]
+        return (await node.request("read", "aws/config/root")).data["access_key"]
 
     async def accounts(self, node: Node) -> set[str]:
         index = LeaseIndex(node.core.parts.barrier)
@@ -155,7 +155,7 @@ class AWS:
 
     async def check(self, node: Node) -> None:
         assert await self._root_key(node) in keys_of(self._moto, "maker")
-        assert (await node.ask("read", "aws/static-creds/fixed")).data["access_key"] in keys_of(self._moto, "fixed")
+        assert (await node.request("read", "aws/static-creds/fixed")).data["access_key"] in keys_of(self._moto, "fixed")
 
 
 @contextmanager

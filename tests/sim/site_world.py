@@ -113,7 +113,7 @@ class Site:
 
     async def request(self, operation, path, token=None, **data):
         """Return the response to a client's request, or raise one of REQUEST_ERRORS or WebFailed."""
-        return await self.serve(lambda node: node.ask(operation, path, token=token or self.world.token, **data))
+        return await self.serve(lambda node: node.request(operation, path, token=token or self.world.token, **data))
 
     def _end_request(self, task):
         del self._requests[task]
@@ -260,7 +260,7 @@ class SiteWorld:
             primary.snapshot = await primary.serve(self._save_snapshot)
 
     async def _save_snapshot(self, node):
-        response = await node.ask("read", "sys/storage/raft/snapshot", token=self.token)
+        response = await node.request("read", "sys/storage/raft/snapshot", token=self.token)
         return b"".join([chunk async for chunk in response.stream.pieces])
 
     async def _repair(self):

@@ -28,14 +28,14 @@ async def run_audited_node(folder: Path):
     async with running_node(
         host=HostServices(audit_rules=DeviceRestrictions(folders=AllowedDirectories((folder,))))
     ) as node:
-        await node.ask("update", "sys/audit/file", type="file", options={"file_path": str(folder / "audit.log")})
+        await node.request("update", "sys/audit/file", type="file", options={"file_path": str(folder / "audit.log")})
         yield node
 
 
 async def wait_for_entries(node, folder: Path) -> None:
     """Wait until the file has the entries of all requests so far."""
     marker = f"cubbyhole/marker-{next(_MARKER_NUMBERS)}-end"
-    await node.ask("update", marker, value="v")
+    await node.request("update", marker, value="v")
     async with asyncio.timeout(60):
         while marker.encode() not in (folder / "audit.log").read_bytes():
             await asyncio.sleep(0.005)

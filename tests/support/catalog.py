@@ -14,9 +14,9 @@ _SINGLETONS = {"cubbyhole", "token"}
 async def mount_everything(node, prefix: str = "") -> None:
     """Mount each type under its own name, in the namespace at `prefix`. KV version 2 is at `secret/` already."""
     for name in engine_registry.BUILTIN.keys() - _SINGLETONS:
-        await node.ask("update", f"{prefix}sys/mounts/{name}", type=name)
+        await node.request("update", f"{prefix}sys/mounts/{name}", type=name)
     for name in auth_registry.BUILTIN.keys() - _SINGLETONS:
-        await node.ask("update", f"{prefix}sys/auth/{name}", type=name)
+        await node.request("update", f"{prefix}sys/auth/{name}", type=name)
 
 
 def list_paths(node) -> Iterator[tuple[str, Path]]:

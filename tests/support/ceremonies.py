@@ -60,20 +60,20 @@ class CeremonyHarness:
     async def _discard(self, token):
         self.discarded.append(token)
 
-    async def ask(self, method, path, body=None):
+    async def request(self, method, path, body=None):
         return await handle_ceremony_request(self.keeper, method, "sys/" + path, body)
 
     async def init(self, shares=5, threshold=3, **more):
-        return await self.ask("PUT", "init", {"secret_shares": shares, "secret_threshold": threshold, **more})
+        return await self.request("PUT", "init", {"secret_shares": shares, "secret_threshold": threshold, **more})
 
     async def unseal(self, *keys, **more):
         status = {}
         for key in keys:
-            status = await self.ask("PUT", "unseal", {"key": key, **more})
+            status = await self.request("PUT", "unseal", {"key": key, **more})
         return status
 
     async def status(self):
-        return await self.ask("GET", "seal-status")
+        return await self.request("GET", "seal-status")
 
     async def write(self, value):
         with self.store.barrier.view("logical/x/").transaction() as tx:

@@ -104,7 +104,7 @@ class Node:
         assert self.process is not None
         return self.process.pid
 
-    def ask(
+    def request(
         self,
         method: str,
         path: str,
@@ -271,7 +271,7 @@ class Cluster:
             if self.seal
             else {"secret_shares": self.plan[0], "secret_threshold": self.plan[1]}
         )
-        made = node.ask("PUT", "sys/init", given)
+        made = node.request("PUT", "sys/init", given)
         assert made.status == 200, made
         self.token = made.body["root_token"]
         self.shares = made.body["keys_base64"]
@@ -285,7 +285,7 @@ class Cluster:
             return
         self.wait(lambda: self.health(node) != 501, f"{node.name} was invited")
         for share in self.shares[: self.plan[1]]:
-            answer = node.ask("PUT", "sys/unseal", {"key": share}, seconds=60)
+            answer = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
             assert answer.status == 200, answer
         assert not answer.body["sealed"], answer
 
@@ -293,14 +293,14 @@ class Cluster:
 
     def root(self, node: Node, method: str, path: str, body: Any = None, **more: Any) -> Reply:
         """A request with the root token, which must succeed."""
-        answer = node.ask(method, path, body, self.token, **more)
+        answer = node.request(method, path, body, self.token, **more)
         assert answer.status < 300, f"{node.name} {method} {path}: {answer}"
         return answer
 
     def health(self, node: Node) -> int | None:
         """The status code of `sys/health`, None without an answer."""
         with suppress(Unanswered):
-            return node.ask("GET", "sys/health", seconds=2).status
+            return node.request("GET", "sys/health", seconds=2).status
         return None
 
     def running(self) -> list[Node]:
@@ -323,7 +323,7 @@ class Cluster:
         def step_down_other() -> bool:
             leader = self.leader()
             if leader is not node:
-                response = leader.ask("PUT", "sys/step-down", token=self.token)
+                response = leader.request("PUT", "sys/step-down", token=self.token)
                 assert response.status in {204, 503}, response  # 503: an election replaced the leader meanwhile
             return leader is node
 
@@ -337,14 +337,14 @@ class Cluster:
         """The members by id, as any node tells them; empty if none can."""
         for node in self.running():
             with suppress(Unanswered):
-                answer = node.ask("GET", "sys/storage/raft/configuration", token=self.token, seconds=8)
+                answer = node.request("GET", "sys/storage/raft/configuration", token=self.token, seconds=8)
                 if answer.status == 200:
                     return {server["node_id"]: server for server in answer.data["config"]["servers"]}
         return {}
 
     def format(self) -> int:
         """The newest format that all members read, as the active node tells it."""
-        answer = self.leader().ask("GET", "sys/storage/raft/configuration", token=self.token)
+        answer = self.leader().request("GET", "sys/storage/raft/configuration", token=self.token)
         return answer.data["config"].get("format", 1) if answer.status == 200 else 0
 
     def voters(self) -> set[str]:

@@ -34,7 +34,7 @@ async def write_all(node, requests):
     responses = []
     for start in range(0, len(requests), BATCH):
         batch = requests[start : start + BATCH]
-        responses += await asyncio.gather(*(node.ask("update", path, "root", body) for path, body in batch))
+        responses += await asyncio.gather(*(node.request("update", path, "root", body) for path, body in batch))
     return responses
 
 
@@ -52,7 +52,7 @@ def repeat(path, body, *setup):
 
     async def fill(node, count):
         for setup_path, setup_body in setup:
-            await node.ask("update", setup_path, "root", setup_body)
+            await node.request("update", setup_path, "root", setup_body)
         await write_all(node, [(path.format(number), body) for number in range(count)])
 
     return fill
@@ -60,7 +60,7 @@ def repeat(path, body, *setup):
 
 async def create_identities(node, kind, count, body):
     """Create entities or groups, each with an alias."""
-    await node.ask("update", "sys/auth/userpass", type="userpass")
+    await node.request("update", "sys/auth/userpass", type="userpass")
     accessor = node.core.parts.mounts.get("auth/userpass/").accessor
     responses = await write_all(node, [(f"identity/{kind}", {"name": f"Name{n}", **body}) for n in range(count)])
     ids = [response.data["id"] for response in responses]
@@ -72,7 +72,7 @@ async def fill_members(node, count):
     responses = await write_all(node, [("identity/entity", {})] * count)
     ids, view = [response.data["id"] for response in responses], node.core.parts.identity.view
     for number in range(GROUPS):
-        group_id = (await node.ask("update", f"identity/group/name/g{number}")).data["id"]
+        group_id = (await node.request("update", f"identity/group/name/g{number}")).data["id"]
         await put_all(view, [(f"{keys.GROUP_MEMBER}{group_id}/{member}", keys.PRESENT) for member in ids])
     return [("update", "identity/group/name/new", {"member_entity_ids": ids})]
 
@@ -82,26 +82,26 @@ async def fill_quotas(node, count):
     rules = [RateLimit(name=f"q{number}", rate=1e6, path=path) for number, path in enumerate(paths)]
     view = node.core.parts.barrier.view("sys/quota/rate-limit/")
     await put_all(view, [(rule.name, msgspec.msgpack.encode(rule)) for rule in rules])
-    await node.ask("read", "sys/quotas/config")  # a process decodes the whole table once
+    await node.request("read", "sys/quotas/config")  # a process decodes the whole table once
 
 
 async def fill_mounts(node, count):
-    await node.ask("update", "sys/mounts/model", type="kv")
+    await node.request("update", "sys/mounts/model", type="kv")
     model = node.core.parts.mounts.get("model/")
     mounts = [
         msgspec.structs.replace(model, uuid=random_uuid(), path=f"m{n}/", accessor=f"kv_{n}") for n in range(count)
     ]
     view = node.core.parts.barrier.view("core/mounts/")
     await put_all(view, [(mount.uuid, msgspec.msgpack.encode(mount)) for mount in mounts])
-    await node.ask("read", "sys/mounts/model")  # a process decodes the whole table once
+    await node.request("read", "sys/mounts/model")  # a process decodes the whole table once
 
 
 def clone(mount, kind, path, body, folder):
     """Return a `fill` that writes one record named `model` to a new mount, and copies it within its `folder`."""
 
     async def fill(node, count):
-        await node.ask("update", f"sys/{mount}" if mount.startswith("auth/") else f"sys/mounts/{mount}", type=kind)
-        await node.ask("update", f"{mount}/{path}/model", "root", body)
+        await node.request("update", f"sys/{mount}" if mount.startswith("auth/") else f"sys/mounts/{mount}", type=kind)
+        await node.request("update", f"{mount}/{path}/model", "root", body)
         view = node.core.parts.router.find(f"{mount}/").engine.view
         value = view.get(f"{folder}model")
         await put_all(view, [(f"{folder}name{number}", value) for number in range(count)])
@@ -110,7 +110,7 @@ def clone(mount, kind, path, body, folder):
 
 
 async def fill_enforcements(node, count):
-    method = (await node.ask("update", "identity/mfa/method/totp", issuer="test")).data["method_id"]
+    method = (await node.request("update", "identity/mfa/method/totp", issuer="test")).data["method_id"]
     body = {"mfa_method_ids": [method], "auth_method_types": ["ldap"]}
     await repeat("identity/mfa/login-enforcement/e{}", body)(node, count)
 
@@ -202,4 +202,4 @@ CROWDS = {
 
 async def send(node, operation, path, body=()):
     """Send one of a crowd's requests, and return the response."""
-    return await node.ask(operation, path, "root", body)
+    return await node.request(operation, path, "root", body)

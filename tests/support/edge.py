@@ -120,12 +120,12 @@ class Client:
                 made.body = await self.reader.readexactly(int(made["Content-Length"]))
             return made
 
-    async def ask(self, data, **more):
+    async def request(self, data, **more):
         self.send(data)
         return await self.reply(**more)
 
     async def get(self, path, *headers):
-        return await self.ask(message("GET", path, *headers))
+        return await self.request(message("GET", path, *headers))
 
     async def rest(self):
         """Everything until the server hangs up."""

@@ -13,7 +13,7 @@ from support.cluster import SHAMIR, Cluster, Node, Reply
 class KVNode(Node):
     cluster: "KVCluster" = field(kw_only=True, repr=False, compare=False)
 
-    def ask(
+    def request(
         self,
         method: str,
         path: str,
@@ -22,20 +22,20 @@ class KVNode(Node):
         headers: Mapping[str, str] | None = None,
         seconds: float = 30.0,
     ) -> Reply:
-        return super().ask(method, path, body, self.cluster.token if token is None else token, headers, seconds)
+        return super().request(method, path, body, self.cluster.token if token is None else token, headers, seconds)
 
     def put(self, path: str, **fields: Any) -> None:
         self.cluster.root(self, "POST", f"kv/data/{path}", {"data": fields}, seconds=30)
 
     def get(self, path: str, token: str | None = None) -> dict[str, Any] | None:
         """Return the fields of a secret, or None if it does not exist."""
-        reply = self.ask("GET", f"kv/data/{path}", token=token)
+        reply = self.request("GET", f"kv/data/{path}", token=token)
         assert reply.status in {200, 404}, reply
         return reply.data["data"] if reply.status == 200 else None
 
     @property
     def is_sealed(self) -> bool:
-        return self.ask("GET", "sys/seal-status", token="").body["sealed"]
+        return self.request("GET", "sys/seal-status", token="").body["sealed"]
 
 
 class KVCluster(Cluster):

@@ -13,9 +13,11 @@ def build_policy(rules):
 
 
 async def create_token(node, rules, extra=""):
-    name = f"policy{len((await node.ask('list', 'sys/policies/acl')).data['keys'])}"
-    await node.ask("update", f"sys/policies/acl/{name}", policy=build_policy(rules) + "\n" + extra)
-    return (await node.ask("update", "auth/token/create", policies=[name], no_default_policy=True)).auth.client_token
+    name = f"policy{len((await node.request('list', 'sys/policies/acl')).data['keys'])}"
+    await node.request("update", f"sys/policies/acl/{name}", policy=build_policy(rules) + "\n" + extra)
+    return (
+        await node.request("update", "auth/token/create", policies=[name], no_default_policy=True)
+    ).auth.client_token
 
 
 def build_api_path(prefix, path):
@@ -26,13 +28,13 @@ def build_api_path(prefix, path):
 async def put(node, path, *values):
     """Write one version for each value."""
     for value in values:
-        await node.ask("update", build_api_path("data", path), data={"value": value})
+        await node.request("update", build_api_path("data", path), data={"value": value})
 
 
 async def get(node, path, **query):
     """Return a version's value, or None if it cannot be read."""
     try:
-        data = (await node.ask("read", build_api_path("data", path), **query)).data["data"]
+        data = (await node.request("read", build_api_path("data", path), **query)).data["data"]
     except NotFound:
         return None
     return data and msgspec.json.decode(data)["value"]
@@ -41,12 +43,12 @@ async def get(node, path, **query):
 async def dump_folder(node, folder):
     """Return the metadata and the values of all versions of each secret, by relative name."""
     try:
-        names = (await node.ask("scan", build_api_path("metadata", folder))).data["keys"]
+        names = (await node.request("scan", build_api_path("metadata", folder))).data["keys"]
     except NotFound:
         return {}
     secrets = {}
     for name in names:
-        metadata = (await node.ask("read", build_api_path("metadata", folder + name))).data
+        metadata = (await node.request("read", build_api_path("metadata", folder + name))).data
         secrets[name] = metadata, [await get(node, folder + name, version=int(n)) for n in metadata["versions"]]
     return secrets
 

@@ -29,7 +29,7 @@ def check_namespaces(cluster: Cluster) -> None:
         lambda: cluster.root(leader, "LIST", "sys/usage/namespace").data["key_info"]["b/"]["leases"] == 0,
         "a token expires in a namespace that gets no requests",
     )
-    assert leader.ask("GET", f"a/c/{SECRET}", token=token).status == 200
+    assert leader.request("GET", f"a/c/{SECRET}", token=token).status == 200
 
 
 def _check_watches(cluster: Cluster, token: str) -> None:
@@ -39,15 +39,15 @@ def _check_watches(cluster: Cluster, token: str) -> None:
             ("c/sys/watch", IN_A),
             ("sys/watch", {"X-Vault-Namespace": "a/c"}),
         ):
-            indexes = node.ask("PUT", path, {"paths": {SECRET: None}}, token, headers).data["changed"]
-            assert node.ask("PUT", path, {"paths": indexes, "wait": "10ms"}, token, headers).data["changed"] == {}
+            indexes = node.request("PUT", path, {"paths": {SECRET: None}}, token, headers).data["changed"]
+            assert node.request("PUT", path, {"paths": indexes, "wait": "10ms"}, token, headers).data["changed"] == {}
             with ThreadPoolExecutor() as threads:
-                watch = threads.submit(node.ask, "PUT", path, {"paths": indexes}, token, headers)
-                assert node.ask("PUT", f"c/{SECRET}", {"data": {"n": number}}, token, IN_A).status == 200
+                watch = threads.submit(node.request, "PUT", path, {"paths": indexes}, token, headers)
+                assert node.request("PUT", f"c/{SECRET}", {"data": {"n": number}}, token, IN_A).status == 200
                 assert watch.result().data["changed"][SECRET] > indexes[SECRET]
         for other in cluster:
-            assert other.ask("GET", f"a/c/{SECRET}", token=token).data["data"] == {"n": number}
-            assert other.ask("GET", f"b/{SECRET}", token=token).status == 403
+            assert other.request("GET", f"a/c/{SECRET}", token=token).data["data"] == {"n": number}
+            assert other.request("GET", f"b/{SECRET}", token=token).status == 403
 
 
 def _check_restore(cluster: Cluster, token: str) -> None:
@@ -57,11 +57,15 @@ def _check_restore(cluster: Cluster, token: str) -> None:
     cluster.root(leader, "PUT", "sys/namespaces/later", {})
     cluster.root(leader, "PUT", "sys/namespaces/api-lock/lock/a", {})
     for node in cluster:
-        statuses = [node.ask("GET", f"{name}/sys/mounts", token=cluster.token).status for name in ("a", "b", "later")]
+        statuses = [
+            node.request("GET", f"{name}/sys/mounts", token=cluster.token).status for name in ("a", "b", "later")
+        ]
         assert statuses == [503, 404, 200]
     cluster.root(leader, "PUT", SNAPSHOT, archive.raw, seconds=60)
     for node in cluster:
-        cluster.wait(lambda node=node: node.ask("GET", f"a/c/{SECRET}", token=token).status == 200, "it is restored")
+        cluster.wait(
+            lambda node=node: node.request("GET", f"a/c/{SECRET}", token=token).status == 200, "it is restored"
+        )
         assert cluster.root(node, "GET", f"b/{SECRET}").data["data"] == {"owner": "b/"}
-        assert node.ask("GET", "later/sys/mounts", token=cluster.token).status == 404
+        assert node.request("GET", "later/sys/mounts", token=cluster.token).status == 404
         assert cluster.root(node, "GET", "sys/usage/namespace").data == usage.data

@@ -18,14 +18,14 @@ async def create_namespaces(node, *paths: str) -> list[str]:
     ids = []
     for path in paths:
         parent, slash, name = path.rpartition("/")
-        ids.append((await node.ask("update", f"{parent}{slash}sys/namespaces/{name}")).data["id"])
+        ids.append((await node.request("update", f"{parent}{slash}sys/namespaces/{name}")).data["id"])
     return ids
 
 
 async def create_token(node, prefix: str, rules: str = EVERYTHING, name: str = "admin", **wishes) -> str:
     """Return a token of the namespace at `prefix` (`a/`, or "" for root) with a policy and `default`."""
-    await node.ask("update", f"{prefix}sys/policies/acl/{name}", policy=rules)
-    return (await node.ask("update", f"{prefix}auth/token/create", policies=[name], **wishes)).auth.client_token
+    await node.request("update", f"{prefix}sys/policies/acl/{name}", policy=rules)
+    return (await node.request("update", f"{prefix}auth/token/create", policies=[name], **wishes)).auth.client_token
 
 
 async def ask_in(node, header: str, operation: str, path: str, token: str = "root", /, **data):

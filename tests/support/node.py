@@ -37,7 +37,7 @@ class Node:
         self.time += seconds
         self.stepped_seconds += seconds
 
-    async def ask(
+    async def request(
         self, operation, path, token="root", body=(), /, *, wrap=0.0, address="127.0.0.1", headers=None, **data
     ):
         """The response of one request. `body` takes fields that have the name of a keyword, such as `address`."""
@@ -56,20 +56,20 @@ class Node:
         )
         return await self.core.traffic.handle(request)
 
-    async def refusal(self, operation, path, token="root", body=(), /, **more):
+    async def expect_error(self, operation, path, token="root", body=(), /, **more):
         """The error that one request ends with."""
         try:
-            answer = await self.ask(operation, path, token, body, **more)
+            answer = await self.request(operation, path, token, body, **more)
         except RequestError as error:
             return error
         raise AssertionError(f"{operation} {path} was answered: {answer}")
 
     async def policy(self, name, text):
-        await self.ask("update", f"sys/policies/acl/{name}", policy=text)
+        await self.request("update", f"sys/policies/acl/{name}", policy=text)
 
     async def token(self, *policies, **wishes):
         """A new token with these policies only."""
-        answer = await self.ask(
+        answer = await self.request(
             "update", "auth/token/create", policies=list(policies), no_default_policy=True, **wishes
         )
         return answer.auth.client_token

@@ -53,7 +53,7 @@ class RaftNode:
     async def unseal(self) -> None:
         await self.core.keeper.unseal(UnsealBody(key=self.share))
 
-    async def ask(self, operation, path, /, *, upload=None, token=None, body=(), headers=None, **data):
+    async def request(self, operation, path, /, *, upload=None, token=None, body=(), headers=None, **data):
         if operation in {"list", "scan"} and not path.endswith("/"):
             path += "/"
         request = Request(
@@ -62,20 +62,20 @@ class RaftNode:
         )  # fmt: skip
         return await self.core.traffic.handle(request)
 
-    async def refusal(self, operation, path, /, **more):
+    async def expect_error(self, operation, path, /, **more):
         try:
-            answer = await self.ask(operation, path, **more)
+            answer = await self.request(operation, path, **more)
         except RequestError as error:
             return error
         raise AssertionError(f"{operation} {path} was answered: {answer}")
 
     async def put(self, name: str, value: str) -> None:
-        await self.ask("update", f"cubbyhole/{name}", value=value)
+        await self.request("update", f"cubbyhole/{name}", value=value)
 
     async def get(self, name: str) -> str | None:
         error = None
         try:
-            found = await self.ask("read", f"cubbyhole/{name}")
+            found = await self.request("read", f"cubbyhole/{name}")
         except RequestError as refused:
             error = refused
         if error is not None:

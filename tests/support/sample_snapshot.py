@@ -29,18 +29,20 @@ def create_static_seal(key: str = SEAL_KEY):
 
 async def fill_node(node: RaftNode) -> None:
     """Write 4 secrets; 7 of their versions have data, and others are destroyed or trimmed. Uses two key terms."""
-    await node.ask("update", f"sys/mounts/{MARKER}", type="kv", options={"version": "2"})
-    await node.ask("update", f"sys/mounts/{MARKER}-v1", type="kv")
-    await node.ask("update", f"sys/policies/acl/{MARKER}", policy=f'path "{MARKER}/*" {{ capabilities = ["read"] }}')
-    await node.ask("update", f"{MARKER}/config", max_versions=3)
-    await node.ask("update", f"{MARKER}-v1/{MARKER}", password=MARKER)
+    await node.request("update", f"sys/mounts/{MARKER}", type="kv", options={"version": "2"})
+    await node.request("update", f"sys/mounts/{MARKER}-v1", type="kv")
+    await node.request(
+        "update", f"sys/policies/acl/{MARKER}", policy=f'path "{MARKER}/*" {{ capabilities = ["read"] }}'
+    )
+    await node.request("update", f"{MARKER}/config", max_versions=3)
+    await node.request("update", f"{MARKER}-v1/{MARKER}", password=MARKER)
     for name, versions in (("a", 5), ("dir/b", 3), ("c", 2)):
         for _ in range(versions):
-            await node.ask("update", f"{MARKER}/data/{name}-{MARKER}", data={"password": MARKER})
+            await node.request("update", f"{MARKER}/data/{name}-{MARKER}", data={"password": MARKER})
         if name == "a":
-            await node.ask("update", "sys/rotate")
-    await node.ask("update", f"{MARKER}/destroy/dir/b-{MARKER}", versions=[1])
-    await node.ask("update", f"{MARKER}/delete/c-{MARKER}", versions=[1])
+            await node.request("update", "sys/rotate")
+    await node.request("update", f"{MARKER}/destroy/dir/b-{MARKER}", versions=[1])
+    await node.request("update", f"{MARKER}/delete/c-{MARKER}", versions=[1])
 
 
 async def save_snapshot(node: RaftNode) -> bytes:

@@ -30,10 +30,10 @@ async def mount_scripted(node, path="scripted"):
     """The method, mounted at `auth/<path>/`, and its accessor."""
     scripted = Scripted()
     node.core.parts.plugins.register(scripted.type)
-    await node.ask("update", f"sys/auth/{path}", type="scripted")
+    await node.request("update", f"sys/auth/{path}", type="scripted")
     return scripted, node.core.parts.mounts.get(f"auth/{path}/").accessor
 
 
 async def log_in(node, path="scripted", **login):
     """The `Auth` of a login."""
-    return (await node.ask("update", f"auth/{path}/login", "", login=login)).auth
+    return (await node.request("update", f"auth/{path}/login", "", login=login)).auth

@@ -81,7 +81,7 @@ class Sites:
 
     def call(self, site: Cluster, path: str, body: Any = None, method: str = "POST", **more: Any) -> Reply:
         """Send a request with the site's root token to one of its nodes."""
-        return site.running()[0].ask(method, path, body, site.token, seconds=60, **more)
+        return site.running()[0].request(method, path, body, site.token, seconds=60, **more)
 
     def succeed(self, site: Cluster, path: str, body: Any = None, method: str = "POST") -> Reply:
         reply = self.call(site, path, body, method)
@@ -92,7 +92,7 @@ class Sites:
         """Return the site's replication status, or an empty one if no node responds."""
         for node in site.running():
             with suppress(Unanswered):
-                reply = node.ask("GET", DR + "status")
+                reply = node.request("GET", DR + "status")
                 if reply.status == 200:
                     return reply.data
         return {}
@@ -102,7 +102,7 @@ class Sites:
 
         def is_one_active() -> bool:
             active[:] = [
-                node for node in site.running() if not node.ask("GET", "sys/health", seconds=60).body["standby"]
+                node for node in site.running() if not node.request("GET", "sys/health", seconds=60).body["standby"]
             ]
             return len(active) == 1
 
@@ -133,7 +133,7 @@ class Sites:
         """Wait until the secondary streams, and has everything that the primary has now."""
         self.wait_for_state(primary, "running")
         # A standby may not have applied the last acknowledged write yet.
-        replies = [node.ask("GET", DR + "status", seconds=60) for node in primary.running()]
+        replies = [node.request("GET", DR + "status", seconds=60) for node in primary.running()]
         index = max(reply.data["last_wal"] for reply in replies if reply.status == 200)
 
         def is_current() -> bool:

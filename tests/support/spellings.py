@@ -181,5 +181,5 @@ async def running_world():
             "radius",
             "userpass",
         ):
-            await node.ask("update", f"sys/auth/{method}", type=method)
+            await node.request("update", f"sys/auth/{method}", type=method)
         yield node

@@ -39,7 +39,7 @@ class Transit(Mounted):
         response = await self.request("update", path, {"batch_input": items, **fields})
         return response, json_of(response)["batch_results"]
 
-    async def refusal(self, operation: str, path: str, **fields: Any) -> str:
+    async def expect_error(self, operation: str, path: str, **fields: Any) -> str:
         """What the caller of a refused request is told."""
         try:
             answer = await self.body(operation, path, fields)

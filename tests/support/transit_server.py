@@ -82,7 +82,7 @@ class TransitServer:
             )
         self._wait_for(lambda: answers(self.address))
         if not self.token:
-            made = self.ask("PUT", "sys/init", {"recovery_shares": 1, "recovery_threshold": 1})
+            made = self.request("PUT", "sys/init", {"recovery_shares": 1, "recovery_threshold": 1})
             self.token = made["root_token"]
         self._wait_for(self._is_ready)
 
@@ -92,7 +92,7 @@ class TransitServer:
             stop(self.process)
             self.process = None
 
-    def ask(self, method: str, path: str, body: object = None, token: str | None = None) -> dict:
+    def request(self, method: str, path: str, body: object = None, token: str | None = None) -> dict:
         """The answer, empty for none. Raises HTTPError."""
         request = urllib.request.Request(
             f"{self.address}/v1/{path}",
@@ -104,22 +104,22 @@ class TransitServer:
             return json.loads(answer.read() or b"{}")
 
     def make_key(self, name: str) -> None:
-        if "transit/" not in self.ask("GET", "sys/mounts")["data"]:
-            self.ask("POST", "sys/mounts/transit", {"type": "transit"})
-        self.ask("POST", f"transit/keys/{name}")
-        self.ask("PUT", f"sys/policies/acl/{name}", {"policy": POLICY.format(key=name)})
+        if "transit/" not in self.request("GET", "sys/mounts")["data"]:
+            self.request("POST", "sys/mounts/transit", {"type": "transit"})
+        self.request("POST", f"transit/keys/{name}")
+        self.request("PUT", f"sys/policies/acl/{name}", {"policy": POLICY.format(key=name)})
 
     def make_token(self, key: str, **wishes: object) -> str:
         """A token that may use one key and nothing else."""
         body = {"policies": [key], "no_parent": True, **wishes}
-        return self.ask("POST", "auth/token/create", body)["auth"]["client_token"]
+        return self.request("POST", "auth/token/create", body)["auth"]["client_token"]
 
     def rotate(self, key: str) -> None:
-        self.ask("POST", f"transit/keys/{key}/rotate")
+        self.request("POST", f"transit/keys/{key}/rotate")
 
     def _is_ready(self) -> bool:
         try:
-            return self.ask("GET", "sys/health")["standby"] is False  # an active node answers 200, others do not
+            return self.request("GET", "sys/health")["standby"] is False  # an active node answers 200, others do not
         except urllib.error.HTTPError as error:
             error.close()
             return False

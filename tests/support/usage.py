@@ -17,12 +17,12 @@ def rule(path, *capabilities, extra=""):
 async def log_in(node, role, *policies):
     """Return a token of an AppRole role with these policies, creating the mount and the role if needed."""
     if "auth/approle/" not in node.core.parts.mounts.all():
-        await node.ask("update", "sys/auth/approle", type="approle")
+        await node.request("update", "sys/auth/approle", type="approle")
     path = f"auth/approle/role/{role}"
     settings = {"token_policies": list(policies), "bind_secret_id": False, "token_bound_cidrs": "127.0.0.1/32"}
-    await node.ask("update", path, **settings)
-    role_id = (await node.ask("read", f"{path}/role-id")).data["role_id"]
-    return (await node.ask("update", "auth/approle/login", "", role_id=role_id)).auth.client_token
+    await node.request("update", path, **settings)
+    role_id = (await node.request("read", f"{path}/role-id")).data["role_id"]
+    return (await node.request("update", "auth/approle/login", "", role_id=role_id)).auth.client_token
 
 
 async def create_operator(node, *rules):
@@ -34,7 +34,7 @@ async def create_operator(node, *rules):
 async def send(node, operation, path, token, /, **data):
     """Send a request, and return whether policies allowed it."""
     try:
-        await node.ask(operation, path, token, **data)
+        await node.request(operation, path, token, **data)
     except PermissionDenied:
         return False
     except NotFound:

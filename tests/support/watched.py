@@ -55,7 +55,7 @@ class Prometheus:
             env=found.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
         )  # fmt: skip
 
-    def ask(self, path, **query):
+    def request(self, path, **query):
         with urllib.request.urlopen(
             f"http://127.0.0.1:{self.port}/api/v1/{path}?{urllib.parse.urlencode(query)}"
         ) as answer:
@@ -63,7 +63,9 @@ class Prometheus:
 
     @property
     def firing(self):
-        return {alert["labels"]["alertname"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"}
+        return {
+            alert["labels"]["alertname"] for alert in self.request("alerts")["alerts"] if alert["state"] == "firing"
+        }
 
     @property
     def alerts(self):
@@ -71,7 +73,7 @@ class Prometheus:
         return self.firing - {"StrongroomSlow", "StrongroomStalls", "StrongroomElections"}
 
     def has(self, expression):
-        return bool(self.ask("query", query=expression)["result"])
+        return bool(self.request("query", query=expression)["result"])
 
 
 @contextmanager
@@ -96,13 +98,13 @@ def make_credentials(node, server, username=ADMIN, password=ADMIN_PASSWORD):
         "password": password,
     }
     statement = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';"
-    assert node.ask("POST", "sys/mounts/database", {"type": "database"}).status == 204
+    assert node.request("POST", "sys/mounts/database", {"type": "database"}).status == 204
     for path, body in {
         "config/app": connection,
         "roles/readonly": {"db_name": "app", "creation_statements": statement, "default_ttl": "1h"},
     }.items():
-        answer = node.ask("POST", f"database/{path}", body)
+        answer = node.request("POST", f"database/{path}", body)
         assert answer.status in {200, 204}, answer
-    made = node.ask("GET", "database/creds/readonly")
+    made = node.request("GET", "database/creds/readonly")
     assert made.status == 200, made
     return made.body["lease_id"]

@@ -56,7 +56,7 @@ def test_the_page_follows_a_failover_and_three_browsers_unseal_the_old_leader(op
     first.check_accessibility()
     assert cluster.shares[0] not in first.page.content()
     tabs[1].expect_text("1 of 3 shares")
-    node.ask("PUT", "sys/unseal", {"reset": True})
+    node.request("PUT", "sys/unseal", {"reset": True})
     tabs[1].expect_text("All shares must be entered again")
     unseal_together(tabs, cluster.shares)
     watcher.expect_text("Healthy: 1 of 3 nodes can fail")
@@ -79,7 +79,7 @@ def test_backups_and_accesses_are_shown_and_their_commands_work(open_tab, cluste
     api.write("sys/mounts/secret", type="kv-v2")
     api.write("secret/data/db", data={"a": "1"})
     stranger = api.write("auth/token/create", policies=["default"], display_name="stranger")["auth"]["client_token"]
-    assert cluster.standbys()[1].ask("GET", "secret/data/db", token=stranger).status == 403
+    assert cluster.standbys()[1].request("GET", "secret/data/db", token=stranger).status == 403
     cluster.wait(lambda: api.read("sys/storage/raft/snapshot-auto/status/daily")["last_snapshot_url"], "a snapshot")
     cluster.wait(lambda: "stranger" in str(api.write("sys/audit-find", path="secret/db")), "the audit entry")
     tab = open_tab(api.address, bypass_csp=True)

@@ -50,7 +50,7 @@ class Target:
         for table in ("sys/mounts", "sys/auth", "sys/audit"):
             paths |= {f"{table}/{name}" for name in self.cluster.root(self.node, "GET", table).data}
         for folder in ("sys/policies/acl", "sys/quotas/rate-limit", "identity/group/name", "identity/oidc/role"):
-            response = self.node.ask("LIST", folder, token=self.cluster.token)
+            response = self.node.request("LIST", folder, token=self.cluster.token)
             assert response.status in {200, 404}, response
             paths |= {f"{folder}/{name}" for name in (response.data["keys"] if response.status == 200 else ())}
         return paths

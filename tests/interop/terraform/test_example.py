@@ -22,9 +22,9 @@ def test_the_example_lets_a_program_read_its_teams_secrets(target, offline_envir
     cluster.root(node, "POST", "example/data/db", {"data": {"password": "first"}})
     secret_id = cluster.root(node, "POST", "auth/approle-example/role/program/secret-id").data["secret_id"]
     credentials = {"role_id": terraform.run("output", "-raw", "role_id"), "secret_id": secret_id}
-    token = node.ask("POST", "auth/approle-example/login", credentials).body["auth"]["client_token"]
-    assert node.ask("GET", "example/data/db", token=token).data["data"] == {"password": "first"}
-    assert node.ask("POST", "example/data/db", {"data": {"password": "second"}}, token).status == 403
+    token = node.request("POST", "auth/approle-example/login", credentials).body["auth"]["client_token"]
+    assert node.request("GET", "example/data/db", token=token).data["data"] == {"password": "first"}
+    assert node.request("POST", "example/data/db", {"data": {"password": "second"}}, token).status == 403
 
     terraform.destroy()
     assert target.list_objects() == objects_before

@@ -62,7 +62,7 @@ async def test_no_file_goes_back_while_leaders_are_killed_and_connections_cut(cl
         """Write through any node. A write with an unknown outcome is followed by one that is acknowledged."""
         for node in cluster.running():
             with suppress(OSError):
-                if node.ask("POST", f"kv/data/{app.name}/a", {"data": {"value": value}}, seconds=10).status == 200:
+                if node.request("POST", f"kv/data/{app.name}/a", {"data": {"value": value}}, seconds=10).status == 200:
                     return True
         return False
 

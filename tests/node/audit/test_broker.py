@@ -38,14 +38,14 @@ class Keeper:
 async def audited():
     async with running_node() as node:
         keeper = node.core.parts.audit.keeper = Keeper()
-        await node.ask("update", "sys/audit/test", type="file", options={"file_path": "discard"})
+        await node.request("update", "sys/audit/test", type="file", options={"file_path": "discard"})
         keeper.entries.clear()
         yield node, keeper
 
 
 async def test_every_request_is_recorded_before_and_after(audited):
     node, keeper = audited
-    await node.ask("read", "sys/mounts")
+    await node.request("read", "sys/mounts")
     assert keeper.told == [("request", "sys/mounts", ""), ("response", "sys/mounts", "")]
 
 
@@ -63,13 +63,13 @@ async def test_each_answer_is_recorded_as_it_is(audited):
         ("update", "secret/data/x", {"data": {"a": "5"}}),
     )
     for operation, path, data in changes:
-        await node.ask(operation, path, **data)
+        await node.request(operation, path, **data)
         for asked in ({}, {}, {"version": 1}, {}):
             if path != "secret/metadata/x" or operation != "delete":
-                answer = await node.ask("read", "secret/data/x", **asked)
+                answer = await node.request("read", "secret/data/x", **asked)
                 assert keeper.entries[-1]["response"]["data"] == maker.hasher.hash_tree(answer.data, frozenset())
-    await node.ask("update", "sys/mounts/secret/tune", audit_non_hmac_response_keys=["a"])
-    await node.ask("read", "secret/data/x")
+    await node.request("update", "sys/mounts/secret/tune", audit_non_hmac_response_keys=["a"])
+    await node.request("read", "secret/data/x")
     assert keeper.entries[-1]["response"]["data"]["data"] == {"a": "5"}
 
 
@@ -78,15 +78,15 @@ async def test_a_refusal_is_recorded_whole(audited):
     await node.policy("p", 'path "x" { capabilities = ["read"] }')
     token = await node.token("p")
     keeper.entries.clear()
-    await node.refusal("read", "sys/mounts", token)
+    await node.expect_error("read", "sys/mounts", token)
     assert [what for what, path, error in keeper.told if "permission denied" in error] == ["request", "response"]
     assert keeper.entries[0]["auth"]["policy_results"] == {"allowed": False}
 
 
 async def test_a_guessed_token_leaves_a_trace_but_not_itself(audited):
     node, keeper = audited
-    assert isinstance(await node.refusal("read", "secret/data/x", "hvs.guessed"), errors.PermissionDenied)
-    assert await node.refusal("update", "sys/wrapping/unwrap", "hvs.guessed")
+    assert isinstance(await node.expect_error("read", "secret/data/x", "hvs.guessed"), errors.PermissionDenied)
+    assert await node.expect_error("update", "sys/wrapping/unwrap", "hvs.guessed")
     assert [what for what, *_ in keeper.told] == ["request", "response"] * 2
     assert "guessed" not in json.dumps(keeper.entries)
 
@@ -94,42 +94,42 @@ async def test_a_guessed_token_leaves_a_trace_but_not_itself(audited):
 async def test_nothing_is_done_unless_the_request_is_recorded(audited):
     node, keeper = audited
     keeper.fails_on = "request"
-    refused = await node.refusal("update", "secret/data/x", data={"a": 1})
+    refused = await node.expect_error("update", "secret/data/x", data={"a": 1})
     assert "was not executed" in refused.messages[0]
     keeper.fails_on = ""
-    assert isinstance(await node.refusal("read", "secret/data/x"), errors.NotFound)
+    assert isinstance(await node.expect_error("read", "secret/data/x"), errors.NotFound)
 
 
 @pytest.mark.parametrize("lost", ["request", "response"])
 async def test_no_answer_leaves_unless_both_entries_are_kept(audited, lost):
     node, keeper = audited
-    await node.ask("update", "secret/data/x", data={"a": 1})
+    await node.request("update", "secret/data/x", data={"a": 1})
     keeper.fails_on = lost
-    assert isinstance(await node.refusal("read", "secret/data/x"), errors.Internal)
+    assert isinstance(await node.expect_error("read", "secret/data/x"), errors.Internal)
 
 
 async def test_who_looks_after_devices_may_when_there_is_no_room(audited):
     node, keeper = audited
     keeper.fails_on = "request"
-    assert "test/" in (await node.ask("read", "sys/audit")).data
-    await node.refusal("delete", "sys/audit/test", "hvs.guessed")
-    await node.ask("delete", "sys/audit/test")
-    await node.ask("read", "sys/mounts")
+    assert "test/" in (await node.request("read", "sys/audit")).data
+    await node.expect_error("delete", "sys/audit/test", "hvs.guessed")
+    await node.request("delete", "sys/audit/test")
+    await node.request("read", "sys/mounts")
 
 
 async def test_the_answer_to_sealing_is_recorded_too(audited):
     node, keeper = audited
-    await node.ask("update", "sys/seal")
+    await node.request("update", "sys/seal")
     assert keeper.told == [("request", "sys/seal", ""), ("response", "sys/seal", "")]
 
 
 async def test_an_entry_that_cannot_be_made_refuses_its_own_request_only(audited):
     node, _ = audited
-    await node.ask("update", "sys/config/auditing/request-headers/X-Any", hmac=False)
+    await node.request("update", "sys/config/auditing/request-headers/X-Any", hmac=False)
     good, odd, bytes_in_header = await asyncio.gather(
-        node.ask("read", "sys/mounts"),
-        node.refusal("read", "secret/data/\ud800"),
-        node.ask("read", "sys/mounts", headers={"X-Any": "\udcff"}),
+        node.request("read", "sys/mounts"),
+        node.expect_error("read", "secret/data/\ud800"),
+        node.request("read", "sys/mounts", headers={"X-Any": "\udcff"}),
     )
     assert good.data
     assert bytes_in_header.data
@@ -138,24 +138,24 @@ async def test_an_entry_that_cannot_be_made_refuses_its_own_request_only(audited
 
 async def test_a_flood_that_a_quota_holds_back_is_recorded_only_if_wanted(audited):
     node, keeper = audited
-    await node.ask("update", "sys/quotas/rate-limit/r", path="secret/", rate=0.001)
-    await node.refusal("read", "secret/data/x")
+    await node.request("update", "sys/quotas/rate-limit/r", path="secret/", rate=0.001)
+    await node.expect_error("read", "secret/data/x")
     keeper.entries.clear()
-    assert isinstance(await node.refusal("read", "secret/data/x"), errors.TooManyRequests)
+    assert isinstance(await node.expect_error("read", "secret/data/x"), errors.TooManyRequests)
     assert not keeper.entries
-    await node.ask("update", "sys/quotas/config", enable_rate_limit_audit_logging=True)
+    await node.request("update", "sys/quotas/config", enable_rate_limit_audit_logging=True)
     keeper.entries.clear()
-    assert isinstance(await node.refusal("read", "secret/data/x"), errors.TooManyRequests)
+    assert isinstance(await node.expect_error("read", "secret/data/x"), errors.TooManyRequests)
     assert len(keeper.entries) == 2
 
 
 async def test_audited_headers_are_shown_or_hashed(audited):
     node, keeper = audited
-    await node.ask("update", "sys/config/auditing/request-headers/X-Team", hmac=False)
-    await node.ask("update", "sys/config/auditing/request-headers/X-Who", hmac=True)
-    await node.ask("update", "sys/config/auditing/request-headers/X-Vault-Token", hmac=False)
+    await node.request("update", "sys/config/auditing/request-headers/X-Team", hmac=False)
+    await node.request("update", "sys/config/auditing/request-headers/X-Who", hmac=True)
+    await node.request("update", "sys/config/auditing/request-headers/X-Vault-Token", hmac=False)
     keeper.entries.clear()
-    await node.ask(
+    await node.request(
         "read",
         "sys/mounts",
         headers={"X-TEAM": "a", "x-who": "ann", "Authorization": "Bearer x", "X-Vault-Token": "root"},
@@ -171,12 +171,12 @@ async def test_audited_headers_are_shown_or_hashed(audited):
 async def test_audited_requests_leave_nothing_to_collect(audited):
     """The server's collector seldom looks: a cycle for each request would fill the memory."""
     node, _ = audited
-    await node.ask("read", "sys/mounts")
+    await node.request("read", "sys/mounts")
     gc.collect()
     gc.disable()
     try:
         for _ in range(50):
-            await node.ask("read", "sys/mounts")
+            await node.request("read", "sys/mounts")
         assert gc.collect() < 50
     finally:
         gc.enable()

@@ -27,7 +27,7 @@ async def node(tmp_path, monkeypatch):
 
 
 async def enable(node, kind="file", name="log", **options):
-    await node.ask("update", f"sys/audit/{name}", type=kind, options=options)
+    await node.request("update", f"sys/audit/{name}", type=kind, options=options)
 
 
 async def delivered(node):
@@ -46,7 +46,7 @@ def paths(data):
 
 async def test_a_file_gets_everything(node, tmp_path):
     await enable(node, file_path=f"{tmp_path}/inner/a.log")
-    await node.ask("read", "sys/mounts")
+    await node.request("read", "sys/mounts")
     await delivered(node)
     assert paths((tmp_path / "inner/a.log").read_bytes()) == ["sys/audit/log", "sys/mounts"]
 
@@ -59,7 +59,7 @@ async def test_a_dead_receiver_stops_nobody_and_gets_all_when_it_is_back(node):
         await enable(node, "socket", address=address)
     await enable(node, "socket", address=address, skip_test="true")
     for number in range(5):
-        await node.ask("update", f"secret/data/{number}", data={"a": "b"})
+        await node.request("update", f"secret/data/{number}", data={"a": "b"})
     assert len(node.core.auditing.deliveries) == 1
     received = bytearray()
 
@@ -72,20 +72,20 @@ async def test_a_dead_receiver_stops_nobody_and_gets_all_when_it_is_back(node):
         while received.count(b"\n") < 12:
             await asyncio.sleep(0)
         assert paths(bytes(received)) == ["sys/audit/log", *(f"secret/data/{number}" for number in range(5))]
-        await node.ask("delete", "sys/audit/log")
+        await node.request("delete", "sys/audit/log")
 
 
 async def test_a_dead_device_can_be_removed_when_nothing_else_goes(node):
     await enable(node, "socket", address=f"127.0.0.1:{free_port()}", skip_test="true")
     node.core.auditing.spool._bytes_max = 1
-    await node.ask("read", "sys/mounts")
-    refused = await node.refusal("update", "secret/data/x", data={"a": "b"})
+    await node.request("read", "sys/mounts")
+    refused = await node.expect_error("update", "secret/data/x", data={"a": "b"})
     assert "was not executed" in refused.messages[0]
     assert node.core.auditing.writer.is_failing
-    assert "log/" in (await node.ask("read", "sys/audit")).data
-    await node.refusal("delete", "sys/audit/log", "hvs.guessed")
-    await node.ask("delete", "sys/audit/log")
-    assert isinstance(await node.refusal("read", "secret/data/x"), errors.NotFound)
+    assert "log/" in (await node.request("read", "sys/audit")).data
+    await node.expect_error("delete", "sys/audit/log", "hvs.guessed")
+    await node.request("delete", "sys/audit/log")
+    assert isinstance(await node.expect_error("read", "secret/data/x"), errors.NotFound)
 
 
 async def test_a_failing_spool_refuses_and_recovers(node, monkeypatch):
@@ -97,10 +97,10 @@ async def test_a_failing_spool_refuses_and_recovers(node, monkeypatch):
 
     with monkeypatch.context() as patched:
         patched.setattr(spool, "write", failing)
-        assert isinstance(await node.refusal("update", "secret/data/x", data={"a": "b"}), errors.Internal)
-        assert isinstance(await node.refusal("read", "sys/mounts"), errors.Internal)
+        assert isinstance(await node.expect_error("update", "secret/data/x", data={"a": "b"}), errors.Internal)
+        assert isinstance(await node.expect_error("read", "sys/mounts"), errors.Internal)
         assert node.core.auditing.writer.is_failing
-    assert isinstance(await node.refusal("read", "secret/data/x"), errors.NotFound)
+    assert isinstance(await node.expect_error("read", "secret/data/x"), errors.NotFound)
     assert not node.core.auditing.writer.is_failing
 
 
@@ -110,7 +110,7 @@ async def test_rotation(node, tmp_path):
     await delivered(node)
     log.rename(tmp_path / "a.log.1")
     node.core.auditing.reload(node.core.auditing.rules)
-    await node.ask("read", "sys/mounts")
+    await node.request("read", "sys/mounts")
     await delivered(node)
     both = (tmp_path / "a.log.1").read_bytes() + log.read_bytes()
     assert paths(both) == ["sys/audit/log", "sys/mounts"]
@@ -137,8 +137,8 @@ async def test_the_cluster_is_told_how_far_the_records_go(node, monkeypatch):
         await asyncio.sleep(0)
     [(chain, anchor)] = chains.items()
     assert (anchor.device, anchor.number) == ("log/", 2)
-    assert (await node.ask("list", "sys/audit-chains")).data["keys"] == [chain]
-    links = (await node.ask("read", f"sys/audit-chains/{chain}")).data["links"]
+    assert (await node.request("list", "sys/audit-chains")).data["keys"] == [chain]
+    links = (await node.request("read", f"sys/audit-chains/{chain}")).data["links"]
     assert links[-1]["hash"] == anchor.hash
 
 
@@ -151,7 +151,7 @@ async def test_a_slow_receiver_gets_nothing_twice(node, tmp_path):
         await enable(node, "socket", socket_type="unix", address=path, write_timeout="0.01s")
         listener.accept()[0].close()  # the test
         for _ in range(4):
-            await node.ask("read", "sys/mounts")
+            await node.request("read", "sys/mounts")
         refusals = {""}
         while "receiver is not reading" not in max(refusals, key=len):
             refusals |= {each.refusal for each in node.core.auditing.deliveries}

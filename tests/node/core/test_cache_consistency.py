@@ -81,42 +81,42 @@ class Operator:
     def one(self, things=NAMES):
         return self.random.choice(things)
 
-    async def ask(self, operation, path, /, **data):
-        return await self.node.ask(operation, path, **data)
+    async def request(self, operation, path, /, **data):
+        return await self.node.request(operation, path, **data)
 
     # --- secrets
 
     async def write(self) -> None:
         value = {"value": self.random.random(), "ttl": self.one(("1h", "2h"))}
         if self.random.random() < 0.7:
-            await self.ask("update", f"kv/data/{self.one()}", data=value)
+            await self.request("update", f"kv/data/{self.one()}", data=value)
         else:
-            await self.ask("update", f"plain/{self.one()}", **value)
+            await self.request("update", f"plain/{self.one()}", **value)
 
     async def version(self) -> None:
-        await self.ask("update", f"kv/{self.one(('delete', 'undelete', 'destroy'))}/{self.one()}", versions=[1, 2])
-        await self.ask(self.one(("delete", "read")), f"kv/{self.one(('data', 'metadata'))}/{self.one()}")
+        await self.request("update", f"kv/{self.one(('delete', 'undelete', 'destroy'))}/{self.one()}", versions=[1, 2])
+        await self.request(self.one(("delete", "read")), f"kv/{self.one(('data', 'metadata'))}/{self.one()}")
 
     async def settle(self) -> None:
-        await self.ask(
+        await self.request(
             "update", f"transit/keys/a/{self.one(('rotate', 'config'))}", deletion_allowed=self.one((True, False))
         )
         ends, notes = self.one(("0s", "40s")), {"note": self.one()}
-        await self.ask("update", f"kv/metadata/{self.one()}", delete_version_after=ends, custom_metadata=notes)
+        await self.request("update", f"kv/metadata/{self.one()}", delete_version_after=ends, custom_metadata=notes)
 
     # --- callers
 
     async def policy(self) -> None:
         name = self.one()
         if self.random.random() < 0.1:
-            await self.ask("delete", f"sys/policies/acl/{name}")
+            await self.request("delete", f"sys/policies/acl/{name}")
         ends = datetime.fromtimestamp(self.clock() + 50, UTC).isoformat()
         rules = [rule.replace("%s", ends) for rule in self.some(RULES)]
-        await self.ask("update", f"sys/policies/acl/{name}", policy="\n".join(rules) or "# nothing")
+        await self.request("update", f"sys/policies/acl/{name}", policy="\n".join(rules) or "# nothing")
 
     async def token(self) -> None:
         """One that may belong to an entity, and may end."""
-        entity = await self.ask("read", f"identity/entity/name/{self.one()}")
+        entity = await self.request("read", f"identity/entity/name/{self.one()}")
         draft = TokenEntry(
             key="",
             policies=tuple(self.some()),
@@ -131,24 +131,24 @@ class Operator:
         self.tokens = [*self.tokens[-7:], made]
 
     async def end(self) -> None:
-        await self.ask("update", "auth/token/revoke", token=self.one(self.tokens))
+        await self.request("update", "auth/token/revoke", token=self.one(self.tokens))
 
     async def entity(self) -> None:
         name = self.one()
         if self.random.random() < 0.1:
-            await self.ask("delete", f"identity/entity/name/{name}")
+            await self.request("delete", f"identity/entity/name/{name}")
         fields = {"policies": self.some(), "metadata": {"team": self.one()}, "disabled": self.random.random() < 0.2}
-        await self.ask("update", f"identity/entity/name/{name}", **fields)
+        await self.request("update", f"identity/entity/name/{name}", **fields)
 
     async def group(self) -> None:
         name = self.one()
         if self.random.random() < 0.1:
-            await self.ask("delete", f"identity/group/name/{name}")
-        await self.ask("update", f"identity/group/name/{name}", policies=self.some(), metadata={"team": self.one()})
+            await self.request("delete", f"identity/group/name/{name}")
+        await self.request("update", f"identity/group/name/{name}", policies=self.some(), metadata={"team": self.one()})
 
     async def member(self) -> None:
-        ids = [(await self.ask("read", f"identity/entity/name/{name}")).data["id"] for name in self.some()]
-        await self.ask("update", f"identity/group/name/{self.one()}", member_entity_ids=ids)
+        ids = [(await self.request("read", f"identity/entity/name/{name}")).data["id"] for name in self.some()]
+        await self.request("update", f"identity/group/name/{self.one()}", member_entity_ids=ids)
 
     # --- the cluster
 
@@ -156,27 +156,27 @@ class Operator:
         """Move a mount away and back, or put an empty one in its place."""
         there = self.node.core.parts.mounts.get("moved/") is None
         places = ("kv", "moved") if there else ("moved", "kv")
-        await self.ask("update", "sys/remount", **dict(zip(("from", "to"), places, strict=True)))
+        await self.request("update", "sys/remount", **dict(zip(("from", "to"), places, strict=True)))
         if self.random.random() < 0.3:
-            await self.ask("delete", "sys/mounts/plain")
-            await self.ask("update", "sys/mounts/plain", type="kv")
+            await self.request("delete", "sys/mounts/plain")
+            await self.request("update", "sys/mounts/plain", type="kv")
 
     async def tune(self) -> None:
         options = self.one(({}, {}, {"options": {"version": "2"}}))
-        await self.ask("update", "sys/mounts/plain/tune", default_lease_ttl=self.one(("1h", "2h")), **options)
+        await self.request("update", "sys/mounts/plain/tune", default_lease_ttl=self.one(("1h", "2h")), **options)
 
     async def wait(self) -> None:
         self.clock.advance(self.random.randint(1, 60))
 
     async def rotate(self) -> None:
-        await self.ask("update", "sys/rotate")
+        await self.request("update", "sys/rotate")
 
     async def save(self) -> None:
-        self.archive = b"".join([piece async for piece in (await self.ask("read", SNAPSHOT)).stream.pieces])
+        self.archive = b"".join([piece async for piece in (await self.request("read", SNAPSHOT)).stream.pieces])
 
     async def restore(self) -> None:
         if self.archive:
-            await self.ask("update", SNAPSHOT, upload=Body(self.archive))
+            await self.request("update", SNAPSHOT, upload=Body(self.archive))
 
     async def seal(self) -> None:
         await self.node.core.keeper.seal()
@@ -196,14 +196,14 @@ async def operator(tmp_path):
     clock = Clock()
     async with running_raft_node(tmp_path, now=clock) as node:
         operator = Operator(node, Random(SEED), clock)
-        await node.ask("update", "sys/mounts/kv", type="kv", options={"version": "2"})
-        await node.ask("update", "sys/mounts/plain", type="kv")
-        await node.ask("update", "sys/mounts/transit", type="transit")
-        await node.ask("update", "transit/keys/a")
+        await node.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+        await node.request("update", "sys/mounts/plain", type="kv")
+        await node.request("update", "sys/mounts/transit", type="transit")
+        await node.request("update", "transit/keys/a")
         for name in NAMES:
-            await node.ask("update", f"kv/data/{name}", data={"value": name})
-            await node.ask("update", f"identity/entity/name/{name}", metadata={"team": name})
-            await node.ask("update", f"sys/policies/acl/{name}", policy=RULES[0])
+            await node.request("update", f"kv/data/{name}", data={"value": name})
+            await node.request("update", f"identity/entity/name/{name}", metadata={"team": name})
+            await node.request("update", f"sys/policies/acl/{name}", policy=RULES[0])
         for _ in NAMES:
             await operator.token()
         yield operator

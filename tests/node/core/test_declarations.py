@@ -48,7 +48,9 @@ async def client_of(*paths):
     """A node with such an engine at `own/`, and a client of it."""
     async with running_node() as node, edge(node.core) as listening:
         node.core.parts.plugins.register(EngineType(name="own", summary="", make=Engine, paths=paths))
-        await node.ask("update", "sys/mounts/own", type="own", config={"allowed_response_headers": ["Replay-Nonce"]})
+        await node.request(
+            "update", "sys/mounts/own", type="own", config={"allowed_response_headers": ["Replay-Nonce"]}
+        )
         client = await listening.connect()
         client.node = node
         yield client
@@ -56,10 +58,10 @@ async def client_of(*paths):
 
 async def test_head_is_answered_where_a_path_declares_it():
     async with client_of(*PATHS) as client:
-        answer = await client.ask(message("HEAD", "/v1/own/new-nonce"), is_head=True)
+        answer = await client.request(message("HEAD", "/v1/own/new-nonce"), is_head=True)
         assert (answer.status, answer["Replay-Nonce"], answer["Content-Length"]) == (200, "n", "0")
         for path in ("own/plain", "own/none", "secret/data/a", "nosuch/a"):
-            answer = await client.ask(message("HEAD", f"/v1/{path}"), is_head=True)
+            answer = await client.request(message("HEAD", f"/v1/{path}"), is_head=True)
             assert answer.status == 405, path
             assert "HEAD" not in answer["Allow"]
         assert (await client.get("/v1/own/plain", ROOT)).status == 200
@@ -76,7 +78,7 @@ async def test_head_needs_the_capability_to_read():
             (await node.token("reader"), 200),
         ):
             sent = message("HEAD", "/v1/own/guarded", f"X-Vault-Token: {token}")
-            assert (await client.ask(sent, is_head=True)).status == status
+            assert (await client.request(sent, is_head=True)).status == status
 
 
 @pytest.mark.integration
@@ -93,7 +95,9 @@ async def test_a_body_of_a_declared_type_is_left_to_the_handler():
     async with client_of(*PATHS) as client:
 
         async def post(path, kind, body, *headers):
-            return await client.ask(message("POST", f"/v1/own/{path}", f"Content-Type: {kind}", *headers, body=body))
+            return await client.request(
+                message("POST", f"/v1/own/{path}", f"Content-Type: {kind}", *headers, body=body)
+            )
 
         for kind, body in (
             ("application/ocsp-request", b"0\x03\x02\x01"),

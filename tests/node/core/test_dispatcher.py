@@ -6,8 +6,8 @@ from structlog.testing import capture_logs
 async def test_a_refusal_is_in_the_log_of_whoever_debugs_it(node):
     token = await node.token("default")
     with capture_logs() as logs:
-        await node.refusal("read", "sys/mounts", token)
-        await node.refusal("read", "secret/data/nothing")
+        await node.expect_error("read", "sys/mounts", token)
+        await node.expect_error("read", "secret/data/nothing")
     (line,) = [line for line in logs if line["event"] == "request refused"]
     assert (line["log_level"], line["path"], line["operation"]) == ("debug", "sys/mounts", "read")
     assert "permission denied" in line["reason"]

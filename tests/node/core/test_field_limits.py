@@ -17,7 +17,7 @@ async def test_every_declared_field_rejects_an_oversized_value_and_names_its_lim
     strings, lists, checked = {}, {}, set()
     async with running_node() as node:
         await mount_everything(node)
-        wrapping = await node.ask("update", "sys/wrapping/wrap", wrap=60, key="value")
+        wrapping = await node.request("update", "sys/wrapping/wrap", wrap=60, key="value")
         for url, path in list_paths(node):
             operation = next((operation for operation in OPERATIONS if operation in path.handlers), None)
             for name, field in path.fields.items():
@@ -30,7 +30,7 @@ async def test_every_declared_field_rejects_an_oversized_value_and_names_its_lim
                 cases = [(string, f"{field.max_length} characters"), (items, f"{field.max_items} items")]
                 for value, limit in cases:
                     data = {"token": wrapping.wrap_info.token} if url.startswith("sys/wrapping/") else {}
-                    error = await node.refusal(operation, url, "root", {**data, name: value})
+                    error = await node.expect_error(operation, url, "root", {**data, name: value})
                     assert type(error) is BadRequest, (url, name, error)
                     assert f'field "{name}": value exceeds the limit of {limit}' in error.messages[0], url
                 checked.add((url.replace(PLACEHOLDER, "x"), name))

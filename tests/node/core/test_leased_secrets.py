@@ -53,22 +53,22 @@ async def rotating(node):
         tasks=(TaskType("rotate", rotate),),
     )
     node.core.parts.plugins.register(kind)
-    await node.ask("update", "sys/mounts/db", type="rotating")
+    await node.request("update", "sys/mounts/db", type="rotating")
     return log
 
 
 async def test_a_renewal_sets_the_new_end_where_the_secret_is(node, rotating):
-    made = await node.ask("read", "db/creds")
+    made = await node.request("read", "db/creds")
     start = node.time
     node.time += 50
-    renewed = await node.ask("update", "sys/leases/renew", lease_id=made.secret.lease_id)
+    renewed = await node.request("update", "sys/leases/renew", lease_id=made.secret.lease_id)
     assert renewed.secret.ttl == 100
     assert rotating["ends"] == [start + 100, start + 150]
     assert node.core.parts.leases.get(made.secret.lease_id).expire_time == start + 150
 
 
 async def test_a_task_runs_on_the_active_node_at_its_time(node, rotating):
-    await node.ask("update", "db/roles")
+    await node.request("update", "db/roles")
     engine = node.core.parts.router.find("db/roles").engine
     assert engine.system.task("rotate", "app").at == node.time + 5
     node.time += 11
@@ -101,13 +101,13 @@ async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, mon
     kind = EngineType(name="words", summary="", make=Engine, paths=(Path("creds", read=give),), secrets=(word,))
     parts = node.core.parts
     parts.plugins.register(kind)
-    await node.ask("update", "sys/mounts/words", type="words")
+    await node.request("update", "sys/mounts/words", type="words")
     view = parts.router.find("words/creds").engine.view
-    lease_id = (await node.ask("read", "words/creds")).secret.lease_id
-    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    lease_id = (await node.request("read", "words/creds")).secret.lease_id
+    await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert view.get("a") is None
 
-    lease_id = (await node.ask("read", "words/creds")).secret.lease_id
+    lease_id = (await node.request("read", "words/creds")).secret.lease_id
     find = parts.plugins.find_type
 
     def without(name, *, is_auth):
@@ -117,17 +117,17 @@ async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, mon
 
     monkeypatch.setattr(parts.plugins, "find_type", without)
     parts.router.close_engines()
-    assert isinstance(await node.refusal("update", "sys/leases/revoke", lease_id=lease_id, sync=True), BadRequest)
+    assert isinstance(await node.expect_error("update", "sys/leases/revoke", lease_id=lease_id, sync=True), BadRequest)
     assert parts.leases.get(lease_id) is not None
     assert view.get("a") == b"1"
-    await node.ask("update", "sys/leases/revoke-force/words")
+    await node.request("update", "sys/leases/revoke-force/words")
     assert parts.leases.get(lease_id) is None
 
 
 async def test_lease_that_expires_on_a_full_disk_is_revoked_once_there_is_space(node, monkeypatch):
     accounts = Accounts().install(node)
-    await node.ask("update", "sys/mounts/accounts", type="accounts")
-    lease_id = (await node.ask("read", "accounts/creds")).secret.lease_id
+    await node.request("update", "sys/mounts/accounts", type="accounts")
+    lease_id = (await node.request("read", "accounts/creds")).secret.lease_id
     node.time += 601
     with monkeypatch.context() as full_disk:
         full_disk.setattr(type(node.core.store.log), "is_full", True)

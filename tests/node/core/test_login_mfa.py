@@ -16,17 +16,17 @@ async def guarded(node):
     """A node whose mount `scripted` demands a passcode; the method's id, and Ann's authenticator."""
     _, accessor = await mount_scripted(node)
     ann = (await log_in(node, alias="ann")).entity_id
-    made = await node.ask("update", "identity/mfa/method/totp", issuer="Strongroom", method_name="phone")
+    made = await node.request("update", "identity/mfa/method/totp", issuer="Strongroom", method_name="phone")
     method = made.data["method_id"]
     enforced = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
-    await node.ask("update", "identity/mfa/login-enforcement/all", **enforced)
-    made = await node.ask("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=ann)
+    await node.request("update", "identity/mfa/login-enforcement/all", **enforced)
+    made = await node.request("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=ann)
     return method, Authenticator(made.data["url"], node.now)
 
 
 async def validate(node, auth, **payload):
     asked = {"mfa_request_id": auth.mfa_requirement["mfa_request_id"], "mfa_payload": payload}
-    return (await node.ask("update", "sys/mfa/validate", "", **asked)).auth
+    return (await node.request("update", "sys/mfa/validate", "", **asked)).auth
 
 
 async def test_a_login_in_two_steps(node, guarded):
@@ -38,7 +38,7 @@ async def test_a_login_in_two_steps(node, guarded):
     with pytest.raises(PermissionDenied, match="not supplied or incorrect"):
         await validate(node, auth, **{method: ["000000"]})
     token = (await validate(node, auth, **{method: [app.passcode()]})).client_token
-    looked_up = await node.ask("read", "auth/token/lookup-self", token)
+    looked_up = await node.request("read", "auth/token/lookup-self", token)
     assert looked_up.data["display_name"] == "scripted-ann"
     assert looked_up.data["path"] == "auth/scripted/login"
     with pytest.raises(BadRequest, match="invalid request ID"):
@@ -68,12 +68,12 @@ async def test_a_login_in_one_step(node, guarded):
 async def test_what_changed_between_the_steps_counts(node, guarded):
     method, app = guarded
     ann, auth = (await with_header(node, f"phone:{app.passcode()}")).entity_id, await log_in(node, alias="ann")
-    await node.ask("update", f"identity/entity/id/{ann}", disabled=True)
+    await node.request("update", f"identity/entity/id/{ann}", disabled=True)
     with pytest.raises(PermissionDenied):
         await validate(node, auth, **{method: [app.passcode(steps=1)]})
-    await node.ask("update", f"identity/entity/id/{ann}", disabled=False)
+    await node.request("update", f"identity/entity/id/{ann}", disabled=False)
     auth = await log_in(node, alias="ann")
-    await node.ask("delete", "sys/auth/scripted")
+    await node.request("delete", "sys/auth/scripted")
     with pytest.raises(BadRequest, match="invalid request ID"):
         await validate(node, auth, **{method: [app.passcode(steps=1)]})
 
@@ -81,21 +81,21 @@ async def test_what_changed_between_the_steps_counts(node, guarded):
 @pytest.mark.integration
 async def test_a_user_who_is_changed_while_the_factor_is_awaited_has_to_log_in_again(node, guarded):
     async def ask(path, **data):
-        return (await node.ask("update", path, **data)).auth
+        return (await node.request("update", path, **data)).auth
 
     method, _ = guarded
-    await node.ask("update", "sys/auth/userpass", type="userpass")
-    await node.ask("update", "auth/userpass/users/ann", password="p", token_policies="many")
+    await node.request("update", "sys/auth/userpass", type="userpass")
+    await node.request("update", "auth/userpass/users/ann", password="p", token_policies="many")
     ann = (await ask("auth/userpass/login/ann", password="p")).entity_id
-    made = await node.ask("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=ann)
+    made = await node.request("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=ann)
     app = Authenticator(made.data["url"], node.now)
     enforced = {"mfa_method_ids": [method], "auth_method_types": ["userpass"]}
-    await node.ask("update", "identity/mfa/login-enforcement/people", **enforced)
+    await node.request("update", "identity/mfa/login-enforcement/people", **enforced)
     waiting = [await ask("auth/userpass/login/ann", password="p") for _ in range(2)]
-    await node.ask("update", "auth/userpass/users/ann", token_policies="fewer")
+    await node.request("update", "auth/userpass/users/ann", token_policies="fewer")
     with pytest.raises(BadRequest, match="changed during the login"):
         await validate(node, waiting[0], **{method: [app.passcode()]})
-    await node.ask("delete", "auth/userpass/users/ann")
+    await node.request("delete", "auth/userpass/users/ann")
     with pytest.raises(BadRequest, match="changed during the login"):
         await validate(node, waiting[1], **{method: [app.passcode(steps=1)]})
 
@@ -117,14 +117,14 @@ async def test_who_has_no_secret_stays_out(node, guarded):
     auth = await log_in(node, alias="bob")
     with pytest.raises(PermissionDenied, match="not present in entity"):
         await validate(node, auth, **{method: ["000000"]})
-    assert isinstance(await node.refusal("update", "auth/scripted/login", "", login={}), PermissionDenied)
+    assert isinstance(await node.expect_error("update", "auth/scripted/login", "", login={}), PermissionDenied)
 
 
 async def test_a_stolen_token_does_not_replace_the_second_factor(node, guarded):
     method, app = guarded
     await node.policy("self", 'path "identity/mfa/method/totp/generate" { capabilities = ["update"] }')
     token = (await with_header(node, f"phone:{app.passcode()}", token={"policies": ["self"]})).client_token
-    answer = await node.ask("update", "identity/mfa/method/totp/generate", token, method_id=method)
+    answer = await node.request("update", "identity/mfa/method/totp/generate", token, method_id=method)
     assert answer.data is None
     assert answer.warnings == ['Entity already has a secret for MFA method "phone"']
     assert (await with_header(node, f"phone:{app.passcode(steps=1)}")).client_token
@@ -134,14 +134,14 @@ async def test_another_name_is_no_way_around(node, guarded):
     """Deleting, merging and renaming leave nobody with an old secret, and nobody out of an enforcement."""
     method, app = guarded
     ann = (await with_header(node, f"phone:{app.passcode()}")).entity_id
-    bob = (await node.ask("update", "identity/entity", name="bob")).data["id"]
+    bob = (await node.request("update", "identity/entity", name="bob")).data["id"]
     enforced = {"mfa_method_ids": [method], "identity_entity_ids": [ann]}
-    await node.ask("update", "identity/mfa/login-enforcement/all", **enforced)
-    await node.ask("update", "identity/entity/merge", from_entity_ids=[ann], to_entity_id=bob)
+    await node.request("update", "identity/mfa/login-enforcement/all", **enforced)
+    await node.request("update", "identity/entity/merge", from_entity_ids=[ann], to_entity_id=bob)
     merged = await log_in(node, alias="ann")
     assert merged.mfa_requirement
     assert (await validate(node, merged, **{method: [app.passcode(steps=1)]})).entity_id == bob
-    await node.ask("delete", f"identity/entity/id/{bob}")
+    await node.request("delete", f"identity/entity/id/{bob}")
     assert node.core.parts.identity.mfa.view.walk("secret") == []
 
 
@@ -149,25 +149,25 @@ async def test_another_name_is_no_way_around(node, guarded):
 async def test_secrets_are_merged_by_choice_only(node, guarded):
     method, app = guarded
     ann = (await with_header(node, f"phone:{app.passcode()}")).entity_id
-    bob = (await node.ask("update", "identity/entity", name="bob")).data["id"]
-    await node.ask("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=bob)
+    bob = (await node.request("update", "identity/entity", name="bob")).data["id"]
+    await node.request("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=bob)
     both = {"from_entity_ids": [bob], "to_entity_id": ann}
-    refused = await node.refusal("update", "identity/entity/merge", **both)
+    refused = await node.expect_error("update", "identity/entity/merge", **both)
     assert "'force' keeps" in refused.messages[0]
-    await node.ask("update", "identity/entity/merge", force=True, **both)
+    await node.request("update", "identity/entity/merge", force=True, **both)
     assert (await with_header(node, f"phone:{app.passcode(steps=1)}")).entity_id == ann
 
 
 async def test_an_answer_without_a_token_may_be_wrapped(node, guarded):
-    answer = await node.ask("update", "auth/scripted/login", "", login={"alias": "ann"}, wrap=60.0)
+    answer = await node.request("update", "auth/scripted/login", "", login={"alias": "ann"}, wrap=60.0)
     assert answer.wrap_info.token
 
 
 async def test_a_payload_in_base64_is_short(node):
     """Its entries are not counted before it is decoded, and anybody may send one."""
     payload = base64.b64encode(b'{"a":[' + b"[]," * 200_000 + b"[]]}").decode()
-    refusal = await node.refusal("update", "sys/mfa/validate", "", mfa_request_id="x", mfa_payload=payload)
+    refusal = await node.expect_error("update", "sys/mfa/validate", "", mfa_request_id="x", mfa_payload=payload)
     assert "longer than" in refusal.messages[0]
     short = base64.b64encode(b'{"a":["1"]}').decode()
-    refusal = await node.refusal("update", "sys/mfa/validate", "", mfa_request_id="x", mfa_payload=short)
+    refusal = await node.expect_error("update", "sys/mfa/validate", "", mfa_request_id="x", mfa_payload=short)
     assert refusal.messages == ("invalid request ID",)

@@ -6,9 +6,9 @@ from support.scripted_auth import log_in, mount_scripted
 
 
 async def external_group(node, accessor, name):
-    made = await node.ask("update", "identity/group", name=name, type="external", policies=[f"p-{name}"])
+    made = await node.request("update", "identity/group", name=name, type="external", policies=[f"p-{name}"])
     group = made.data["id"]
-    await node.ask("update", "identity/group-alias", name=name, mount_accessor=accessor, canonical_id=group)
+    await node.request("update", "identity/group-alias", name=name, mount_accessor=accessor, canonical_id=group)
 
 
 async def test_external_groups_follow_logins_and_renewals(node):
@@ -20,7 +20,7 @@ async def test_external_groups_follow_logins_and_renewals(node):
 
     async def renewed(**answer):
         scripted.renewal = answer
-        return (await node.ask("update", "auth/token/renew-self", auth.client_token)).auth.identity_policies
+        return (await node.request("update", "auth/token/renew-self", auth.client_token)).auth.identity_policies
 
     assert await renewed(groups=["ops"]) == ["p-ops"]
     assert await renewed() == ["p-ops"], "a method that was not asked for groups changes none"
@@ -41,10 +41,10 @@ async def test_names_of_a_mount_end_with_it(node):
     _, accessor = await mount_scripted(node)
     await external_group(node, accessor, "staff")
     ann = await log_in(node, alias="ann", groups=["staff"])
-    await node.ask("update", "sys/auth/beside", type="scripted")
+    await node.request("update", "sys/auth/beside", type="scripted")
     beside = await log_in(node, "beside", alias="ann", groups=["staff"])
-    await node.ask("delete", "sys/auth/scripted")
-    await node.ask("update", "sys/auth/scripted", type="scripted")
+    await node.request("delete", "sys/auth/scripted")
+    await node.request("update", "sys/auth/scripted", type="scripted")
     again = await log_in(node, alias="ann", groups=["staff"])
     assert len({ann.entity_id, beside.entity_id, again.entity_id}) == 3
     assert (ann.identity_policies, beside.identity_policies, again.identity_policies) == (["p-staff"], [], [])

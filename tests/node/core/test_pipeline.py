@@ -20,8 +20,8 @@ from strongroom_storage.errors import NotActive
 
 
 async def test_no_token_comes_before_no_route(node):
-    assert isinstance(await node.refusal("read", "nosuch/x", ""), errors.PermissionDenied)
-    refused = await node.refusal("read", "nosuch/x")
+    assert isinstance(await node.expect_error("read", "nosuch/x", ""), errors.PermissionDenied)
+    refused = await node.expect_error("read", "nosuch/x")
     assert isinstance(refused, errors.NotFound)
     assert refused.messages == ('no handler for route "nosuch/x". route entry not found.',)
 
@@ -29,37 +29,37 @@ async def test_no_token_comes_before_no_route(node):
 async def test_a_known_token_without_rights_is_told_so_in_its_own_words(node):
     await node.policy("p", 'path "secret/data/mine" { capabilities = ["read"] }')
     token = await node.token("p")
-    assert isinstance(await node.refusal("read", "secret/data/other", token), errors.PolicyDenied)
-    assert not isinstance(await node.refusal("read", "secret/data/x", "hvs.wrong"), errors.PolicyDenied)
-    assert isinstance(await node.refusal("read", "nosuch/x", token), errors.PolicyDenied)
+    assert isinstance(await node.expect_error("read", "secret/data/other", token), errors.PolicyDenied)
+    assert not isinstance(await node.expect_error("read", "secret/data/x", "hvs.wrong"), errors.PolicyDenied)
+    assert isinstance(await node.expect_error("read", "nosuch/x", token), errors.PolicyDenied)
 
 
 async def test_unsupported_path_and_operation(node):
-    assert isinstance(await node.refusal("read", "sys/nosuch"), errors.UnsupportedPath)
-    assert isinstance(await node.refusal("delete", "auth/token/lookup-self"), errors.UnsupportedOperation)
+    assert isinstance(await node.expect_error("read", "sys/nosuch"), errors.UnsupportedPath)
+    assert isinstance(await node.expect_error("delete", "auth/token/lookup-self"), errors.UnsupportedOperation)
 
 
 async def test_create_and_update_are_told_apart_by_what_exists(node):
-    await node.ask("update", "sys/mounts/one", type="kv")
+    await node.request("update", "sys/mounts/one", type="kv")
     await node.policy("c", 'path "one/*" { capabilities = ["create"] }')
     token = await node.token("c")
-    await node.ask("update", "one/k", token, v="1")
-    assert isinstance(await node.refusal("update", "one/k", token, v="2"), errors.PolicyDenied)
+    await node.request("update", "one/k", token, v="1")
+    assert isinstance(await node.expect_error("update", "one/k", token, v="2"), errors.PolicyDenied)
 
 
 async def test_sudo_is_needed_beside_the_capability(node):
     await node.policy("n", 'path "sys/rotate" { capabilities = ["update"] }')
     await node.policy("s", 'path "sys/rotate" { capabilities = ["update", "sudo"] }')
-    assert isinstance(await node.refusal("update", "sys/rotate", await node.token("n")), errors.PolicyDenied)
-    await node.ask("update", "sys/rotate", await node.token("s"))
+    assert isinstance(await node.expect_error("update", "sys/rotate", await node.token("n")), errors.PolicyDenied)
+    await node.request("update", "sys/rotate", await node.token("s"))
 
 
 async def test_refused_requests_use_up_a_limited_token(node):
     await node.policy("p", 'path "auth/token/lookup-self" { capabilities = ["read"] }')
     token = await node.token("p", num_uses=2)
-    await node.refusal("read", "secret/data/x", token)
-    await node.ask("read", "auth/token/lookup-self", token)
-    refused = await node.refusal("read", "auth/token/lookup-self", token)
+    await node.expect_error("read", "secret/data/x", token)
+    await node.request("read", "auth/token/lookup-self", token)
+    refused = await node.expect_error("read", "auth/token/lookup-self", token)
     assert "invalid token" in refused.messages[0]
 
 
@@ -67,34 +67,34 @@ async def test_some_paths_want_a_valid_token_and_neither_a_policy_nor_a_use_of_i
     await node.policy("p", 'path "secret/data/mine" { capabilities = ["read"] }')
     token, path = await node.token("p", num_uses=1), "sys/internal/ui/mounts/secret/data/mine"
     for _ in range(2):
-        assert (await node.ask("read", path, token)).data["path"] == "secret/"
+        assert (await node.request("read", path, token)).data["path"] == "secret/"
     for wrong in ("", "hvs.wrong"):
-        assert isinstance(await node.refusal("read", path, wrong), errors.PermissionDenied)
-    assert b"Any valid token is accepted" in (await node.ask("help", path)).raw.body
+        assert isinstance(await node.expect_error("read", path, wrong), errors.PermissionDenied)
+    assert b"Any valid token is accepted" in (await node.request("help", path)).raw.body
 
 
 async def test_a_changed_policy_holds_for_the_next_request(node):
     await node.policy("p", 'path "secret/data/x" { capabilities = ["read"] }')
-    await node.ask("update", "secret/data/x", data={"a": 1})
+    await node.request("update", "secret/data/x", data={"a": 1})
     token = await node.token("p")
-    await node.ask("read", "secret/data/x", token)
+    await node.request("read", "secret/data/x", token)
     await node.policy("p", 'path "secret/data/x" { capabilities = ["deny"] }')
-    assert isinstance(await node.refusal("read", "secret/data/x", token), errors.PolicyDenied)
+    assert isinstance(await node.expect_error("read", "secret/data/x", token), errors.PolicyDenied)
 
 
 @pytest.mark.integration
 async def test_a_token_bound_to_a_network_is_refused_elsewhere(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    await node.ask("update", "auth/up/users/ann", password="p", token_bound_cidrs=["10.0.0.0/8"])
-    answer = await node.ask("update", "auth/up/login/ann", "", password="p", address="10.1.1.1")
+    await node.request("update", "sys/auth/up", type="userpass")
+    await node.request("update", "auth/up/users/ann", password="p", token_bound_cidrs=["10.0.0.0/8"])
+    answer = await node.request("update", "auth/up/login/ann", "", password="p", address="10.1.1.1")
     token = answer.auth.client_token
-    await node.ask("read", "auth/token/lookup-self", token, address="10.2.2.2")
-    refused = await node.refusal("read", "auth/token/lookup-self", token, address="192.168.0.1")
+    await node.request("read", "auth/token/lookup-self", token, address="10.2.2.2")
+    refused = await node.expect_error("read", "auth/token/lookup-self", token, address="192.168.0.1")
     assert isinstance(refused, errors.PermissionDenied)
 
 
 async def test_ignored_and_replaced_parameters_are_told(node):
-    answer = await node.ask("update", "secret/data/w", data={"a": 1}, nope=1, path="x")
+    answer = await node.request("update", "secret/data/w", data={"a": 1}, nope=1, path="x")
     assert answer.warnings == [
         "Endpoint ignored these unrecognized parameters: [nope]",
         "Endpoint replaced the value of these parameters with the values captured from the endpoint's path: [path]",
@@ -103,39 +103,41 @@ async def test_ignored_and_replaced_parameters_are_told(node):
 
 @pytest.mark.integration
 async def test_a_misspelt_setting_is_told_where_the_answer_has_no_body(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    answer = await node.ask("update", "auth/up/users/ann", password="p", polices=["team"], **{"n\r\nx": 1})
+    await node.request("update", "sys/auth/up", type="userpass")
+    answer = await node.request("update", "auth/up/users/ann", password="p", polices=["team"], **{"n\r\nx": 1})
     assert answer.raw.status == 204
     assert answer.headers == {
         "X-Strongroom-Warning": "Endpoint ignored these unrecognized parameters: [n\\r\\nx polices]; "
         "did you mean policies?"
     }
-    assert await node.ask("update", "auth/up/users/ann", password="p", policies=["team"]) is None
-    assert await node.ask("update", "auth/up/users/ann", password="p", **{"x" * 100_000: 1}) is None
-    assert await node.ask("update", "cubbyhole/a", anything=1) is None
+    assert await node.request("update", "auth/up/users/ann", password="p", policies=["team"]) is None
+    assert await node.request("update", "auth/up/users/ann", password="p", **{"x" * 100_000: 1}) is None
+    assert await node.request("update", "cubbyhole/a", anything=1) is None
 
 
 async def test_an_empty_list_and_a_missing_value_are_not_found(node):
     for operation in ("list", "read"):
-        refused = await node.refusal(operation, "cubbyhole/none")
+        refused = await node.expect_error(operation, "cubbyhole/none")
         assert isinstance(refused, errors.NotFound)
         assert refused.messages == ()
 
 
 async def test_a_field_of_a_wrong_type_is_refused_after_the_policy(node):
-    refused = await node.refusal("update", "sys/tools/random", bytes={"a": 1})
+    refused = await node.expect_error("update", "sys/tools/random", bytes={"a": 1})
     assert isinstance(refused, errors.BadRequest)
-    assert isinstance(await node.refusal("update", "sys/tools/random", "", bytes={"a": 1}), errors.PermissionDenied)
+    assert isinstance(
+        await node.expect_error("update", "sys/tools/random", "", bytes={"a": 1}), errors.PermissionDenied
+    )
 
 
 @pytest.mark.integration
 async def test_a_disabled_entity_shuts_out_its_tokens(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    await node.ask("update", "auth/up/users/ann", password="p")
-    answer = await node.ask("update", "auth/up/login/ann", "", password="p")
-    await node.ask("read", "auth/token/lookup-self", answer.auth.client_token)
-    await node.ask("update", f"identity/entity/id/{answer.auth.entity_id}", disabled=True)
-    refused = await node.refusal("read", "auth/token/lookup-self", answer.auth.client_token)
+    await node.request("update", "sys/auth/up", type="userpass")
+    await node.request("update", "auth/up/users/ann", password="p")
+    answer = await node.request("update", "auth/up/login/ann", "", password="p")
+    await node.request("read", "auth/token/lookup-self", answer.auth.client_token)
+    await node.request("update", f"identity/entity/id/{answer.auth.entity_id}", disabled=True)
+    refused = await node.expect_error("read", "auth/token/lookup-self", answer.auth.client_token)
     assert isinstance(refused, errors.PermissionDenied)
 
 
@@ -144,19 +146,19 @@ async def test_the_guides_templated_policy(node):
     await node.policy(
         "developer", 'path "secret/data/{{identity.entity.name}}/*" { capabilities = ["create", "update", "read"] }'
     )
-    await node.ask("update", "sys/auth/up", type="userpass")
-    await node.ask("update", "auth/up/users/ann", password="p", token_policies="developer")
-    first = await node.ask("update", "auth/up/login/ann", "", password="p")
-    await node.ask("update", f"identity/entity/id/{first.auth.entity_id}", name="ann")
+    await node.request("update", "sys/auth/up", type="userpass")
+    await node.request("update", "auth/up/users/ann", password="p", token_policies="developer")
+    first = await node.request("update", "auth/up/login/ann", "", password="p")
+    await node.request("update", f"identity/entity/id/{first.auth.entity_id}", name="ann")
     token = first.auth.client_token
-    await node.ask("update", "secret/data/ann/x", token, data={"a": 1})
-    assert isinstance(await node.refusal("update", "secret/data/bob/x", token, data={}), errors.PolicyDenied)
+    await node.request("update", "secret/data/ann/x", token, data={"a": 1})
+    assert isinstance(await node.expect_error("update", "secret/data/bob/x", token, data={}), errors.PolicyDenied)
 
 
 async def test_a_rate_limit_refuses_with_the_path(node):
-    await node.ask("update", "sys/quotas/rate-limit/q", rate=1, interval="1m", path="secret")
-    await node.refusal("read", "secret/data/none")
-    refused = await node.refusal("read", "secret/data/none")
+    await node.request("update", "sys/quotas/rate-limit/q", rate=1, interval="1m", path="secret")
+    await node.expect_error("read", "secret/data/none")
+    refused = await node.expect_error("read", "secret/data/none")
     assert isinstance(refused, errors.TooManyRequests)
     assert refused.headers["Retry-After"] == "60"
 
@@ -175,9 +177,9 @@ async def test_a_denied_value_is_denied_in_every_spelling(node, denied, values):
     rule = f'capabilities = ["update", "sudo"] denied_parameters = {{ {denied} }}'
     await node.policy("p", f'path "auth/token/create" {{ {rule} }}')
     token = await node.token("p", "boss")
-    await node.ask("update", "auth/token/create", token, policies=["p"], ttl="2h", renewable=True)
+    await node.request("update", "auth/token/create", token, policies=["p"], ttl="2h", renewable=True)
     for value in values:
-        assert isinstance(await node.refusal("update", "auth/token/create", token, **value), errors.PolicyDenied)
+        assert isinstance(await node.expect_error("update", "auth/token/create", token, **value), errors.PolicyDenied)
 
 
 async def test_an_allowed_number_is_allowed(node):
@@ -185,25 +187,25 @@ async def test_an_allowed_number_is_allowed(node):
     await node.policy("p", f'path "auth/token/create" {{ {rule} }}')
     token = await node.token("p")
     for number in (1, "1"):
-        await node.ask("update", "auth/token/create", token, num_uses=number)
-    assert isinstance(await node.refusal("update", "auth/token/create", token, num_uses=2), errors.PolicyDenied)
+        await node.request("update", "auth/token/create", token, num_uses=number)
+    assert isinstance(await node.expect_error("update", "auth/token/create", token, num_uses=2), errors.PolicyDenied)
 
 
 async def test_a_policy_cuts_lists_that_nobody_asked_to_be_cut(node):
-    await node.ask("update", "sys/auth/kubernetes", type="kubernetes")
+    await node.request("update", "sys/auth/kubernetes", type="kubernetes")
     for name in ("a", "b", "c"):
-        await node.ask("update", f"secret/data/{name}", data={"x": 1})
-        await node.ask("update", f"identity/entity/name/{name}")
+        await node.request("update", f"secret/data/{name}", data={"x": 1})
+        await node.request("update", f"identity/entity/name/{name}")
         bound = {"bound_service_account_names": "*", "bound_service_account_namespaces": "x"}
-        await node.ask("update", f"auth/kubernetes/role/{name}", **bound)
+        await node.request("update", f"auth/kubernetes/role/{name}", **bound)
     await node.policy("p", 'path "*" { capabilities = ["list"] pagination_limit = 2 }')
     token = await node.token("p")
     for path in ("secret/metadata", "auth/kubernetes/role"):  # the second takes no limit itself
-        assert (await node.ask("list", path, token)).data["keys"] == ["a", "b"]
-    assert (await node.ask("list", "secret/metadata", token, limit="max")).data["keys"] == ["a", "b"]
-    assert (await node.ask("list", "secret/metadata", token, limit=1, after="a")).data["keys"] == ["b"]
-    assert isinstance(await node.refusal("list", "secret/metadata", token, limit=3), errors.PolicyDenied)
-    found = (await node.ask("list", "identity/entity/id", token)).data
+        assert (await node.request("list", path, token)).data["keys"] == ["a", "b"]
+    assert (await node.request("list", "secret/metadata", token, limit="max")).data["keys"] == ["a", "b"]
+    assert (await node.request("list", "secret/metadata", token, limit=1, after="a")).data["keys"] == ["b"]
+    assert isinstance(await node.expect_error("list", "secret/metadata", token, limit=3), errors.PolicyDenied)
+    found = (await node.request("list", "identity/entity/id", token)).data
     assert len(found["keys"]) == 2
     assert sorted(found["key_info"]) == sorted(found["keys"])
 
@@ -211,15 +213,15 @@ async def test_a_policy_cuts_lists_that_nobody_asked_to_be_cut(node):
 @pytest.fixture
 async def roles(node):
     """An approle mount with two roles, and a way to log in."""
-    await node.ask("update", "sys/auth/approle", type="approle")
+    await node.request("update", "sys/auth/approle", type="approle")
     ids = {}
     for name in ("one", "two"):
-        await node.ask("update", f"auth/approle/role/{name}", bind_secret_id=False, token_bound_cidrs="10.0.0.0/8")
-        ids[name] = (await node.ask("read", f"auth/approle/role/{name}/role-id")).data["role_id"]
+        await node.request("update", f"auth/approle/role/{name}", bind_secret_id=False, token_bound_cidrs="10.0.0.0/8")
+        ids[name] = (await node.request("read", f"auth/approle/role/{name}/role-id")).data["role_id"]
 
     async def passes(name):
         try:
-            await node.ask("update", "auth/approle/login", "", address="10.0.0.1", role_id=ids[name])
+            await node.request("update", "auth/approle/login", "", address="10.0.0.1", role_id=ids[name])
         except errors.TooManyRequests:
             return False
         return True
@@ -229,36 +231,38 @@ async def roles(node):
 
 async def test_a_rate_limit_for_a_role_counts_its_logins_only(node, roles):
     limit = {"interval": "1h", "path": "auth/approle"}
-    await node.ask("update", "sys/quotas/rate-limit/mount", rate=3, **limit)
-    await node.ask("update", "sys/quotas/rate-limit/role", rate=1, role="One", **limit)
+    await node.request("update", "sys/quotas/rate-limit/mount", rate=3, **limit)
+    await node.request("update", "sys/quotas/rate-limit/role", rate=1, role="One", **limit)
     assert [await roles("one") for _ in range(3)] == [True, False, False]
     assert [await roles("two") for _ in range(4)] == [True, True, True, False]
 
 
 async def test_a_login_that_cannot_be_read_counts_too(node, roles):
     limit = {"interval": "1h", "path": "auth/approle"}
-    await node.ask("update", "sys/quotas/rate-limit/mount", rate=1, **limit)
-    await node.ask("update", "sys/quotas/rate-limit/role", rate=1, role="one", **limit)
-    refusals = [await node.refusal("update", "auth/approle/login", "", role_id={}) for _ in range(2)]
+    await node.request("update", "sys/quotas/rate-limit/mount", rate=1, **limit)
+    await node.request("update", "sys/quotas/rate-limit/role", rate=1, role="one", **limit)
+    refusals = [await node.expect_error("update", "auth/approle/login", "", role_id={}) for _ in range(2)]
     assert [type(refusal) for refusal in refusals] == [errors.BadRequest, errors.TooManyRequests]
 
 
 async def test_a_login_counts_for_its_role_whatever_its_form(node):
     key = ed25519.Ed25519PrivateKey.generate().public_key()
     pem = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
-    await node.ask("update", "sys/auth/jwt", type="jwt")
-    await node.ask("update", "auth/jwt/config", jwt_validation_pubkeys=pem, default_role="dev")
-    await node.ask("update", "sys/quotas/rate-limit/q", rate=1, interval="1h", path="auth/jwt/", role="dev")
-    assert isinstance(await node.refusal("update", "auth/jwt/login", "", jwt="x", role="dev"), errors.BadRequest)
+    await node.request("update", "sys/auth/jwt", type="jwt")
+    await node.request("update", "auth/jwt/config", jwt_validation_pubkeys=pem, default_role="dev")
+    await node.request("update", "sys/quotas/rate-limit/q", rate=1, interval="1h", path="auth/jwt/", role="dev")
+    assert isinstance(await node.expect_error("update", "auth/jwt/login", "", jwt="x", role="dev"), errors.BadRequest)
     for asked in ({"role": "dev"}, {"role": "DEV"}, {"role": ""}, {"role": None}, {}):
-        assert isinstance(await node.refusal("update", "auth/jwt/login", "", jwt="x", **asked), errors.TooManyRequests)
-    assert isinstance(await node.refusal("update", "auth/jwt/login", "", jwt="x", role="ops"), errors.BadRequest)
+        assert isinstance(
+            await node.expect_error("update", "auth/jwt/login", "", jwt="x", **asked), errors.TooManyRequests
+        )
+    assert isinstance(await node.expect_error("update", "auth/jwt/login", "", jwt="x", role="ops"), errors.BadRequest)
 
 
 async def test_only_methods_with_roles_take_a_rate_limit_for_one(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
+    await node.request("update", "sys/auth/up", type="userpass")
     for path in ("auth/up", "secret", ""):
-        refused = await node.refusal("update", "sys/quotas/rate-limit/q", rate=1, path=path, role="x")
+        refused = await node.expect_error("update", "sys/quotas/rate-limit/q", rate=1, path=path, role="x")
         assert "'role' needs" in refused.messages[0]
 
 
@@ -270,24 +274,24 @@ async def test_namespaces_are_refused_by_name(node):
 
 
 async def test_a_sealed_node_answers_nothing(node):
-    await node.ask("update", "sys/seal")
-    assert isinstance(await node.refusal("read", "sys/mounts"), errors.Sealed)
+    await node.request("update", "sys/seal")
+    assert isinstance(await node.expect_error("read", "sys/mounts"), errors.Sealed)
 
 
 async def test_wrapping_replaces_the_answer(node):
-    await node.ask("update", "secret/data/x", data={"a": 1})
-    answer = await node.ask("read", "secret/data/x", wrap=60.0)
+    await node.request("update", "secret/data/x", data={"a": 1})
+    answer = await node.request("read", "secret/data/x", wrap=60.0)
     assert answer.data is None
     assert answer.wrap_info.ttl == 60
     assert answer.wrap_info.creation_path == "secret/data/x"
 
 
 async def test_help_is_there_for_every_declared_path(node):
-    answer = await node.ask("help", "secret/data/x")
+    answer = await node.request("help", "secret/data/x")
     text = msgspec.json.decode(answer.raw.body)["help"]
     assert "data/{path" in text
     assert "    data (map, secret)\n" in text.partition("## ANSWER")[2]
-    assert b"PATHS" in (await node.ask("help", "sys/")).raw.body
+    assert b"PATHS" in (await node.request("help", "sys/")).raw.body
 
 
 def leasing(log):
@@ -318,20 +322,20 @@ async def test_a_mount_sees_and_sends_the_headers_that_it_may(node):
 
     paths = (Path("echo", read=echo), Path("file", read=file))
     node.core.parts.plugins.register(EngineType(name="echo", summary="", make=Engine, paths=paths))
-    await node.ask("update", "sys/mounts/e", type="echo")
+    await node.request("update", "sys/mounts/e", type="echo")
     sent = {"If-Match": "1", "X-Other": "2", "Authorization": "Bearer root"}
-    answer = await node.ask("read", "e/echo", headers=sent)
+    answer = await node.request("read", "e/echo", headers=sent)
     assert (answer.data, answer.headers) == ({"If-Match": "", "X-Other": "", "Authorization": ""}, {})
-    assert (await node.ask("read", "e/file")).headers == {}
+    assert (await node.request("read", "e/file")).headers == {}
     tuned = {
         "passthrough_request_headers": ["if-match", "Authorization"],
         "allowed_response_headers": ["location"],
     }
-    await node.ask("update", "sys/mounts/e/tune", **tuned)
-    answer = await node.ask("read", "e/echo", headers=sent)
+    await node.request("update", "sys/mounts/e/tune", **tuned)
+    answer = await node.request("read", "e/echo", headers=sent)
     assert answer.data == {"If-Match": "1", "X-Other": "", "Authorization": ""}  # the last one has the caller's token
     assert answer.headers == {"Location": "/x"}
-    answer = await node.ask("read", "e/file")
+    answer = await node.request("read", "e/file")
     assert (answer.headers, answer.raw) == ({"Location": "/x"}, EncodedResponse(200, b"x"))
 
 
@@ -342,7 +346,7 @@ async def leased(node):
 
     log = {"given": [], "taken": [], "before_given": nothing}
     node.core.parts.plugins.register(leasing(log))
-    await node.ask("update", "sys/mounts/db", type="leasing")
+    await node.request("update", "sys/mounts/db", type="leasing")
     return log
 
 
@@ -351,10 +355,10 @@ async def test_a_secret_whose_token_goes_meanwhile_is_taken_back(node, leased):
     token = await node.token("d")
 
     async def revoke():
-        await node.ask("update", "auth/token/revoke", token=token)
+        await node.request("update", "auth/token/revoke", token=token)
 
     leased["before_given"] = revoke
-    assert isinstance(await node.refusal("read", "db/creds/x", token), errors.PermissionDenied)
+    assert isinstance(await node.expect_error("read", "db/creds/x", token), errors.PermissionDenied)
     assert leased["given"] == ["db/creds/x"]
     async with asyncio.timeout(60):
         while leased["taken"] != ["u"]:
@@ -363,18 +367,18 @@ async def test_a_secret_whose_token_goes_meanwhile_is_taken_back(node, leased):
 
 async def test_a_secret_of_a_mount_that_goes_meanwhile_is_taken_back(node, leased):
     async def disable():
-        await node.ask("delete", "sys/mounts/db")
+        await node.request("delete", "sys/mounts/db")
 
     leased["before_given"] = disable
-    assert isinstance(await node.refusal("read", "db/creds/x"), errors.NotFound)
+    assert isinstance(await node.expect_error("read", "db/creds/x"), errors.NotFound)
     assert leased["given"] == ["db/creds/x"]
     assert leased["taken"] == ["u"]
     assert node.core.parts.leases.list_page() == ["auth/"]
 
 
 async def test_a_lease_outlives_the_move_of_its_mount_no_longer_than_the_move(node, leased):
-    await node.ask("read", "db/creds/x")
-    await node.ask("update", "sys/remount", **{"from": "db", "to": "other"})
+    await node.request("read", "db/creds/x")
+    await node.request("update", "sys/remount", **{"from": "db", "to": "other"})
     assert leased["taken"] == ["u"]
 
 
@@ -382,68 +386,68 @@ async def test_a_lease_outlives_the_move_of_its_mount_no_longer_than_the_move(no
     "path", ["sys//policies/acl/p", "sys/policies/acl//p", "/sys/policies/acl/p", "sys/mounts//secret"]
 )
 async def test_a_path_has_one_spelling_so_that_no_denial_is_spelled_around(node, path):
-    refused = await node.refusal("delete", path)
+    refused = await node.expect_error("delete", path)
     assert isinstance(refused, errors.BadRequest)
 
 
 async def test_who_has_no_token_cannot_fill_the_store_with_wrapped_answers(node):
     before = len(node.core.parts.barrier.view("token/id/").walk())
-    assert isinstance(await node.refusal("read", "sys/internal/ui/mounts", "", wrap=1e9), errors.PermissionDenied)
+    assert isinstance(await node.expect_error("read", "sys/internal/ui/mounts", "", wrap=1e9), errors.PermissionDenied)
     assert len(node.core.parts.barrier.view("token/id/").walk()) == before
 
 
 @pytest.mark.integration
 async def test_a_login_may_bind_the_token_to_its_address(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    await node.ask("update", "auth/up/users/ann", password="p", token_strictly_bind_ip=True)
-    answer = await node.ask("update", "auth/up/login/ann", "", password="p", address="10.1.1.1")
+    await node.request("update", "sys/auth/up", type="userpass")
+    await node.request("update", "auth/up/users/ann", password="p", token_strictly_bind_ip=True)
+    answer = await node.request("update", "auth/up/login/ann", "", password="p", address="10.1.1.1")
     token = answer.auth.client_token
-    await node.ask("read", "auth/token/lookup-self", token, address="10.1.1.1")
-    refused = await node.refusal("read", "auth/token/lookup-self", token, address="10.1.1.2")
+    await node.request("read", "auth/token/lookup-self", token, address="10.1.1.1")
+    refused = await node.expect_error("read", "auth/token/lookup-self", token, address="10.1.1.2")
     assert isinstance(refused, errors.PermissionDenied)
 
 
 async def test_a_login_that_was_under_way_when_its_method_went_gives_no_token(node):
     async def login(engine, request):
-        await node.ask("delete", "sys/auth/slow")
+        await node.request("delete", "sys/auth/slow")
         return Response(login=Login(records=(), alias="ann"))
 
     paths = (Path("login", update=login, unauthenticated=True),)
     node.core.parts.plugins.register(EngineType(name="slow", summary="", make=Engine, paths=paths, is_auth=True))
-    await node.ask("update", "sys/auth/slow", type="slow")
+    await node.request("update", "sys/auth/slow", type="slow")
     before = node.core.parts.barrier.view("token/id/").walk()
-    assert isinstance(await node.refusal("update", "auth/slow/login", ""), errors.NotFound)
+    assert isinstance(await node.expect_error("update", "auth/slow/login", ""), errors.NotFound)
     assert node.core.parts.barrier.view("token/id/").walk() == before
 
 
 @pytest.mark.integration
 async def test_the_open_document_is_made_once_and_follows_the_mounts(node):
-    first = (await node.ask("read", "sys/internal/specs/openapi", "")).raw.body
-    assert (await node.ask("read", "sys/internal/specs/openapi", "")).raw.body is first
+    first = (await node.request("read", "sys/internal/specs/openapi", "")).raw.body
+    assert (await node.request("read", "sys/internal/specs/openapi", "")).raw.body is first
     assert b"/one/" not in first
-    assert b"/secret/data/" in (await node.ask("read", "sys/internal/specs/openapi")).raw.body
-    await node.ask("update", "sys/mounts/one", type="kv", config={"listing_visibility": "unauth"})
-    assert b"/one/" in (await node.ask("read", "sys/internal/specs/openapi", "")).raw.body
+    assert b"/secret/data/" in (await node.request("read", "sys/internal/specs/openapi")).raw.body
+    await node.request("update", "sys/mounts/one", type="kv", config={"listing_visibility": "unauth"})
+    assert b"/one/" in (await node.request("read", "sys/internal/specs/openapi", "")).raw.body
     await node.policy("p", 'path "secret/*" { capabilities = ["read"] }')
     one, other = await node.token("p"), await node.token("p")
-    seen = (await node.ask("read", "sys/internal/specs/openapi", one)).raw.body
+    seen = (await node.request("read", "sys/internal/specs/openapi", one)).raw.body
     assert b"/secret/data/" in seen
-    assert (await node.ask("read", "sys/internal/specs/openapi", other)).raw.body is seen
+    assert (await node.request("read", "sys/internal/specs/openapi", other)).raw.body is seen
     budget = node.core.parts.router.find("sys/x").engine.documents.budget
     budget.bytes_max = 3 * len(seen)
     for n in range(5):
-        await node.ask("update", f"sys/mounts/m{n}", type="kv")
+        await node.request("update", f"sys/mounts/m{n}", type="kv")
         await node.policy(f"m{n}", f'path "m{n}/*" {{ capabilities = ["read"] }}')
         assert (
             f"/m{n}/".encode()
-            in (await node.ask("read", "sys/internal/specs/openapi", await node.token(f"m{n}"))).raw.body
+            in (await node.request("read", "sys/internal/specs/openapi", await node.token(f"m{n}"))).raw.body
         )
     assert 2 * len(seen) < budget.size_bytes <= budget.bytes_max
 
 
 async def test_for_the_last_use_of_a_token_no_secret_is_made_that_would_end_with_it(node, leased):
     await node.policy("d", 'path "db/*" { capabilities = ["read"] }')
-    refused = await node.refusal("read", "db/creds/x", await node.token("d", num_uses=1))
+    refused = await node.expect_error("read", "db/creds/x", await node.token("d", num_uses=1))
     assert "token had one use left" in refused.messages[0]
     assert (leased["given"], leased["taken"]) == ([], [])
 
@@ -462,7 +466,7 @@ async def test_what_only_the_active_node_does_is_not_begun_by_one_that_was_repla
         node.core, "cluster", SimpleNamespace(gateway=SimpleNamespace(obtain_read_index=depose), step_down=step_down)
     )
     with pytest.raises(NotActive):
-        await node.ask("update", "sys/step-down")
+        await node.request("update", "sys/step-down")
     assert not done
 
 
@@ -491,7 +495,7 @@ class Body:
     ],
 )
 async def test_a_body_is_decoded_when_it_is_known_whose_it_is(node, path, token, read_as):
-    await node.ask("update", "sys/auth/userpass", type="userpass")
+    await node.request("update", "sys/auth/userpass", type="userpass")
     body = Body({"data": {"a": 1}})
     request = Request(Operation.UPDATE, path, id="r", token=token, remote_address="127.0.0.1", headers={}, query={})
     request.unread = body
@@ -502,13 +506,13 @@ async def test_a_body_is_decoded_when_it_is_known_whose_it_is(node, path, token,
 
 async def test_a_write_waits_for_no_other_mount(node):
     """It would stand where a versioned store does not look, or in what is left of a store that is gone."""
-    await node.ask("update", "sys/mounts/kv", type="kv")
+    await node.request("update", "sys/mounts/kv", type="kv")
     view = node.core.parts.barrier.view(node.core.parts.mounts.get("kv/").storage_prefix)
 
     async def written_during(operation, path, **change):
         class Slow(Body):
             async def read(self, *, is_known):
-                await node.ask(operation, path, **change)
+                await node.request(operation, path, **change)
                 return self.data
 
         request = Request(Operation.UPDATE, "kv/data/a", id="r", token="root", headers={}, query={})
@@ -529,5 +533,5 @@ async def test_a_long_policy_is_read_before_it_is_needed(node):
     await node.policy("long", "".join(f'path "a/{n}" {{ capabilities = ["read"] }}\n' for n in range(15_000)))
     token = await node.token("long")
     with pauses() as found:
-        assert isinstance(await node.refusal("read", "secret/data/x", token), errors.PolicyDenied)
+        assert isinstance(await node.expect_error("read", "secret/data/x", token), errors.PolicyDenied)
     assert found.longest < 0.1  # all at once take 0.3 s

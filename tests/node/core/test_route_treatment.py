@@ -72,9 +72,9 @@ def format_row(mount_path, path):
 async def list_declarations(node):
     """Mount every built-in type, and return each declaration with the path of its mount."""
     for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}:
-        await node.ask("update", f"sys/mounts/{name}", type=name)
+        await node.request("update", f"sys/mounts/{name}", type=name)
     for name in auth_registry.BUILTIN:
-        await node.ask("update", f"sys/auth/{name}", type=name)
+        await node.request("update", f"sys/auth/{name}", type=name)
     routes = node.core.parts.router.iter_routes()
     return [(route.mount.path, path) for route in routes for path in route.table.paths]
 

@@ -49,93 +49,95 @@ async def test_a_denial_by_name_holds_for_the_name_in_other_letters(node):
     await node.policy("not-boss", GRANT + rules)
     everything, others = await node.token("all"), await node.token("not-boss")
     for path, body in CASELESS.items():
-        await node.ask("update", path.format("boss"), everything, **body)
+        await node.request("update", path.format("boss"), everything, **body)
         for name in ("boss", "Boss", "BOSS"):
-            assert await node.ask("read", path.format(name), everything), f"{path} means one thing in any letters"
+            assert await node.request("read", path.format(name), everything), f"{path} means one thing in any letters"
             for operation in ("read", "update", "delete"):
-                assert isinstance(await node.refusal(operation, path.format(name), others, **body), PolicyDenied)
-            told = await node.ask("update", "sys/capabilities-self", others, path=path.format(name))
+                assert isinstance(await node.expect_error(operation, path.format(name), others, **body), PolicyDenied)
+            told = await node.request("update", "sys/capabilities-self", others, path=path.format(name))
             assert told.data["capabilities"] == ["deny"]
-        await node.ask("update", path.format("worker"), others, **body)
+        await node.request("update", path.format("worker"), others, **body)
 
 
 async def test_a_grant_for_a_name_in_capitals_goes_on_working(node):
     await node.policy("p", 'path "auth/approle/role/MyApp/secret-id" { capabilities = ["update"] }')
     token = await node.token("p")
-    await node.ask("update", "auth/approle/role/MyApp")
+    await node.request("update", "auth/approle/role/MyApp")
     for name in ("MyApp", "myapp", "MYAPP"):
-        assert (await node.ask("update", f"auth/approle/role/{name}/secret-id", token)).data["secret_id"]
+        assert (await node.request("update", f"auth/approle/role/{name}/secret-id", token)).data["secret_id"]
     for path in (
         "auth/approle/role/myapp/SECRET-ID",
         "auth/AppRole/role/myapp/secret-id",
         "auth/approle/role/myapps/secret-id",
     ):
-        assert isinstance(await node.refusal("update", path, token), PolicyDenied)
+        assert isinstance(await node.expect_error("update", path, token), PolicyDenied)
 
 
 @pytest.mark.parametrize("folder", ["sys/mounts", "sys/auth"])
 @pytest.mark.parametrize("denied", ["prod", "prod/", "prod/*"])
 async def test_a_final_slash_does_not_pass_by_a_denial(node, folder, denied):
     kind = "kv" if folder == "sys/mounts" else "userpass"
-    await node.ask("update", f"{folder}/prod", type=kind)
-    await node.ask("update", f"{folder}/old", type=kind)
+    await node.request("update", f"{folder}/prod", type=kind)
+    await node.request("update", f"{folder}/old", type=kind)
     await node.policy("p", GRANT + f'path "{folder}/{denied}" {{ capabilities = ["deny"] }}')
     token = await node.token("p")
     for path in ("prod", "prod/"):
-        assert isinstance(await node.refusal("delete", f"{folder}/{path}", token), PolicyDenied)
-        assert isinstance(await node.refusal("read", f"{folder}/{path}", token), PolicyDenied)
-        assert await node.ask("read", f"{folder}/{path}")
-    assert await node.ask("read", f"{folder}/old/", token)
-    await node.ask("delete", f"{folder}/old/", token)
-    assert isinstance(await node.refusal("read", f"{folder}/old"), BadRequest)
+        assert isinstance(await node.expect_error("delete", f"{folder}/{path}", token), PolicyDenied)
+        assert isinstance(await node.expect_error("read", f"{folder}/{path}", token), PolicyDenied)
+        assert await node.request("read", f"{folder}/{path}")
+    assert await node.request("read", f"{folder}/old/", token)
+    await node.request("delete", f"{folder}/old/", token)
+    assert isinstance(await node.expect_error("read", f"{folder}/old"), BadRequest)
 
 
 async def test_a_secret_has_no_second_path_with_a_slash(node):
-    await node.ask("update", "sys/mounts/one", type="kv")
+    await node.request("update", "sys/mounts/one", type="kv")
     for path in ("one/a", "secret/data/a"):
-        await node.ask("update", path, data={"x": 1})
-        assert isinstance(await node.refusal("read", path + "/"), NotFound)
-        await node.ask("delete", path + "/")
-        assert await node.ask("read", path)
+        await node.request("update", path, data={"x": 1})
+        assert isinstance(await node.expect_error("read", path + "/"), NotFound)
+        await node.request("delete", path + "/")
+        assert await node.request("read", path)
 
 
 async def test_where_case_tells_two_names_apart_a_grant_is_for_one(node):
     await node.policy("p", 'path "auth/ldap/users/Ann" { capabilities = ["update"] }')
     token = await node.token("p")
-    await node.ask("update", "auth/ldap/users/ann", token)
-    await node.ask("update", "auth/ldap/config", url="ldap://127.0.0.1", case_sensitive_names=True)
-    await node.ask("update", "auth/ldap/users/Ann", token)
-    assert isinstance(await node.refusal("update", "auth/ldap/users/ann", token), PolicyDenied)
+    await node.request("update", "auth/ldap/users/ann", token)
+    await node.request("update", "auth/ldap/config", url="ldap://127.0.0.1", case_sensitive_names=True)
+    await node.request("update", "auth/ldap/users/Ann", token)
+    assert isinstance(await node.expect_error("update", "auth/ldap/users/ann", token), PolicyDenied)
 
 
 async def test_names_are_shown_as_they_were_written(node):
-    await node.ask("update", "identity/entity/name/Ann-Lee")
-    assert (await node.ask("read", "identity/entity/name/ANN-LEE")).data["name"] == "Ann-Lee"
-    answer = await node.ask("update", "sys/policies/acl/Dev", policy=GRANT)
+    await node.request("update", "identity/entity/name/Ann-Lee")
+    assert (await node.request("read", "identity/entity/name/ANN-LEE")).data["name"] == "Ann-Lee"
+    answer = await node.request("update", "sys/policies/acl/Dev", policy=GRANT)
     assert answer.warnings == ["policy name was converted to dev"]
 
 
 async def test_a_login_in_capitals_is_found_and_ended_under_the_name(node):
-    await node.ask("update", "auth/userpass/users/ann", password="p")
-    token = (await node.ask("update", "auth/userpass/login/ANN", "", password="p")).auth.client_token
-    await node.ask("update", "sys/leases/revoke-prefix/auth/userpass/login/ann")
-    assert isinstance(await node.refusal("read", "auth/token/lookup-self", token), PermissionDenied)
+    await node.request("update", "auth/userpass/users/ann", password="p")
+    token = (await node.request("update", "auth/userpass/login/ANN", "", password="p")).auth.client_token
+    await node.request("update", "sys/leases/revoke-prefix/auth/userpass/login/ann")
+    assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
 
 
 async def test_a_user_is_unlocked_however_the_name_is_written(node):
-    await node.ask("update", "auth/userpass/users/testUser", password="p")
-    accessor = (await node.ask("read", "sys/auth/userpass")).data["accessor"]
+    await node.request("update", "auth/userpass/users/testUser", password="p")
+    accessor = (await node.request("read", "sys/auth/userpass")).data["accessor"]
     for _ in range(6):
-        await node.refusal("update", "auth/userpass/login/testUser", "", password="wrong")
-    assert isinstance(await node.refusal("update", "auth/userpass/login/testuser", "", password="p"), PermissionDenied)
-    await node.ask("update", f"sys/locked-users/{accessor}/unlock/testUser")
-    assert (await node.ask("update", "auth/userpass/login/testUser", "", password="p")).auth
+        await node.expect_error("update", "auth/userpass/login/testUser", "", password="wrong")
+    assert isinstance(
+        await node.expect_error("update", "auth/userpass/login/testuser", "", password="p"), PermissionDenied
+    )
+    await node.request("update", f"sys/locked-users/{accessor}/unlock/testUser")
+    assert (await node.request("update", "auth/userpass/login/testUser", "", password="p")).auth
 
 
 async def test_a_rate_limit_for_a_name_counts_every_spelling(node):
     limit = {"rate": 1, "interval": "1h", "path": "auth/userpass/login/Ann"}
-    await node.ask("update", "sys/quotas/rate-limit/q", **limit)
-    assert isinstance(await node.refusal("update", "auth/userpass/login/Ann", "", password="p"), BadRequest)
+    await node.request("update", "sys/quotas/rate-limit/q", **limit)
+    assert isinstance(await node.expect_error("update", "auth/userpass/login/Ann", "", password="p"), BadRequest)
     for name in ("ann", "Ann", "ANN"):
-        refused = await node.refusal("update", f"auth/userpass/login/{name}", "", password="p")
+        refused = await node.expect_error("update", f"auth/userpass/login/{name}", "", password="p")
         assert isinstance(refused, TooManyRequests)

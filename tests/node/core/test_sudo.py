@@ -50,14 +50,14 @@ PROTECTED = [
 @pytest.mark.parametrize(("operation", "path"), PROTECTED)
 async def test_every_capability_but_sudo_is_not_enough(node, operation, path):
     await node.policy("all", 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list"] }')
-    refused = await node.refusal(operation, path, await node.token("all"))
+    refused = await node.expect_error(operation, path, await node.token("all"))
     assert isinstance(refused, errors.PolicyDenied)
 
 
 async def test_looking_one_lease_up_asks_for_no_sudo(node):
     await node.policy("all", 'path "*" { capabilities = ["update"] }')
     token = await node.token("all")
-    assert isinstance(await node.refusal("update", "sys/leases/lookup", token, lease_id="x"), errors.BadRequest)
+    assert isinstance(await node.expect_error("update", "sys/leases/lookup", token, lease_id="x"), errors.BadRequest)
 
 
 def test_no_open_path_asks_for_sudo(node):

@@ -30,16 +30,16 @@ async def test_a_flood_of_logins_is_refused_and_holds_up_no_engine(node):
 
 @pytest.mark.integration
 async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
-    await node.ask("update", "sys/mounts/transit", type="transit")
-    await node.ask("update", "sys/mounts/pki", type="pki")
-    await node.ask("update", "transit/keys/app", type="rsa-2048")
+    await node.request("update", "sys/mounts/transit", type="transit")
+    await node.request("update", "sys/mounts/pki", type="pki")
+    await node.request("update", "transit/keys/app", type="rsa-2048")
     made, release = keypair.generate_key(KeySpec("rsa", 2048)), threading.Event()
     monkeypatch.setattr(keypair, "generate_key", lambda _kind: release.wait() and made)
-    ask = partial(node.ask, "update", "pki/keys/generate/internal", key_type="rsa")
+    ask = partial(node.request, "update", "pki/keys/generate/internal", key_type="rsa")
     keys = [asyncio.ensure_future(ask()) for _ in range(60)]
     await asyncio.sleep(0)
     try:
-        signed = await asyncio.wait_for(node.ask("update", "transit/sign/app", input="YQ=="), 20)
+        signed = await asyncio.wait_for(node.request("update", "transit/sign/app", input="YQ=="), 20)
         assert signed.data["signature"].startswith("vault:v1:")
         assert not any(key.done() for key in keys)
     finally:
@@ -57,11 +57,11 @@ async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
     ],
 )
 async def test_engines_make_rsa_keys_among_long_work(node, monkeypatch, kind, path, fields):
-    await node.ask("update", f"sys/mounts/{kind}", type=kind)
+    await node.request("update", f"sys/mounts/{kind}", type=kind)
     begun = []
     run = ThreadPool.run
     monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, tenant: begun.append(pool) or run(pool, *work))
-    await node.ask("update", path, **fields)
+    await node.request("update", path, **fields)
     assert begun == [node.core.parts.long_work.pool]
 
 

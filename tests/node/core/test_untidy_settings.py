@@ -56,16 +56,16 @@ CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
 async def test_a_read_returns_what_vault_returns(mount, path, writes, expected):
     async with running_node() as node:
         if mount:
-            await node.ask("update", mount, type=mount.rpartition("/")[2])
+            await node.request("update", mount, type=mount.rpartition("/")[2])
         for body in writes:
-            await node.ask("update", path, "root", body)
-        data = (await node.ask("read", path)).data
+            await node.request("update", path, "root", body)
+        data = (await node.request("read", path)).data
     assert {name: data[name] for name in expected} == expected
 
 
 async def test_null_on_the_path_of_secret_id_cidrs_does_not_lift_the_restriction():
     async with running_node() as node:
-        await node.ask("update", "sys/auth/approle", type="approle")
-        await node.ask("update", "auth/approle/role/a", **CIDRS)
-        await node.refusal("update", "auth/approle/role/a/secret-id-bound-cidrs", secret_id_bound_cidrs=None)
-        assert (await node.ask("read", "auth/approle/role/a/secret-id-bound-cidrs")).data == CIDRS
+        await node.request("update", "sys/auth/approle", type="approle")
+        await node.request("update", "auth/approle/role/a", **CIDRS)
+        await node.expect_error("update", "auth/approle/role/a/secret-id-bound-cidrs", secret_id_bound_cidrs=None)
+        assert (await node.request("read", "auth/approle/role/a/secret-id-bound-cidrs")).data == CIDRS

@@ -16,20 +16,20 @@ async def node():
 
 async def test_a_client_can_tell_an_invalid_token_from_a_missing_permission(node):
     token = await node.token("default")
-    assert "invalid token" not in (await node.refusal("read", "sys/mounts", token)).messages[0]
-    assert (await node.refusal("read", "sys/mounts", "")).messages == ("permission denied",)
-    await node.ask("update", "auth/token/revoke", token=token)
-    error = await node.refusal("read", "sys/mounts", token)
+    assert "invalid token" not in (await node.expect_error("read", "sys/mounts", token)).messages[0]
+    assert (await node.expect_error("read", "sys/mounts", "")).messages == ("permission denied",)
+    await node.request("update", "auth/token/revoke", token=token)
+    error = await node.expect_error("read", "sys/mounts", token)
     assert error.messages == ("2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n",)
 
 
 @pytest.mark.parametrize(("path", "mount_type"), [("secret/config", "kv"), ("sys/mounts", "system")])
 async def test_the_envelope_names_the_mount_type(node, path, mount_type):
-    assert envelope("id", await node.ask("read", path))["mount_type"] == mount_type
+    assert envelope("id", await node.request("read", path))["mount_type"] == mount_type
 
 
 async def test_the_token_mount_has_an_auth_accessor(node):
-    assert (await node.ask("read", "sys/auth/token")).data["accessor"].startswith("auth_token_")
+    assert (await node.request("read", "sys/auth/token")).data["accessor"].startswith("auth_token_")
 
 
 async def test_health_has_the_newer_fields(node):
@@ -38,7 +38,7 @@ async def test_health_has_the_newer_fields(node):
 
 async def test_the_seal_backend_status_follows_the_health_check(node, monkeypatch):
     async def read():
-        return msgspec.json.decode((await node.ask("read", "sys/seal-backend-status")).raw.body)
+        return msgspec.json.decode((await node.request("read", "sys/seal-backend-status")).raw.body)
 
     status = await read()
     assert (status["healthy"], status["backends"][0]["name"]) == (True, "shamir")
@@ -51,21 +51,21 @@ async def test_the_seal_backend_status_follows_the_health_check(node, monkeypatc
 async def test_a_policy_may_name_event_types(node):
     rule = 'path "secret/*" { capabilities = ["read", "subscribe"]\n subscribe_event_types = ["*"] }'
     await node.policy("events", rule)
-    assert await node.ask("read", "secret/config", await node.token("events"))
+    assert await node.request("read", "secret/config", await node.token("events"))
 
 
 async def test_absolute_exempt_paths_are_not_rate_limited_and_other_groupings_are_rejected(node):
-    await node.ask("update", "sys/quotas/config", absolute_rate_limit_exempt_paths=["secret/config"])
-    error = await node.refusal("update", "sys/quotas/rate-limit/a", rate=1, group_by="none")
+    await node.request("update", "sys/quotas/config", absolute_rate_limit_exempt_paths=["secret/config"])
+    error = await node.expect_error("update", "sys/quotas/rate-limit/a", rate=1, group_by="none")
     assert isinstance(error, BadRequest)
-    await node.ask("update", "sys/quotas/rate-limit/a", rate=1, interval="1h", path="secret/", group_by="ip")
+    await node.request("update", "sys/quotas/rate-limit/a", rate=1, interval="1h", path="secret/", group_by="ip")
     for _ in range(3):
-        await node.ask("read", "secret/config")
-    await node.ask("update", "secret/data/a", data={"a": "1"})
-    assert isinstance(await node.refusal("read", "secret/data/a"), TooManyRequests)
+        await node.request("read", "secret/config")
+    await node.request("update", "secret/data/a", data={"a": "1"})
+    assert isinstance(await node.expect_error("read", "secret/data/a"), TooManyRequests)
 
 
 async def test_a_policy_key_without_effect_causes_a_warning(node):
     rule = 'path "secret/*" { capabilities = ["read"]\n mfa_methods = ["phone"] }'
-    response = await node.ask("update", "sys/policies/acl/mfa", policy=rule)
+    response = await node.request("update", "sys/policies/acl/mfa", policy=rule)
     assert response.warnings == ['path "secret/*": mfa_methods is not supported, so this rule denies all access']

@@ -35,7 +35,7 @@ class Rotations:
         return engine.system.now() + PERIOD_SECONDS
 
     async def schedule(self, seconds):
-        await self.node.ask("update", f"{self.prefix}db/role", seconds=seconds)
+        await self.node.request("update", f"{self.prefix}db/role", seconds=seconds)
 
     async def count_after(self, seconds):
         self.node.time += seconds
@@ -50,8 +50,8 @@ async def rotations(request, monkeypatch):
         monkeypatch.setattr(f"strongroom_node.{module}.ROUND_SECONDS", 0.001)
     async with running_node() as node:
         rotations = Rotations(node, request.param)
-        await node.ask("update", "sys/namespaces/team")
-        await node.ask("update", f"{request.param}sys/mounts/db", type="rotating")
+        await node.request("update", "sys/namespaces/team")
+        await node.request("update", f"{request.param}sys/mounts/db", type="rotating")
         await asyncio.sleep(0)  # the duties start, and with them the takeover delay
         yield rotations
 
@@ -84,7 +84,7 @@ async def test_task_that_a_faster_node_scheduled_keeps_its_delay_after_a_takeove
     await rotations.count_after(TAKEOVER_DELAY_SECONDS + 1)
     node.time += STEP_SECONDS
     await rotations.schedule(PERIOD_SECONDS)
-    await node.ask("update", "sys/seal")
+    await node.request("update", "sys/seal")
     node.time -= STEP_SECONDS  # the next active node has both of its clocks elsewhere, and sees no step
     await node.core.keeper.unseal(UnsealBody(key=node.share))
     await asyncio.sleep(0)

@@ -43,12 +43,12 @@ def test_one_is_active_and_all_say_who(shared: Cluster) -> None:
     shared.wait(lambda: all(knows_all(shared, node) for node in shared), "each standby has told of itself")
     assert sorted(shared.health(node) for node in shared) == [200, 429, 429]
     for node in shared:
-        told = node.ask("GET", "sys/leader").body
+        told = node.request("GET", "sys/leader").body
         assert told["leader_address"] == leader.address
         assert told["leader_cluster_address"] == f"https://127.0.0.1:{leader.cluster_port}"
         assert told["is_self"] is (node is leader)
         assert told["ha_enabled"] is True
-        health = node.ask("GET", "sys/health?standbyok=true")
+        health = node.request("GET", "sys/health?standbyok=true")
         assert health.status == 200
         assert health.body["standby"] is (node is not leader)
         nodes = shared.root(node, "GET", "sys/ha-status").data["nodes"]
@@ -68,9 +68,9 @@ def test_a_revoked_token_is_refused_everywhere_from_that_moment(shared: Cluster)
         token = shared.root(revoker, "POST", "auth/token/create", {"policies": ["default"]}).body["auth"][
             "client_token"
         ]
-        assert [node.ask("GET", "auth/token/lookup-self", token=token).status for node in nodes] == [200] * 3
+        assert [node.request("GET", "auth/token/lookup-self", token=token).status for node in nodes] == [200] * 3
         shared.root(revoker, "POST", "auth/token/revoke", {"token": token})
-        assert [node.ask("GET", "auth/token/lookup-self", token=token).status for node in nodes] == [403] * 3
+        assert [node.request("GET", "auth/token/lookup-self", token=token).status for node in nodes] == [403] * 3
 
 
 def test_a_changed_policy_counts_everywhere_from_that_moment(shared: Cluster) -> None:
@@ -84,20 +84,20 @@ def test_a_changed_policy_counts_everywhere_from_that_moment(shared: Cluster) ->
         text = rule % ("read" if is_allowed else "deny")
         shared.root(nodes[number % 3], "POST", "sys/policies/acl/moving", {"policy": text})
         expected = 200 if is_allowed else 403
-        assert [node.ask("GET", "secret/data/policy", token=token).status for node in nodes] == [expected] * 3
+        assert [node.request("GET", "secret/data/policy", token=token).status for node in nodes] == [expected] * 3
 
 
 def test_logins_and_limited_tokens_work_through_a_standby(shared: Cluster) -> None:
     standby = shared.standbys()[0]
     shared.root(standby, "POST", "sys/auth/up", {"type": "userpass"})
     shared.root(standby, "POST", "auth/up/users/ann", {"password": "right"})
-    assert standby.ask("POST", "auth/up/login/ann", {"password": "wrong"}).status == 400
-    login = standby.ask("POST", "auth/up/login/ann", {"password": "right"})
+    assert standby.request("POST", "auth/up/login/ann", {"password": "wrong"}).status == 400
+    login = standby.request("POST", "auth/up/login/ann", {"password": "right"})
     assert login.status == 200
-    assert standby.ask("GET", "auth/token/lookup-self", token=login.body["auth"]["client_token"]).status == 200
+    assert standby.request("GET", "auth/token/lookup-self", token=login.body["auth"]["client_token"]).status == 200
     body = {"policies": ["default"], "num_uses": 3}
     token = shared.root(standby, "POST", "auth/token/create", body).body["auth"]["client_token"]
-    asked = [node.ask("GET", "auth/token/lookup-self", token=token).status for node in [*shared, standby]]
+    asked = [node.request("GET", "auth/token/lookup-self", token=token).status for node in [*shared, standby]]
     assert asked == [200, 200, 200, 403]
 
 
@@ -105,13 +105,13 @@ def test_identity_counts_everywhere_from_that_moment(shared: Cluster) -> None:
     nodes, leader = [*shared], shared.leader()
     shared.root(leader, "POST", "sys/auth/people", {"type": "userpass"})
     shared.root(leader, "POST", "auth/people/users/ann", {"password": "pw"})
-    auth = nodes[0].ask("POST", "auth/people/login/ann", {"password": "pw"}).body["auth"]
+    auth = nodes[0].request("POST", "auth/people/login/ann", {"password": "pw"}).body["auth"]
     write(shared, leader, "group", 1)
     rule = 'path "secret/data/group" { capabilities = ["read"] }'
     shared.root(leader, "POST", "sys/policies/acl/members", {"policy": rule})
 
     def statuses() -> list[int | None]:
-        return [node.ask("GET", "secret/data/group", token=auth["client_token"]).status for node in nodes]
+        return [node.request("GET", "secret/data/group", token=auth["client_token"]).status for node in nodes]
 
     for number in range(3):
         for members, expected in (([auth["entity_id"]], 200), ([], 403)):
@@ -125,7 +125,7 @@ def test_a_second_factor_is_shown_to_any_node_once(shared: Cluster) -> None:
     shared.root(leader, "POST", "sys/auth/guarded", {"type": "userpass"})
     accessor = shared.root(leader, "GET", "sys/auth").data["guarded/"]["accessor"]
     shared.root(leader, "POST", "auth/guarded/users/ann", {"password": "pw"})
-    entity = leader.ask("POST", "auth/guarded/login/ann", {"password": "pw"}).body["auth"]["entity_id"]
+    entity = leader.request("POST", "auth/guarded/login/ann", {"password": "pw"}).body["auth"]["entity_id"]
     method = shared.root(leader, "POST", "identity/mfa/method/totp", {"issuer": "x", "period": 3600}).data["method_id"]
     both = {"method_id": method, "entity_id": entity}
     made = shared.root(nodes[1], "POST", "identity/mfa/method/totp/admin-generate", both)
@@ -134,9 +134,9 @@ def test_a_second_factor_is_shown_to_any_node_once(shared: Cluster) -> None:
     shared.root(nodes[2], "POST", "identity/mfa/login-enforcement/guarded", enforced)
     answers = []
     for first, second in ((0, 1), (1, 2), (2, 0)):
-        auth = nodes[first].ask("POST", "auth/guarded/login/ann", {"password": "pw"}).body["auth"]
+        auth = nodes[first].request("POST", "auth/guarded/login/ann", {"password": "pw"}).body["auth"]
         shown = {"mfa_request_id": auth["mfa_requirement"]["mfa_request_id"], "mfa_payload": {method: [passcode]}}
-        answers.append(nodes[second].ask("POST", "sys/mfa/validate", shown).status)
+        answers.append(nodes[second].request("POST", "sys/mfa/validate", shown).status)
     assert answers == [200, 403, 403]
 
 
@@ -146,10 +146,10 @@ def test_wrapping_and_cubbyholes_work_through_any_node(shared: Cluster) -> None:
     for wrapper, unwrapper in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
         answer = shared.root(wrapper, "GET", "secret/data/wrapped", headers={"X-Vault-Wrap-TTL": "60"})
         token = answer.body["wrap_info"]["token"]
-        assert unwrapper.ask("POST", "sys/wrapping/lookup", {"token": token}).status == 200
-        inner = unwrapper.ask("POST", "sys/wrapping/unwrap", token=token)
+        assert unwrapper.request("POST", "sys/wrapping/lookup", {"token": token}).status == 200
+        inner = unwrapper.request("POST", "sys/wrapping/unwrap", token=token)
         assert inner.data["data"]["value"] == "inside"
-        assert wrapper.ask("POST", "sys/wrapping/unwrap", token=token).status == 400
+        assert wrapper.request("POST", "sys/wrapping/unwrap", token=token).status == 400
         shared.root(wrapper, "POST", "cubbyhole/mine", {"a": wrapper.name})
         assert shared.root(unwrapper, "GET", "cubbyhole/mine").data == {"a": wrapper.name}
 
@@ -157,10 +157,10 @@ def test_wrapping_and_cubbyholes_work_through_any_node(shared: Cluster) -> None:
 def test_a_client_that_wants_no_forwarding_is_redirected(shared: Cluster) -> None:
     leader, standby = shared.leader(), shared.standbys()[0]
     wish = {"X-Vault-No-Request-Forwarding": "1"}
-    answer = standby.ask("POST", "secret/data/direct?x=1", {"data": {"value": 1}}, shared.token, wish)
+    answer = standby.request("POST", "secret/data/direct?x=1", {"data": {"value": 1}}, shared.token, wish)
     assert answer.status == 307
     assert answer.headers["Location"] == f"{leader.address}/v1/secret/data/direct?x=1"
-    assert leader.ask("GET", "secret/data/direct", token=shared.token).status == 404
+    assert leader.request("GET", "secret/data/direct", token=shared.token).status == 404
     write(shared, leader, "direct", 2, headers=wish)
     assert read(shared, standby, "direct", headers=wish) == 2  # a read it can answer itself
 
@@ -177,10 +177,10 @@ def test_what_a_write_was_told_can_be_asked_for(shared: Cluster) -> None:
     import zlib
 
     beyond = base64.b64encode(f"{state}:{zlib.crc32(state.encode()):08x}".encode()).decode()
-    late = standby.ask("GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": beyond})
+    late = standby.request("GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": beyond})
     assert late.status == 412
     for value in ("x", "", "djE6", base64.b64encode(b"v1:a:b:c:d").decode(), "9" * 2000):
-        bad = standby.ask("GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": value})
+        bad = standby.request("GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": value})
         assert bad.status == 400, value
     assert "X-Vault-Index" not in shared.root(standby, "GET", "secret/data/indexed").headers
 
@@ -198,7 +198,7 @@ def test_refusals_come_back_as_the_active_node_gave_them(shared: Cluster) -> Non
         ("GET", "sys/nothing", None, shared.token),
     ]
     for method, path, body, token in cases:
-        answers = [node.ask(method, path, body, token) for node in (leader, standby)]
+        answers = [node.request(method, path, body, token) for node in (leader, standby)]
         assert answers[0].status == answers[1].status >= 400, path
         assert answers[0].body == answers[1].body, path
 
@@ -209,7 +209,7 @@ def test_check_and_set_through_standbys_lets_exactly_one_through(shared: Cluster
     for version in range(1, 4):
         body = {"data": {"value": version}, "options": {"cas": version}}
         with concurrent.futures.ThreadPoolExecutor(9) as pool:
-            asked = [pool.submit(node.ask, "POST", "secret/data/cas", body, shared.token) for node in nodes * 3]
+            asked = [pool.submit(node.request, "POST", "secret/data/cas", body, shared.token) for node in nodes * 3]
             statuses = sorted(each.result().status for each in asked)
         assert statuses == [200] + [400] * 8
         assert [read(shared, node, "cas") for node in nodes] == [version] * 3
@@ -220,19 +220,19 @@ def test_what_is_about_one_node_is_not_forwarded(shared: Cluster) -> None:
         metrics = shared.root(node, "GET", "sys/metrics").body
         gauges = {gauge["Name"].rpartition(".")[2]: gauge["Value"] for gauge in metrics["Gauges"]}
         assert gauges["unsealed"] == 1
-        assert node.ask("GET", "sys/seal-status").body["sealed"] is False
+        assert node.request("GET", "sys/seal-status").body["sealed"] is False
         sanitized = shared.root(node, "GET", "sys/config/state/sanitized").data
         assert sanitized["api_addr"] == node.address
 
 
 def test_every_node_may_hold_a_ceremony_of_the_active_one(shared: Cluster) -> None:
     standby = shared.standbys()[0]
-    begun = standby.ask("PUT", "sys/generate-root/attempt", {})
+    begun = standby.request("PUT", "sys/generate-root/attempt", {})
     assert begun.status == 200
     for node in shared:
-        assert node.ask("GET", "sys/generate-root/attempt").body["nonce"] == begun.body["nonce"]
-    assert standby.ask("DELETE", "sys/generate-root/attempt").status == 204
-    assert shared.leader().ask("GET", "sys/generate-root/attempt").body["started"] is False
+        assert node.request("GET", "sys/generate-root/attempt").body["nonce"] == begun.body["nonce"]
+    assert standby.request("DELETE", "sys/generate-root/attempt").status == 204
+    assert shared.leader().request("GET", "sys/generate-root/attempt").body["started"] is False
 
 
 def test_the_private_key_of_the_cluster_is_out_of_reach(tmp_path) -> None:
@@ -240,8 +240,8 @@ def test_the_private_key_of_the_cluster_is_out_of_reach(tmp_path) -> None:
         node = cluster["n0"]
         listed = cluster.root(node, "GET", "sys/raw/core?list=true").data["keys"]
         assert "raft/" in listed
-        assert node.ask("GET", "sys/raw/core/raft/authorities", token=cluster.token).status == 400
-        assert node.ask("GET", "sys/raw/core/keyring/root-key", token=cluster.token).status == 400
+        assert node.request("GET", "sys/raw/core/raft/authorities", token=cluster.token).status == 400
+        assert node.request("GET", "sys/raw/core/keyring/root-key", token=cluster.token).status == 400
 
 
 # --- life
@@ -281,13 +281,13 @@ def test_a_node_without_a_majority_answers_nothing(tmp_path) -> None:
             cluster.kill(node)
         alone = cluster.running()[0]
         cluster.wait(lambda: cluster.health(alone) in {429, 503}, "the leader has stepped down")
-        answer = alone.ask("GET", "secret/a", token=cluster.token)
+        answer = alone.request("GET", "secret/a", token=cluster.token)
         assert answer.status == 503
         assert "majority" in answer.body["errors"][0]
-        answer = alone.ask("POST", "secret/a", {"x": "2"}, cluster.token)
+        answer = alone.request("POST", "secret/a", {"x": "2"}, cluster.token)
         assert answer.status == 503
         cluster.start(next(node for node in cluster if not node.is_running))
-        cluster.wait(lambda: alone.ask("GET", "secret/a", token=cluster.token).status == 200, "two of three answer")
+        cluster.wait(lambda: alone.request("GET", "secret/a", token=cluster.token).status == 200, "two of three answer")
 
 
 def test_step_down_seal_and_restart_hand_leadership_over(tmp_path) -> None:
@@ -320,16 +320,16 @@ def test_a_removed_node_stops_serving_and_comes_back_only_empty(tmp_path) -> Non
         assert "not a member" in nobody.headers["X-Strongroom-Warning"]
         cluster.root(removed, "POST", "sys/storage/raft/remove-peer", {"server_id": removed.name})
         cluster.wait(lambda: cluster.health(removed) in {503, 530}, "the removed node is sealed")
-        assert removed.ask("GET", "sys/mounts", token=cluster.token).status == 503
+        assert removed.request("GET", "sys/mounts", token=cluster.token).status == 503
         assert removed.name not in cluster.servers()
         cluster.stop(removed)
         cluster.start(removed)
         cluster.wait(lambda: "removed from its cluster" in removed.log, "it says why")
-        assert removed.ask("GET", "sys/mounts", token=cluster.token).status == 503
-        assert removed.ask("GET", "sys/seal-status").body["removed_from_cluster"] is True
-        again = removed.ask("POST", "sys/storage/raft/join", {"leader_api_addr": leader.address})
+        assert removed.request("GET", "sys/mounts", token=cluster.token).status == 503
+        assert removed.request("GET", "sys/seal-status").body["removed_from_cluster"] is True
+        again = removed.request("POST", "sys/storage/raft/join", {"leader_api_addr": leader.address})
         assert (again.status, "an empty storage directory" in again.body["errors"][0]) == (400, True)
-        assert "removed_from_cluster" not in leader.ask("GET", "sys/seal-status").body
+        assert "removed_from_cluster" not in leader.request("GET", "sys/seal-status").body
         cluster.stop(removed)
         import shutil
 
@@ -348,14 +348,14 @@ def test_non_voters_and_demotion(tmp_path) -> None:
         standby = cluster.standbys()[0]
         cluster.root(standby, "POST", "sys/storage/raft/demote", {"server_id": standby.name})
         assert cluster.voters() == {node.name for node in cluster if node is not standby}
-        assert standby.ask("GET", "sys/mounts", token=cluster.token).status == 200
+        assert standby.request("GET", "sys/mounts", token=cluster.token).status == 200
         state = cluster.root(standby, "GET", "sys/storage/raft/autopilot/state").data
         assert state["non_voters"] == [standby.name]
         assert state["servers"][standby.name]["status"] == "non-voter"
         cluster.root(standby, "POST", "sys/storage/raft/promote", {"server_id": standby.name})
         cluster.wait(lambda: len(cluster.voters()) == 3, "it votes again")
-        assert standby.ask("POST", "sys/storage/raft/promote", {"server_id": "nobody"}, cluster.token).status == 400
-        assert standby.ask("POST", "sys/storage/raft/remove-peer", {}, cluster.token).status == 400
+        assert standby.request("POST", "sys/storage/raft/promote", {"server_id": "nobody"}, cluster.token).status == 400
+        assert standby.request("POST", "sys/storage/raft/remove-peer", {}, cluster.token).status == 400
 
 
 def test_a_learner_that_comes_back_empty_is_caught_up(tmp_path) -> None:
@@ -396,9 +396,9 @@ def test_a_cluster_that_is_unsealed_by_shares(tmp_path) -> None:
     with running_cluster(tmp_path, 3, SHAMIR) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         write(cluster, cluster["n2"], "a", 1)
-        begun = cluster["n1"].ask("PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
+        begun = cluster["n1"].request("PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
         for share in cluster.shares[:2]:
-            done = cluster["n2"].ask("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}).body
+            done = cluster["n2"].request("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}).body
         assert done["complete"] is True
         old, cluster.shares = cluster.shares, done["keys_base64"]
         cluster.root(cluster["n1"], "PUT", "sys/rotate")
@@ -408,11 +408,11 @@ def test_a_cluster_that_is_unsealed_by_shares(tmp_path) -> None:
         new = cluster.add()
         cluster.start(new)
         cluster.wait(lambda: cluster.health(new) == 503, "invited")
-        status = new.ask("GET", "sys/seal-status").body
+        status = new.request("GET", "sys/seal-status").body
         assert (status["t"], status["n"], status["sealed"], status["initialized"]) == (2, 3, True, True)
-        assert new.ask("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1}).status == 400
+        assert new.request("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1}).status == 400
         for share in old[:2]:
-            wrong = new.ask("PUT", "sys/unseal", {"key": share})
+            wrong = new.request("PUT", "sys/unseal", {"key": share})
         assert wrong.status == 400
         assert new.name not in cluster.servers()
         cluster.unseal(new)
@@ -489,16 +489,16 @@ def test_joining_by_hand_and_what_is_refused(tmp_path) -> None:
         first, second = cluster["n0"], cluster.add()
         cluster.start(second, joins=False)
         for body in ({}, {"leader_api_addr": "ftp://x"}, {"auto_join": "provider=aws x=y"}, {"leader_api_addr": 7}):
-            assert second.ask("POST", "sys/storage/raft/join", body).status == 400, body
+            assert second.request("POST", "sys/storage/raft/join", body).status == 400, body
         dead = {"leader_api_addr": f"http://127.0.0.1:{second.cluster_port}"}
-        answer = second.ask("POST", "sys/storage/raft/join", dead)
+        answer = second.request("POST", "sys/storage/raft/join", dead)
         assert answer.status == 400
         assert "failed to join raft cluster" in answer.body["errors"][0]
-        joined = second.ask("POST", "sys/storage/raft/join", {"leader_api_addr": first.address, "non_voter": True})
+        joined = second.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address, "non_voter": True})
         assert joined.body == {"joined": True}
         cluster.wait(lambda: cluster.health(second) == 429, "it is unsealed")
         assert cluster.servers()["n1"]["voter"] is False
-        again = second.ask("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
+        again = second.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
         assert again.body == {"joined": True}
         # A stranger with another seal is told that, and comes no further.
         stranger = Cluster(tmp_path / "other", 1)
@@ -507,12 +507,12 @@ def test_joining_by_hand_and_what_is_refused(tmp_path) -> None:
         seal, cluster.seal = cluster.seal, stranger.seal
         cluster.start(node)
         cluster.seal = seal
-        refused = node.ask("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
+        refused = node.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
         assert refused.status == 400
         assert "stranger" not in cluster.servers()
         bad = {"server_id": "x", "challenge": "AAAA", "answer": "AAAA", "cluster_addr": "127.0.0.1:1"}
-        assert first.ask("POST", "sys/storage/raft/bootstrap/answer", bad).status == 400
-        assert first.ask("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "a b"}).status == 400
+        assert first.request("POST", "sys/storage/raft/bootstrap/answer", bad).status == 400
+        assert first.request("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "a b"}).status == 400
     finally:
         cluster.close()
 

@@ -159,7 +159,7 @@ async def test_an_operators_own_mount_at_that_path_is_never_removed(cluster):
     await cluster.start("step-down")
     await cluster.wait_for_outcome()
     await cluster.drills.finish()
-    await cluster.node.ask("update", "sys/mounts/strongroom-drill", type="kv")
+    await cluster.node.request("update", "sys/mounts/strongroom-drill", type="kv")
     await cluster.drills.finish()
     cluster.node.time += 63
     with pytest.raises(BadRequest, match="already in use"):

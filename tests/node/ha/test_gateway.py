@@ -79,10 +79,10 @@ class GatewayHarness:
             raise result
         return result
 
-    async def ask(self, operation: str = "read", /, *, wrap: float = 0.0, **headers: str):
+    async def request(self, operation: str = "read", /, *, wrap: float = 0.0, **headers: str):
         given = CIMultiDictProxy(CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()}))
-        self.request = Request(Operation(operation), "secret/x", id="r", headers=given, wrap_ttl=wrap)
-        return await self.gateway.handle(self.request)
+        self.last_request = Request(Operation(operation), "secret/x", id="r", headers=given, wrap_ttl=wrap)
+        return await self.gateway.handle(self.last_request)
 
 
 def committing(index: int, result=None, error: Exception | None = None):
@@ -116,17 +116,17 @@ def _impatient(monkeypatch):
 
 async def test_a_read_is_answered_while_it_is_proved_that_nobody_else_is_active() -> None:
     harness = GatewayHarness(is_active=True)
-    await harness.ask()
+    await harness.request()
     assert harness.events == ["prove", "run"]
-    assert harness.request.index == 0
+    assert harness.last_request.index == 0
 
 
 async def test_a_read_waits_for_what_others_may_see_already() -> None:
     harness = GatewayHarness(is_active=True)
     harness.is_behind = True
-    await harness.ask()
+    await harness.request()
     assert harness.events == ["read index", "run"]
-    await harness.ask("update")
+    await harness.request("update")
     assert harness.events[2:] == ["run", "prove"]
 
 
@@ -135,24 +135,24 @@ async def test_a_refusal_for_want_of_space_waits_for_no_proof() -> None:
     harness = GatewayHarness(is_active=True)
     harness.run = raising(LogFull("40 MiB must be free"))
     with pytest.raises(LogFull):
-        await harness.ask("update")
+        await harness.request("update")
     assert harness.events == ["run"]
 
 
 async def test_one_node_alone_needs_no_proof() -> None:
     harness = GatewayHarness(is_active=True)
     harness.confirm_leadership = lambda _term: None
-    assert (await harness.ask()).data == {"path": "secret/x"}
-    await harness.ask("update")
+    assert (await harness.request()).data == {"path": "secret/x"}
+    await harness.request("update")
     assert harness.events == ["run", "run"]
 
 
 async def test_a_write_is_its_own_proof() -> None:
     harness = GatewayHarness(is_active=True)
     harness.run = committing(9)
-    await harness.ask("update")
+    await harness.request("update")
     assert harness.events == ["run"]
-    assert harness.request.index == 9
+    assert harness.last_request.index == 9
     assert CURRENT_WRITES.get() is None
 
 
@@ -162,9 +162,9 @@ async def test_a_write_that_wrote_nothing_is_confirmed(error) -> None:
     if error is not None:
         harness.run = raising(error)
         with pytest.raises(BadRequest):
-            await harness.ask("update")
+            await harness.request("update")
     else:
-        await harness.ask("update")
+        await harness.request("update")
     assert harness.events == ["run", "prove"]
 
 
@@ -175,9 +175,9 @@ async def test_a_deposed_node_does_not_answer_from_what_it_knew(error) -> None:
     harness.is_cut_off = True
     harness.run = harness.answer if error is None else raising(error)
     with pytest.raises(Unavailable, match="majority"):
-        await harness.ask("update")
+        await harness.request("update")
     with pytest.raises(Unavailable, match="majority"):
-        await harness.ask()
+        await harness.request()
 
 
 @pytest.mark.parametrize("operation", ["read", "update"])
@@ -200,11 +200,11 @@ async def test_what_was_found_before_another_node_took_over_is_not_told_after_it
     harness.run, harness.on_pause = run, deposed
     harness.is_cut_off = operation == "read"
     if operation == "read":
-        assert (await harness.ask(operation)).data == {"old": False}
+        assert (await harness.request(operation)).data == {"old": False}
         assert harness.events[-2:] == ["read index", "run"]
     else:  # nobody knows whether it did something that is no write
         with pytest.raises(Unavailable, match="retry it"):
-            await harness.ask(operation)
+            await harness.request(operation)
 
 
 async def test_a_node_alone_may_be_sealed_while_it_answers() -> None:
@@ -217,7 +217,7 @@ async def test_a_node_alone_may_be_sealed_while_it_answers() -> None:
         return Response()
 
     harness.run = run
-    assert await harness.ask() == Response()
+    assert await harness.request() == Response()
     assert harness.events == ["run"]
 
 
@@ -229,7 +229,7 @@ async def test_what_made_another_node_active_is_not_done_again() -> None:
         harness.active_term = 0
 
     harness.run = step_down
-    assert await harness.ask("update") is None
+    assert await harness.request("update") is None
     assert harness.events == ["run"]
 
 
@@ -244,10 +244,10 @@ async def test_a_refused_write_goes_to_the_next_active_node() -> None:
         ticket.result()
 
     harness.run = run
-    answer = await harness.ask("update")
+    answer = await harness.request("update")
     assert harness.events == ["run", "forward"]
     assert answer.raw.body == b"{}"
-    assert harness.request.index == 7
+    assert harness.last_request.index == 7
 
 
 @pytest.mark.parametrize("fate", ["committed", "uncertain", "pending"])
@@ -266,7 +266,7 @@ async def test_what_may_have_happened_is_never_sent_on(fate) -> None:
 
     harness.run = run
     with pytest.raises(CommitUnknown):
-        await harness.ask("update")
+        await harness.request("update")
     assert "forward" not in harness.events
 
 
@@ -277,32 +277,32 @@ async def test_reads_are_answered_where_they_land() -> None:
     harness = GatewayHarness()
     for operation in ("read", "list", "scan", "help"):
         harness.events.clear()
-        assert (await harness.ask(operation)).data == {"path": "secret/x"}
+        assert (await harness.request(operation)).data == {"path": "secret/x"}
         assert harness.events == ["read index", "run"]
 
 
 async def test_everything_else_goes_to_the_active_node_once() -> None:
     for operation in ("update", "create", "patch", "delete"):
         harness = GatewayHarness()
-        answer = await harness.ask(operation)
+        answer = await harness.request(operation)
         assert harness.events == ["forward"]
         assert (answer.raw.status, answer.raw.content_type, answer.raw.headers) == (
             200,
             "application/json",
             {"X-More": "1"},
         )
-        assert harness.request.index == 7
+        assert harness.last_request.index == 7
     assert harness.gateway.forwarded == 1
 
 
 async def test_where_a_path_declares_it() -> None:
     harness = GatewayHarness()
     harness.where = Where.ANY
-    await harness.ask("update")
+    await harness.request("update")
     assert harness.events == ["read index", "run"]
     harness.events.clear()
     harness.where = Where.ACTIVE
-    await harness.ask("update")
+    await harness.request("update")
     assert harness.events == ["forward"]
     harness.events.clear()
     harness.where = Where.OWN
@@ -313,7 +313,7 @@ async def test_where_a_path_declares_it() -> None:
 
     harness.run = run
     with pytest.raises(NotActive):
-        await harness.ask("update")
+        await harness.request("update")
     assert harness.events == ["read index", "run"]
 
 
@@ -325,14 +325,14 @@ async def test_what_is_about_this_node_needs_no_proof_afterwards() -> None:
         harness.is_cut_off = True
 
     harness.run = run
-    await harness.ask("update")
+    await harness.request("update")
     assert harness.events == ["run"]
 
 
 async def test_what_turns_out_to_write_is_sent_on_whole() -> None:
     harness = GatewayHarness()
     harness.run = raising(NotActive("standby"))
-    await harness.ask("read")
+    await harness.request("read")
     assert harness.events == ["read index", "run", "forward"]
     assert harness.sent.path == "secret/x"
 
@@ -340,14 +340,14 @@ async def test_what_turns_out_to_write_is_sent_on_whole() -> None:
 async def test_wrapped_reads_and_those_that_ask_for_it_go_to_the_active_node() -> None:
     for wishes in ({"wrap": 60.0}, {"X_Vault_Forward": "active-node"}):
         harness = GatewayHarness()
-        await harness.ask(**wishes)
+        await harness.request(**wishes)
         assert harness.events == ["forward"]
 
 
 async def test_a_refused_forward_is_tried_again_elsewhere() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardRejected("not active"), ForwardRejected("not active")]
-    await harness.ask("update")
+    await harness.request("update")
     assert harness.events == ["forward"] * 3
 
 
@@ -360,7 +360,7 @@ async def test_this_node_may_become_active_meanwhile() -> None:
         harness.active_term = 3
 
     harness.on_pause = win
-    await harness.ask("update")
+    await harness.request("update")
     assert harness.events == ["forward", "run"]
 
 
@@ -368,7 +368,7 @@ async def test_an_unknown_fate_is_told_and_nothing_else_is_tried() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardOutcomeUnknown("lost")]
     with pytest.raises(CommitUnknown):
-        await harness.ask("update")
+        await harness.request("update")
     assert harness.events == ["forward"]
     assert harness.gateway.unknown == 1
 
@@ -378,23 +378,23 @@ async def test_clients_are_sent_to_a_node_that_cannot_be_reached_from_here() -> 
     harness = GatewayHarness()
     harness.forward_results = [ForwardRejected("cannot be reached")] * 1_000_000
     with pytest.raises(RedirectToActive) as caught:
-        await harness.ask("update")
+        await harness.request("update")
     assert caught.value.address == "http://active:8200"
     harness.address = ""
     with pytest.raises(Unavailable, match="no active"):
-        await harness.ask("update")
+        await harness.request("update")
 
 
 async def test_who_wants_no_forwarding_is_sent_away_at_once_unless_it_can_be_answered() -> None:
     harness = GatewayHarness()
     with pytest.raises(RedirectToActive):
-        await harness.ask("update", X_Vault_No_Request_Forwarding="1")
+        await harness.request("update", X_Vault_No_Request_Forwarding="1")
     assert not harness.events
-    await harness.ask("read", X_Vault_No_Request_Forwarding="1")
+    await harness.request("read", X_Vault_No_Request_Forwarding="1")
     assert harness.events == ["read index", "run"]
     harness.run = raising(NotActive("it writes"))
     with pytest.raises(RedirectToActive):
-        await harness.ask("read", X_Vault_No_Request_Forwarding="1")
+        await harness.request("read", X_Vault_No_Request_Forwarding="1")
 
 
 # --- an index that was seen
@@ -403,23 +403,23 @@ async def test_who_wants_no_forwarding_is_sent_away_at_once_unless_it_can_be_ans
 async def test_a_node_whose_disk_is_full_has_reads_answered_by_the_active_one() -> None:
     harness = GatewayHarness()
     harness.is_blocked_by_full_disk = True
-    assert (await harness.ask("read")).raw.body == b"{}"
+    assert (await harness.request("read")).raw.body == b"{}"
     assert harness.events == ["forward"]
     harness.where = Where.OWN
-    assert (await harness.ask("read")).data == {"path": "secret/x"}
+    assert (await harness.request("read")).data == {"path": "secret/x"}
 
 
 async def test_an_index_is_waited_for() -> None:
     harness = GatewayHarness()
     harness.applied_index = 5
-    await harness.ask(**{INDEX_HEADER: format_index_header("c", 5)})
+    await harness.request(**{INDEX_HEADER: format_index_header("c", 5)})
     assert harness.events == ["read index", "run"]
     with pytest.raises(PreconditionFailed):
-        await harness.ask(**{INDEX_HEADER: format_index_header("c", 6)})
-    await harness.ask(**{INDEX_HEADER: format_index_header("c", 6), INCONSISTENT_HEADER: "forward-active-node"})
+        await harness.request(**{INDEX_HEADER: format_index_header("c", 6)})
+    await harness.request(**{INDEX_HEADER: format_index_header("c", 6), INCONSISTENT_HEADER: "forward-active-node"})
     assert harness.events[-1] == "forward"
     with pytest.raises(PreconditionFailed):
-        await harness.ask(**{INDEX_HEADER: format_index_header("other", 1)})
+        await harness.request(**{INDEX_HEADER: format_index_header("other", 1)})
 
 
 # --- for other nodes
@@ -471,7 +471,7 @@ async def test_an_answer_that_cannot_be_read_is_none() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardedResponse({}, b"")]
     with pytest.raises(Unavailable):
-        await harness.ask("update")
+        await harness.request("update")
 
 
 async def test_things_that_are_no_requests_are_sent_until_somebody_takes_them() -> None:
@@ -505,6 +505,6 @@ async def test_things_that_are_no_requests_are_sent_until_somebody_takes_them() 
 async def test_an_error_says_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
     harness = GatewayHarness(is_active=is_active)
     vars(harness).update(changes)
-    (error,) = await asyncio.gather(harness.ask("update"), return_exceptions=True)
-    response = build_exception_response(error, has_effect=harness.request.has_effect)
+    (error,) = await asyncio.gather(harness.request("update"), return_exceptions=True)
+    response = build_exception_response(error, has_effect=harness.last_request.has_effect)
     assert response.headers["X-Strongroom-Outcome"] == outcome

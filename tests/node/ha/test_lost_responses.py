@@ -72,7 +72,7 @@ class Standby:
     async def carry_out(self, request: Request):
         return await self._node.core.cluster.gateway.handle_forwarded(request)
 
-    async def ask(self, operation: str, path: str, data, token: str = ""):
+    async def request(self, operation: str, path: str, data, token: str = ""):
         body = msgspec.json.encode(data)
         request = Request(
             Operation(operation), path, {}, id=random_uuid(), token=token or self._node.token,
@@ -85,11 +85,11 @@ class Standby:
 @pytest.fixture
 async def node(tmp_path):
     async with running_raft_node(tmp_path / "n0") as made:
-        await made.ask("update", "sys/mounts/kv", type="kv", options={"version": "2"})
-        await made.ask("update", "sys/mounts/plain", type="kv")
-        await made.ask("update", "sys/mounts/ssh", type="ssh")
-        await made.ask("update", "ssh/roles/other", key_type="otp", default_user="ann")
-        await made.ask("update", "plain/other", v=1)
+        await made.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+        await made.request("update", "sys/mounts/plain", type="kv")
+        await made.request("update", "sys/mounts/ssh", type="ssh")
+        await made.request("update", "ssh/roles/other", key_type="otp", default_user="ann")
+        await made.request("update", "plain/other", v=1)
         yield made
 
 
@@ -101,12 +101,12 @@ async def state(node) -> list[object]:
     """What is left of a change, without times."""
     found = {"versions": {}}
     with suppress(NotFound):
-        found = (await node.ask("read", "kv/metadata/x")).data
+        found = (await node.request("read", "kv/metadata/x")).data
     kept = [
         (number, bool(version["deletion_time"]), version["destroyed"]) for number, version in found["versions"].items()
     ]
     rest = [found.get("custom_metadata"), found.get("max_versions")]
-    return [kept, rest, await node.ask("list", "plain/"), await node.ask("list", "ssh/roles/")]
+    return [kept, rest, await node.request("list", "plain/"), await node.request("list", "ssh/roles/")]
 
 
 async def test_a_change_of_a_secret_is_made_once_and_answered(node) -> None:
@@ -121,29 +121,29 @@ async def ends(node, change: str) -> list[object]:
     seen = []
     for fate in ("answered", "done and lost", "lost"):
         for number in (1, 2):
-            await node.ask("update", "kv/data/x", data={"v": number})
+            await node.request("update", "kv/data/x", data={"v": number})
         if change == "a version brought back":
-            await node.ask("delete", "kv/data/x")
-        await node.ask("update", "plain/x", v=1)
-        await node.ask("update", "ssh/roles/x", key_type="otp", default_user="bob")
+            await node.request("delete", "kv/data/x")
+        await node.request("update", "plain/x", v=1)
+        await node.request("update", "ssh/roles/x", key_type="otp", default_user="bob")
         standby = Standby(node, nothing)
         if fate == "answered":
             standby.first = None
         elif fate == "done and lost":
             standby.first = standby.carry_out
-        status, answer, index = await standby.ask(operation, path, data)
+        status, answer, index = await standby.request(operation, path, data)
         assert standby.asked == (2 if fate == "lost" else 1)
         assert index == node.store.applied_index
         seen.append((status, {**answer, "created_time": ""}, await state(node)))
-        await node.ask("delete", "kv/metadata/x")
+        await node.request("delete", "kv/metadata/x")
     return seen
 
 
 async def test_what_has_happened_in_part_only_is_unknown(node) -> None:
     """A use of the token is counted, and then the node is gone."""
     policy = 'path "kv/data/*" { capabilities = ["create", "update"] }'
-    await node.ask("update", "sys/policies/acl/writer", policy=policy)
-    made = await node.ask("update", "auth/token/create", policies=["writer"], num_uses=5)
+    await node.request("update", "sys/policies/acl/writer", policy=policy)
+    made = await node.request("update", "auth/token/create", policies=["writer"], num_uses=5)
     standby = Standby(node, nothing)
 
     async def count(request: Request) -> None:
@@ -153,7 +153,7 @@ async def test_what_has_happened_in_part_only_is_unknown(node) -> None:
 
     standby.first = count
     with pytest.raises(CommitUnknown):
-        await standby.ask("update", "kv/data/x", {"data": {}}, made.auth.client_token)
+        await standby.request("update", "kv/data/x", {"data": {}}, made.auth.client_token)
     assert standby.asked == 1
     assert standby.gateway.unknown == 1
 
@@ -163,11 +163,11 @@ async def test_without_another_leader_nobody_knows(node, monkeypatch) -> None:
     standby = Standby(node, nothing)
     monkeypatch.setattr(node.store.traces, "on_new_leader", lambda _term: None)
     with pytest.raises(CommitUnknown):
-        await standby.ask("update", "kv/data/x", {"data": {}})
+        await standby.request("update", "kv/data/x", {"data": {}})
 
 
 async def test_other_requests_are_not_made_again(node) -> None:
     standby = Standby(node, nothing)
     with pytest.raises(CommitUnknown):
-        await standby.ask("update", "auth/token/create", {})
+        await standby.request("update", "auth/token/create", {})
     assert standby.asked == 1

@@ -134,7 +134,7 @@ async def test_health_says_so_in_the_code_of_a_node_that_is_no_use_to_clients(qu
         client = await node.connect()
         answer = await client.get("/v1/sys/health" + query)
         assert (answer.status, answer.json["reads_failing"]) == (status, True)
-        assert (await client.ask(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
+        assert (await client.request(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
 
 
 @pytest.mark.integration
@@ -147,10 +147,10 @@ def test_a_node_that_lost_the_others_is_not_healthy_until_one_is_back(tmp_path):
             cluster.kill(node)
         cluster.wait(lambda: cluster.health(alone) == 503, "it says so")
         for _ in range(6):  # connections go to the node's processes in turn
-            told = alone.ask("GET", "sys/health?standbyok=true")
+            told = alone.request("GET", "sys/health?standbyok=true")
             assert (told.status, told.body["sealed"], told.body["reads_failing"]) == (503, False, True)
-            assert alone.ask("GET", "sys/leader").body["leader_address"] == ""
-        answer = alone.ask("PUT", "sys/step-down")
+            assert alone.request("GET", "sys/leader").body["leader_address"] == ""
+        answer = alone.request("PUT", "sys/step-down")
         assert (answer.status, answer.body) == (503, {"errors": ["no active Vault instance found"]})
         cluster.start(others[0])
         for node in (alone, others[0]):

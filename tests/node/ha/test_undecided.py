@@ -53,8 +53,8 @@ class Held:
 @pytest.fixture
 async def node(tmp_path):
     async with running_raft_node(tmp_path / "n0") as made:
-        await made.ask("update", "sys/mounts/kv", type="kv", options={"version": "2"})
-        await made.ask("update", "kv/data/x", data={"v": 1})
+        await made.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+        await made.request("update", "kv/data/x", data={"v": 1})
         yield made
 
 
@@ -69,7 +69,7 @@ async def held(node):
 
 def replace(node, version: int, value: int = 0):
     """Begin to replace exactly that version."""
-    return asyncio.ensure_future(node.ask("update", "kv/data/x", options={"cas": version}, data={"v": value}))
+    return asyncio.ensure_future(node.request("update", "kv/data/x", options={"cas": version}, data={"v": value}))
 
 
 async def outcome(asked) -> str:
@@ -119,11 +119,11 @@ async def test_without_space_the_refusal_is_the_same_503(node, held):
 
 async def test_a_node_without_others_does_the_same():
     async with running_node() as alone:
-        await alone.ask("update", "secret/data/x", data={"v": 1})
+        await alone.request("update", "secret/data/x", data={"v": 1})
         held = Held(alone.core.store.log)
         held.is_holding = True
         again = {"options": {"cas": 1}, "data": {}}
-        asked = [asyncio.ensure_future(alone.ask("update", "secret/data/x", **again)) for _ in range(2)]
+        asked = [asyncio.ensure_future(alone.request("update", "secret/data/x", **again)) for _ in range(2)]
         await held.until()
         assert not (await asyncio.wait(asked, timeout=0.1))[0]
         held.is_holding = False
@@ -143,9 +143,9 @@ SIBLINGS = {
 async def test_every_refusal_does(node, held, case):
     first, path, one, second, other, expected = SIBLINGS[case]
     held.is_holding = True
-    lost = asyncio.ensure_future(node.ask(first, path, **one))
+    lost = asyncio.ensure_future(node.request(first, path, **one))
     await held.until()
-    asked = asyncio.ensure_future(node.ask(second, path, **other))
+    asked = asyncio.ensure_future(node.request(second, path, **other))
     await asyncio.sleep(0.01)
     held.is_holding = False
     await held.decide(ProposalRejected("no"))
@@ -158,7 +158,7 @@ async def test_plain_reads_do_not_wait(node, held):
     first = replace(node, 1)
     await held.until()
     async with asyncio.timeout(60):
-        assert (await node.ask("read", "kv/data/x")).data["metadata"]["version"] == 1
+        assert (await node.request("read", "kv/data/x")).data["metadata"]["version"] == 1
     held.is_holding = False
     await held.decide()
     await outcome(first)
@@ -197,7 +197,7 @@ async def test_what_clients_see_of_one_key_is_linearizable(node, held, seed):
             await asyncio.sleep(chance.random() / 300)
             fate = chance.choice([None, None, ProposalRejected("no"), ProposalTimedOut("who knows")])
             await held.decide(fate)
-            newest.append((await node.ask("read", "kv/data/x")).data["metadata"]["version"])
+            newest.append((await node.request("read", "kv/data/x")).data["metadata"]["version"])
 
     held.is_holding = True
     deciding = asyncio.ensure_future(network())

@@ -330,4 +330,4 @@ async def test_invalid_text_never_fails_inside():
             message("POST", "/v1/secret/data/a", "X-Vault-Token: root", body=nested(300)),
         ):
             client = await node.connect()
-            assert (await client.ask(data)).status < 500
+            assert (await client.request(data)).status < 500

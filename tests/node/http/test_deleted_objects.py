@@ -25,11 +25,11 @@ NO_ROLE = r"role \"gone\" does not exist"
 )
 async def test_a_deleted_object_gets_vaults_status_and_is_not_logged_as_a_failure(operation, path, status, message):
     async with running_node() as node:
-        await node.ask("update", "sys/auth/approle", type="approle")
-        await node.ask("update", "auth/approle/role/web")
-        await node.ask("update", "sys/mounts/pki", type="pki")
+        await node.request("update", "sys/auth/approle", type="approle")
+        await node.request("update", "auth/approle/role/web")
+        await node.request("update", "sys/mounts/pki", type="pki")
         with capture_logs() as logs:
-            error = await node.refusal(operation, path, secret_id_accessor="a")
+            error = await node.expect_error(operation, path, secret_id_accessor="a")
             response = build_exception_response(error, has_effect=False)
     assert response.status == status
     assert {entry["log_level"] for entry in logs} <= {"debug", "info"}

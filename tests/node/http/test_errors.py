@@ -115,5 +115,5 @@ async def test_a_refused_verb_is_told_with_those_that_there_are(method, path, al
     """RFC 9110, section 15.5.6."""
     async with running_node() as node, edge(node.core) as served:
         client = await served.connect()
-        answer = await client.ask(message(method, f"/v1/{path}", "X-Vault-Token: root"))
+        answer = await client.request(message(method, f"/v1/{path}", "X-Vault-Token: root"))
         assert (answer.status, answer["Allow"]) == (405, allowed)

@@ -56,5 +56,5 @@ async def test_nobody_elsewhere_tells_a_node_without_keys_whom_to_ask():
             node.core.keeper.is_initialized = is_initialized
             client = await node.connect()
             forwarded = f"X-Forwarded-For: {address}"
-            answer = await client.ask(message("POST", "/v1/sys/storage/raft/join", forwarded, body=join))
+            answer = await client.request(message("POST", "/v1/sys/storage/raft/join", forwarded, body=join))
             assert (answer.status, "192.0.2.9" in answer.errors[0]) == (status, False)

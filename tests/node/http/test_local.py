@@ -10,7 +10,7 @@ JOIN = message("POST", "/v1/sys/storage/raft/join", body=b'{"leader_api_addr": "
 @pytest.mark.integration
 async def test_a_member_that_is_to_join_says_that_it_stays(tmp_path):
     async with running_raft_node(tmp_path) as node, edge(node.core) as served:
-        answer = await (await served.connect()).ask(JOIN)
+        answer = await (await served.connect()).request(JOIN)
         assert (answer.status, answer.json) == (200, {"joined": True})
         assert "already a member of a cluster, and nothing was changed" in answer["X-Strongroom-Warning"]
 

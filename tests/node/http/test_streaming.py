@@ -140,7 +140,7 @@ async def test_what_fails_before_the_first_piece_is_answered():
     pieces = Pieces(error=Unavailable("no space"))
     async with edge(core(pieces)) as node:
         client = await node.connect()
-        answer = await client.ask(GET)
+        answer = await client.request(GET)
         assert (answer.status, answer.errors) == (503, ["no space"])
         assert pieces.closed == 1
         assert (await client.get("/v1/sys/health")).status == 200

@@ -79,7 +79,7 @@ def test_the_login_and_each_page_stay_within_their_download_budgets():
 async def test_files_are_compressed_if_the_client_accepts_it(accepted, is_compressed):
     async with edge(ui=True) as node:
         client = await node.connect()
-        response = await client.ask(message("GET", "/ui/app.js", f"Accept-Encoding: {accepted}"))
+        response = await client.request(message("GET", "/ui/app.js", f"Accept-Encoding: {accepted}"))
         assert ("Content-Encoding" in response) == is_compressed
         body = gzip.decompress(response.body) if is_compressed else response.body
         assert body == (ui.DIRECTORY / "app.js").read_bytes()
@@ -94,7 +94,7 @@ async def test_the_root_and_the_urls_of_vault_lead_to_the_page():
             assert (response.status, response["Location"]) == (307, "/ui/")
         for path in ("auth/oidc/oidc/callback?code=1", "identity/oidc/provider/a/authorize", "secrets/kv/show/a.js"):
             assert (await client.get(f"/ui/vault/{path}")).body == page
-        assert (await client.ask(message("POST", "/", body=b"{}"))).status == 404
+        assert (await client.request(message("POST", "/", body=b"{}"))).status == 404
         assert (await client.get("/v1")).json == (await client.get("/uix")).json == {"errors": []}
 
 
@@ -120,7 +120,7 @@ async def test_custom_headers_apply_to_the_ui_while_unsealed():
 
 async def test_a_custom_policy_is_enforced_besides_ours():
     async with running_node() as real, edge(real.core, ui=True) as node:
-        await real.ask("update", "sys/config/ui/headers/content-security-policy", values=["img-src 'none'"])
+        await real.request("update", "sys/config/ui/headers/content-security-policy", values=["img-src 'none'"])
         client = await node.connect()
         assert (await client.get("/ui/"))["Content-Security-Policy"].endswith("trusted-types 'none', img-src 'none'")
 
@@ -130,7 +130,7 @@ async def test_cors_does_not_reject_the_requests_of_the_ui_itself():
         client = await node.connect()
         for site, status in (("same-origin", 200), ("cross-site", 403)):
             request = message("GET", "/v1/a", "Origin: https://vault.example", f"Sec-Fetch-Site: {site}")
-            assert (await client.ask(request)).status == status
+            assert (await client.request(request)).status == status
 
 
 async def test_cors_compares_the_host_only_if_the_browser_does_not_name_the_site():
@@ -138,15 +138,15 @@ async def test_cors_compares_the_host_only_if_the_browser_does_not_name_the_site
         client = await node.connect()
         for site, status in ((b"", 200), (b"Sec-Fetch-Site: cross-site\r\n", 403)):
             request = b"GET /v1/a HTTP/1.1\r\nHost: vault.example\r\nOrigin: http://vault.example\r\n%b\r\n" % site
-            assert (await client.ask(request)).status == status
+            assert (await client.request(request)).status == status
 
 
 async def test_a_client_may_prefer_200_to_404():
     async with running_node() as real, edge(real.core) as node:
         client = await node.connect()
         token, prefer = "X-Vault-Token: root", "Prefer: wait=1, not-found=200"
-        assert (await client.ask(message("GET", "/v1/cubbyhole/a", token))).status == 404
-        response = await client.ask(message("GET", "/v1/cubbyhole/a", token, prefer))
+        assert (await client.request(message("GET", "/v1/cubbyhole/a", token))).status == 404
+        response = await client.request(message("GET", "/v1/cubbyhole/a", token, prefer))
         assert (response.status, response["Preference-Applied"], response.errors) == (200, "not-found=200", [])
-        denied = await client.ask(message("GET", "/v1/cubbyhole/a", prefer))
+        denied = await client.request(message("GET", "/v1/cubbyhole/a", prefer))
         assert (denied.status, "Preference-Applied" in denied) == (403, False)

@@ -11,7 +11,7 @@ async def node(request):
         made.accounts = Accounts().install(made)
         made.ids = dict(zip(("a", "a/c", "b"), await create_namespaces(made, "a", "a/c", "b"), strict=True))
         for prefix in ("", "a/", "a/c/", "b/"):
-            await made.ask("update", f"{prefix}sys/mounts/kv", type="kv")
-            await made.ask("update", f"{prefix}sys/mounts/accounts", type="accounts")
-            await made.ask("update", f"{prefix}kv/x", owner=prefix)
+            await made.request("update", f"{prefix}sys/mounts/kv", type="kv")
+            await made.request("update", f"{prefix}sys/mounts/accounts", type="accounts")
+            await made.request("update", f"{prefix}kv/x", owner=prefix)
         yield made

@@ -10,9 +10,9 @@ BASE = "https://pki.example/v1/a/c/pki"
 
 async def test_a_client_registers_and_orders_by_urls_with_the_namespace(node):
     async def request(operation, path, body=(), token=""):
-        return await node.ask(operation, f"a/c/pki/{path}", token, body)
+        return await node.request(operation, f"a/c/pki/{path}", token, body)
 
-    await node.ask(
+    await node.request(
         "update", "a/c/sys/mounts/pki", type="pki", config={"allowed_response_headers": ["Location", "Replay-Nonce"]}
     )
     await request("update", "root/generate/internal", {"common_name": "CA", "key_type": "ec"}, "root")

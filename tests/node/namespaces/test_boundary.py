@@ -37,92 +37,94 @@ async def test_a_token_is_valid_in_its_home_and_below_only(node):
         token = await create_token(node, "a/", type=kind)
         assert token.endswith("." + node.ids["a"])
         for prefix in ("a/", "a/c/"):
-            assert get_owner(await node.ask("read", f"{prefix}kv/x", token)) == prefix
+            assert get_owner(await node.request("read", f"{prefix}kv/x", token)) == prefix
         for prefix in ("", "b/"):
-            error = await node.refusal("read", f"{prefix}kv/x", token)
+            error = await node.expect_error("read", f"{prefix}kv/x", token)
             assert isinstance(error, PermissionDenied)
             assert not isinstance(error, InvalidToken), "an agent would log in again"
         bare = token.rpartition(".")[0]
         for prefix, forged in (("", bare), ("a/", bare), ("b/", f"{bare}.{node.ids['b']}")):
-            assert isinstance(await node.refusal("read", f"{prefix}kv/x", forged), PermissionDenied)
+            assert isinstance(await node.expect_error("read", f"{prefix}kv/x", forged), PermissionDenied)
 
 
 async def test_policies_are_those_of_the_home_with_paths_relative_to_it(node):
     token = await create_token(node, "a/", f'path "c/kv/x" {READ}', "reader")
-    await node.ask("update", "a/c/sys/policies/acl/reader", policy='path "*" { capabilities = ["update"] }')
+    await node.request("update", "a/c/sys/policies/acl/reader", policy='path "*" { capabilities = ["update"] }')
     assert get_owner(await ask_in(node, "a/c", "read", "kv/x", token)) == "a/c/"
-    assert isinstance(await node.refusal("update", "a/c/kv/x", token, owner="me"), PermissionDenied)
-    assert isinstance(await node.refusal("read", "a/kv/x", token), PermissionDenied)
+    assert isinstance(await node.expect_error("update", "a/c/kv/x", token, owner="me"), PermissionDenied)
+    assert isinstance(await node.expect_error("read", "a/kv/x", token), PermissionDenied)
     for prefix, path in (("a/", "c/kv/x"), ("a/c/", "kv/x")):
-        listed = await node.ask("update", f"{prefix}sys/capabilities-self", token, paths=[path])
+        listed = await node.request("update", f"{prefix}sys/capabilities-self", token, paths=[path])
         assert listed.data["capabilities"] == ["read"]
-    assert (await node.ask("update", "sys/capabilities", token=token, paths=["a/c/kv/x", "c/kv/x"])).data == {
+    assert (await node.request("update", "sys/capabilities", token=token, paths=["a/c/kv/x", "c/kv/x"])).data == {
         "a/c/kv/x": ["read"],
         "c/kv/x": ["deny"],
     }
-    assert (await node.ask("read", "a/sys/internal/ui/mounts/c/kv/x", token)).data["path"] == "c/kv/"
-    assert "a/c/kv/x" in (await node.ask("read", "a/c/sys/internal/ui/resultant-acl", token)).data["exact_paths"]
+    assert (await node.request("read", "a/sys/internal/ui/mounts/c/kv/x", token)).data["path"] == "c/kv/"
+    assert "a/c/kv/x" in (await node.request("read", "a/c/sys/internal/ui/resultant-acl", token)).data["exact_paths"]
 
 
 async def test_a_denial_covers_every_spelling_in_a_descendant(node):
     rules = f'path "a/c/sys/policies/acl/*" {READ} path "a/c/sys/policies/acl/Default" {{ capabilities = ["deny"] }}'
     token = await create_token(node, "", rules)
-    assert isinstance(await node.refusal("read", "a/c/sys/policies/acl/DEFAULT", token), PermissionDenied)
-    assert isinstance(await node.refusal("read", "a/c/sys/policies/acl/other", token), NotFound)
+    assert isinstance(await node.expect_error("read", "a/c/sys/policies/acl/DEFAULT", token), PermissionDenied)
+    assert isinstance(await node.expect_error("read", "a/c/sys/policies/acl/other", token), NotFound)
 
 
 async def test_requests_in_a_descendant_count_against_the_uses_of_a_token(node):
     token = await create_token(node, "a/", num_uses=2)
     for _ in range(2):
-        await node.ask("read", "a/c/kv/x", token)
-    assert isinstance(await node.refusal("read", "a/kv/x", token), PermissionDenied)
+        await node.request("read", "a/c/kv/x", token)
+    assert isinstance(await node.expect_error("read", "a/kv/x", token), PermissionDenied)
     assert not list_keys(node, f"ns/{node.ids['a']}/token/accessor")
 
 
 async def test_requests_about_the_caller_go_to_its_home(node):
     token = await create_token(node, "a/", f'path "kv/x" {READ}')
     for prefix in ("", "a/", "a/c/", "b/"):
-        data = (await node.ask("read", f"{prefix}auth/token/lookup-self", token)).data
+        data = (await node.request("read", f"{prefix}auth/token/lookup-self", token)).data
         assert (data["namespace_path"], data["accessor"][-6:]) == ("a/", node.ids["a"])
-    assert "namespace_path" not in (await node.ask("read", "a/auth/token/lookup-self")).data
-    await node.ask("update", "auth/token/revoke-self", token)
-    assert isinstance(await node.refusal("read", "a/kv/x", token), PermissionDenied)
+    assert "namespace_path" not in (await node.request("read", "a/auth/token/lookup-self")).data
+    await node.request("update", "auth/token/revoke-self", token)
+    assert isinstance(await node.expect_error("read", "a/kv/x", token), PermissionDenied)
 
 
 async def test_a_named_token_or_lease_is_authorized_in_its_own_namespace(node):
     admin, outsider = await create_token(node, "a/"), await create_token(node, "b/")
     root_only = await create_token(node, "", 'path "sys/*" { capabilities = ["update"] }')
-    lease_id = (await node.ask("read", "a/c/accounts/creds", admin)).secret.lease_id
+    lease_id = (await node.request("read", "a/c/accounts/creds", admin)).secret.lease_id
     assert lease_id.endswith("." + node.ids["a/c"])
     for prefix, token in (("b/", outsider), ("", root_only)):
         for path, data in (("sys/leases/revoke", {"lease_id": lease_id}), (f"sys/leases/revoke/{lease_id}", {})):
-            assert isinstance(await node.refusal("update", prefix + path, token, **data), PermissionDenied)
-    assert isinstance(await node.refusal("update", "b/auth/token/revoke", outsider, token=admin), PermissionDenied)
-    await node.ask("update", "b/auth/token/revoke", outsider, token=root_only)
-    assert (await node.ask("update", "a/auth/token/lookup", token=root_only)).data["id"] == root_only
-    assert (await node.ask("update", "sys/leases/renew", lease_id=lease_id)).secret.lease_id == lease_id
-    await node.ask("update", f"a/sys/leases/revoke/{lease_id}", admin)
+            assert isinstance(await node.expect_error("update", prefix + path, token, **data), PermissionDenied)
+    assert isinstance(await node.expect_error("update", "b/auth/token/revoke", outsider, token=admin), PermissionDenied)
+    await node.request("update", "b/auth/token/revoke", outsider, token=root_only)
+    assert (await node.request("update", "a/auth/token/lookup", token=root_only)).data["id"] == root_only
+    assert (await node.request("update", "sys/leases/renew", lease_id=lease_id)).secret.lease_id == lease_id
+    await node.request("update", f"a/sys/leases/revoke/{lease_id}", admin)
     assert not node.accounts.existing
 
 
 async def test_an_accessor_never_leads_into_another_namespace(node):
-    accessor = (await node.ask("update", "a/auth/token/create")).auth.accessor
+    accessor = (await node.request("update", "a/auth/token/create")).auth.accessor
     for prefix in ("", "b/", "a/c/"):
-        error = await node.refusal("update", f"{prefix}auth/token/lookup-accessor", accessor=accessor)
+        error = await node.expect_error("update", f"{prefix}auth/token/lookup-accessor", accessor=accessor)
         assert "invalid accessor" in error.messages[0]
 
 
 async def test_a_wrapping_token_can_be_unwrapped_from_any_namespace(node):
     outsider = await create_token(node, "b/", f'path "kv/x" {READ}')
     for prefix in ("", "a/c/"):
-        first, second = [(await node.ask("read", f"{prefix}kv/x", wrap=60)).wrap_info.token for _ in range(2)]
+        first, second = [(await node.request("read", f"{prefix}kv/x", wrap=60)).wrap_info.token for _ in range(2)]
         expected = f'"owner":"{prefix}"'.encode()
-        assert expected in (await node.ask("update", "b/sys/wrapping/unwrap", first)).raw.body
-        assert (await node.ask("update", "a/c/sys/wrapping/lookup", "", token=second)).data["creation_path"] == "kv/x"
-        third = (await node.ask("update", "b/sys/wrapping/rewrap", token=second)).wrap_info.token
-        assert expected in (await node.ask("update", "sys/wrapping/unwrap", outsider, token=third)).raw.body
+        assert expected in (await node.request("update", "b/sys/wrapping/unwrap", first)).raw.body
+        assert (await node.request("update", "a/c/sys/wrapping/lookup", "", token=second)).data[
+            "creation_path"
+        ] == "kv/x"
+        third = (await node.request("update", "b/sys/wrapping/rewrap", token=second)).wrap_info.token
+        assert expected in (await node.request("update", "sys/wrapping/unwrap", outsider, token=third)).raw.body
         for used in (first, second, third):
-            assert isinstance(await node.refusal("update", "sys/wrapping/unwrap", used), BadRequest)
+            assert isinstance(await node.expect_error("update", "sys/wrapping/unwrap", used), BadRequest)
 
 
 @pytest.mark.parametrize(
@@ -137,27 +139,27 @@ async def test_a_wrapping_token_can_be_unwrapped_from_any_namespace(node):
 )
 async def test_a_tenant_cannot_imitate_the_creation_path_of_another_namespace(node, source, addressed, expected):
     wrapped, path = (
-        (await node.ask("read", f"{source}kv/x", wrap=60)).wrap_info.token,
+        (await node.request("read", f"{source}kv/x", wrap=60)).wrap_info.token,
         addressed + "sys/wrapping/lookup",
     )
     for caller, body in (("", {"token": wrapped}), ("root", {"token": wrapped}), (wrapped, {})):
-        assert (await node.ask("update", path, caller, body)).data["creation_path"] == expected
+        assert (await node.request("update", path, caller, body)).data["creation_path"] == expected
 
 
 async def test_only_a_valid_wrapping_token_reveals_the_path_of_a_locked_namespace(node):
-    wrapped = (await node.ask("read", "b/kv/x", wrap=60)).wrap_info.token
-    await node.ask("update", "sys/namespaces/api-lock/lock/b")
+    wrapped = (await node.request("read", "b/kv/x", wrap=60)).wrap_info.token
+    await node.request("update", "sys/namespaces/api-lock/lock/b")
     for action in ("lookup", "unwrap", "rewrap"):
         path = f"a/sys/wrapping/{action}"
-        assert isinstance(await node.refusal("update", path, "", token=wrapped), NamespaceLocked)
-        assert isinstance(await node.refusal("update", path, "", token=f"s.guess.{node.ids['b']}"), BadRequest)
+        assert isinstance(await node.expect_error("update", path, "", token=wrapped), NamespaceLocked)
+        assert isinstance(await node.expect_error("update", path, "", token=f"s.guess.{node.ids['b']}"), BadRequest)
 
 
 async def test_paths_of_the_node_exist_only_in_root(node):
     for path in PATHS:
         if not path.in_namespaces:
             filled = path.pattern.replace("{", "").replace("+}", "").replace("*}", "").replace("}", "")
-            error = await node.refusal(next(iter(path.handlers)).value, f"a/sys/{filled}")
+            error = await node.expect_error(next(iter(path.handlers)).value, f"a/sys/{filled}")
             assert isinstance(error, RootNamespaceOnly), path.pattern
 
 
@@ -186,14 +188,14 @@ async def test_preflight_accepts_a_path_that_leads_into_the_home_of_the_token(no
 @pytest.mark.parametrize("path", ["kv/x", "a/kv/x", "b/kv/x", "a/cc/kv/x", "a/c", "a/c/accounts/x", "a/c/absent/x"])
 async def test_preflight_reveals_no_mount_outside_the_home_or_the_policies_of_the_token(node, path):
     token = await create_token(node, "a/c/", 'path "kv/*" { capabilities = ["read"] }')
-    assert isinstance(await node.refusal("read", f"sys/internal/ui/mounts/{path}", token), PermissionDenied)
+    assert isinstance(await node.expect_error("read", f"sys/internal/ui/mounts/{path}", token), PermissionDenied)
 
 
 async def test_preflight_in_the_home_needs_a_valid_token_and_honors_the_lock(node):
     token, path = await create_token(node, "a/"), "sys/internal/ui/mounts/a/kv/x"
-    assert isinstance(await node.refusal("read", path, f"hvs.{'x' * 24}.{node.ids['a']}"), PermissionDenied)
-    await node.ask("update", "sys/namespaces/api-lock/lock/a")
-    assert isinstance(await node.refusal("read", path, token), NamespaceLocked)
+    assert isinstance(await node.expect_error("read", path, f"hvs.{'x' * 24}.{node.ids['a']}"), PermissionDenied)
+    await node.request("update", "sys/namespaces/api-lock/lock/a")
+    assert isinstance(await node.expect_error("read", path, token), NamespaceLocked)
 
 
 @pytest.mark.parametrize(
@@ -206,7 +208,7 @@ async def test_preflight_in_the_home_needs_a_valid_token_and_honors_the_lock(nod
     ],
 )
 async def test_remount_inside_a_child_names_the_namespace_option(node, prefix, source, target, advice):
-    error = await node.refusal("update", f"{prefix}sys/remount", **{"from": source, "to": target})
+    error = await node.expect_error("update", f"{prefix}sys/remount", **{"from": source, "to": target})
     assert isinstance(error, BadRequest)
     assert error.messages[0].endswith(advice)
 
@@ -214,5 +216,5 @@ async def test_remount_inside_a_child_names_the_namespace_option(node, prefix, s
 @pytest.mark.parametrize("path", ["a/kv/x", "a/c/kv/x", "auth/token/lookup-self"])
 async def test_revoked_token_of_a_tenant_is_reported_as_invalid_so_that_its_agent_logs_in_again(node, path):
     token = await create_token(node, "a/")
-    await node.ask("update", "a/auth/token/revoke-self", token)
-    assert isinstance(await node.refusal("read", path, token), InvalidToken)
+    await node.request("update", "a/auth/token/revoke-self", token)
+    assert isinstance(await node.expect_error("read", path, token), InvalidToken)

@@ -41,38 +41,38 @@ class Operator:
             await step(self.random.choice(PREFIXES))
 
     async def fill(self, prefix: str) -> None:
-        await self.node.ask("update", f"sys/namespaces/{prefix[0]}")
+        await self.node.request("update", f"sys/namespaces/{prefix[0]}")
         with suppress(RequestError):
-            await self.node.ask("update", f"sys/namespaces/api-lock/unlock/{prefix[:-1]}")
+            await self.node.request("update", f"sys/namespaces/api-lock/unlock/{prefix[:-1]}")
         await create_namespaces(self.node, prefix[:-1])
-        await self.node.ask("delete", f"{prefix}sys/mounts/kv")
-        await self.node.ask("update", f"{prefix}sys/mounts/kv", type="kv")
-        await self.node.ask("update", f"{prefix}kv/x", value=self.random.random())
+        await self.node.request("delete", f"{prefix}sys/mounts/kv")
+        await self.node.request("update", f"{prefix}sys/mounts/kv", type="kv")
+        await self.node.request("update", f"{prefix}kv/x", value=self.random.random())
 
     async def write_policy(self, prefix: str) -> None:
         rules = "\n".join(self.random.sample(RULES, 2))
-        await self.node.ask("update", f"{self.random.choice((prefix, prefix, ''))}sys/policies/acl/p", policy=rules)
+        await self.node.request("update", f"{self.random.choice((prefix, prefix, ''))}sys/policies/acl/p", policy=rules)
 
     async def set_members(self, prefix: str) -> None:
         members = self.random.choice(([], [self.entity_id]))
-        await self.node.ask("update", f"{prefix}identity/group/name/g", policies=["p"], member_entity_ids=members)
+        await self.node.request("update", f"{prefix}identity/group/name/g", policies=["p"], member_entity_ids=members)
 
     async def create_token(self, prefix: str) -> None:
         kind = self.random.choice(("service", "batch"))
-        created = await self.node.ask("update", f"{prefix}auth/token/create", policies=["p"], type=kind)
+        created = await self.node.request("update", f"{prefix}auth/token/create", policies=["p"], type=kind)
         self.tokens[2:] = [*self.tokens[2:][-2:], created.auth.client_token]
 
     async def lock(self, prefix: str) -> None:
-        await self.node.ask("update", f"sys/namespaces/api-lock/lock/{prefix[:-1]}")
+        await self.node.request("update", f"sys/namespaces/api-lock/lock/{prefix[:-1]}")
 
     async def delete(self, prefix: str) -> None:
-        await self.node.ask("delete", f"{prefix[:-2]}sys/namespaces/{prefix[-2]}")
+        await self.node.request("delete", f"{prefix[:-2]}sys/namespaces/{prefix[-2]}")
 
     async def save(self, _prefix: str) -> None:
-        self.archive = b"".join([chunk async for chunk in (await self.node.ask("read", SNAPSHOT)).stream.pieces])
+        self.archive = b"".join([chunk async for chunk in (await self.node.request("read", SNAPSHOT)).stream.pieces])
 
     async def restore(self, _prefix: str) -> None:
-        await self.node.ask("update", SNAPSHOT, upload=Body(self.archive))
+        await self.node.request("update", SNAPSHOT, upload=Body(self.archive))
 
     async def seal(self, _prefix: str) -> None:
         await self.node.core.keeper.seal()
@@ -83,8 +83,8 @@ class Operator:
 async def test_caches_change_no_response_in_namespaces(tmp_path):
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     async with running_raft_node(tmp_path) as node:
-        await node.ask("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["p"])
-        guest = (await node.ask("update", "auth/token/create/r", entity_alias="ann")).auth
+        await node.request("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["p"])
+        guest = (await node.request("update", "auth/token/create/r", entity_alias="ann")).auth
         operator, statuses = Operator(node, guest.entity_id, guest.client_token), Counter()
         for prefix in PREFIXES:
             await operator.fill(prefix)

@@ -18,8 +18,8 @@ def _no_waiting(monkeypatch):
 async def fill(node) -> str:
     admin, token = await create_token(node, "a/"), await create_token(node, "a/c/")
     for owner in ("root", admin, token):
-        await node.ask("read", "a/c/accounts/creds", owner)
-        await node.ask("update", "a/c/cubbyhole/note", owner, text="x")
+        await node.request("read", "a/c/accounts/creds", owner)
+        await node.request("update", "a/c/cubbyhole/note", owner, text="x")
     return token
 
 
@@ -29,31 +29,31 @@ def list_traces(node) -> list[str]:
 
 async def test_a_deletion_leaves_nothing_and_frees_the_name(node):
     token = await fill(node)
-    assert "containing child namespaces" in (await node.refusal("delete", "sys/namespaces/a")).messages[0]
-    assert (await node.ask("delete", "a/sys/namespaces/c")).data == {"status": "in-progress"}
+    assert "containing child namespaces" in (await node.expect_error("delete", "sys/namespaces/a")).messages[0]
+    assert (await node.request("delete", "a/sys/namespaces/c")).data == {"status": "in-progress"}
     await run_due_work(node)
     assert not node.accounts.existing
     assert node.accounts.torn_down == {"a/c/accounts/"}
     assert list_traces(node) == []
-    usage = (await node.ask("read", "a/sys/usage/namespace")).data
+    usage = (await node.request("read", "a/sys/usage/namespace")).data
     assert (usage["namespaces"], usage["mounts"], usage["leases"]) == (0, 2, 1)
-    assert (await node.ask("delete", "a/sys/namespaces/c")).warnings
+    assert (await node.request("delete", "a/sys/namespaces/c")).warnings
     assert await create_namespaces(node, "a/c") != [node.ids["a/c"]]
-    assert isinstance(await node.refusal("read", "a/c/sys/mounts", token), PermissionDenied)
-    assert isinstance(await node.refusal("read", "a/c/kv/x"), NotFound)
+    assert isinstance(await node.expect_error("read", "a/c/sys/mounts", token), PermissionDenied)
+    assert isinstance(await node.expect_error("read", "a/c/kv/x"), NotFound)
 
 
 @pytest.mark.integration
 async def test_a_deletion_waits_for_an_unreachable_system(node):
     token = await fill(node)
     node.accounts.is_down = True
-    await node.ask("delete", "a/sys/namespaces/c")
+    await node.request("delete", "a/sys/namespaces/c")
     await run_due_work(node)
-    state = (await node.ask("read", "a/sys/namespaces/c")).data
+    state = (await node.request("read", "a/sys/namespaces/c")).data
     assert (state["tainted"], state["leases_left"]) == (True, 3)
-    assert (await node.refusal("read", "a/c/kv/x")).messages == ("namespace not found",)
-    assert isinstance(await node.refusal("read", "auth/token/lookup-self", token), PermissionDenied)
-    assert "being deleted" in (await node.refusal("update", "a/sys/namespaces/c")).messages[0]
+    assert (await node.expect_error("read", "a/c/kv/x")).messages == ("namespace not found",)
+    assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
+    assert "being deleted" in (await node.expect_error("update", "a/sys/namespaces/c")).messages[0]
     node.accounts.is_down = False
     await run_due_work(node, 61)
     assert not node.accounts.existing
@@ -65,10 +65,12 @@ async def test_a_forced_deletion_needs_sudo_and_abandons_the_leases(node):
     await fill(node)
     node.accounts.is_down = True
     without_sudo = await create_token(node, "a/", 'path "sys/namespaces/*" { capabilities = ["delete"] }', "delete")
-    assert isinstance(await node.refusal("delete", "a/sys/namespaces/c", without_sudo, force=True), PermissionDenied)
-    await node.ask("delete", "a/sys/namespaces/c", without_sudo)
+    assert isinstance(
+        await node.expect_error("delete", "a/sys/namespaces/c", without_sudo, force=True), PermissionDenied
+    )
+    await node.request("delete", "a/sys/namespaces/c", without_sudo)
     await run_due_work(node)
-    await node.ask("delete", "a/sys/namespaces/c", force=True)
+    await node.request("delete", "a/sys/namespaces/c", force=True)
     await run_due_work(node)
     assert len(node.accounts.existing) == 3
     assert list_traces(node) == []
@@ -79,7 +81,7 @@ async def test_a_deletion_survives_a_failover_after_each_of_its_writes(node, mon
     monkeypatch.setattr(deletion, "BATCH_KEYS", 4)
     await fill(node)
     await node.core._stop_duties()
-    await node.ask("delete", "a/sys/namespaces/c")
+    await node.request("delete", "a/sys/namespaces/c")
     ledger, has_written, failovers = node.core.namespaces.ledger, asyncio.Event(), 0
     node.core.store.barrier.on_tenant_write = lambda tx: (ledger.record_write(tx), has_written.set())
     async with asyncio.timeout(60):
@@ -91,7 +93,7 @@ async def test_a_deletion_survives_a_failover_after_each_of_its_writes(node, mon
             leader.cancel()
             await asyncio.gather(leader, return_exceptions=True)
             node.core.namespaces.close_engines()
-            await node.ask("update", "kv/x", owner="")  # commits behind all earlier writes
+            await node.request("update", "kv/x", owner="")  # commits behind all earlier writes
             node.time, failovers = node.time + 70, failovers + 1
     assert not node.accounts.existing
     assert failovers > 5
@@ -99,7 +101,7 @@ async def test_a_deletion_survives_a_failover_after_each_of_its_writes(node, mon
 
 async def test_a_request_in_flight_cannot_write_into_a_deleted_namespace(node):
     with node.core.namespaces.keep_open(node.ids["b"]) as runtime:
-        await node.ask("delete", "sys/namespaces/b")
+        await node.request("delete", "sys/namespaces/b")
         await run_due_work(node)
         with pytest.raises(NotFound):
             await runtime.parts.policies.write("late", 'path "x" { capabilities = ["read"] }')
@@ -108,12 +110,12 @@ async def test_a_request_in_flight_cannot_write_into_a_deleted_namespace(node):
 
 async def test_a_forced_deletion_completes_although_an_engine_fails(node):
     node.accounts.is_tear_down_broken = True
-    await node.ask("delete", "sys/namespaces/b")
+    await node.request("delete", "sys/namespaces/b")
     await run_due_work(node)
-    assert (await node.ask("read", "sys/namespaces/b")).data["tainted"]
-    await node.ask("delete", "sys/namespaces/b", force=True)
+    assert (await node.request("read", "sys/namespaces/b")).data["tainted"]
+    await node.request("delete", "sys/namespaces/b", force=True)
     await run_due_work(node)
-    assert isinstance(await node.refusal("read", "sys/namespaces/b"), NotFound)
+    assert isinstance(await node.expect_error("read", "sys/namespaces/b"), NotFound)
 
 
 class SlowBody:
@@ -132,15 +134,15 @@ class SlowBody:
 
 @pytest.mark.parametrize("path", ["kv/late", "sys/namespaces/late"])
 async def test_request_in_flight_cannot_write_while_its_namespace_is_being_deleted(node, path):
-    await node.ask("read", "b/accounts/creds")
+    await node.request("read", "b/accounts/creds")
     node.accounts.is_down = True  # the lease keeps the deletion from completing
     body = SlowBody(custom_metadata={"a": "b"})
     request = Request(Operation.UPDATE, f"b/{path}", token="root", unread=body)
     writing = asyncio.create_task(node.core.traffic.handle(request))
     await body.is_awaited.wait()
-    await node.ask("delete", "sys/namespaces/b")
+    await node.request("delete", "sys/namespaces/b")
     body.may_continue.set()
     with pytest.raises(NotFound, match="namespace not found"):
         await writing
-    assert (await node.ask("read", "sys/namespaces/b")).data["tainted"]
+    assert (await node.request("read", "sys/namespaces/b")).data["tainted"]
     assert not [key for key in list_keys(node) if key.endswith("/late")]

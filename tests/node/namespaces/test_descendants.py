@@ -10,62 +10,65 @@ LOCK, UNLOCK = "sys/namespaces/api-lock/lock", "sys/namespaces/api-lock/unlock"
 
 
 async def test_a_write_replaces_the_metadata_and_a_patch_merges_it(node):
-    written = (await node.ask("update", "a/sys/namespaces/c", custom_metadata={"team": "x", "tier": "1"})).data
+    written = (await node.request("update", "a/sys/namespaces/c", custom_metadata={"team": "x", "tier": "1"})).data
     assert (written["id"], written["path"], written["locked"]) == (node.ids["a/c"], "a/c/", False)
-    patched = (await node.ask("patch", "a/sys/namespaces/c", custom_metadata={"tier": None, "site": "z"})).data
+    patched = (await node.request("patch", "a/sys/namespaces/c", custom_metadata={"tier": None, "site": "z"})).data
     assert patched == {**written, "custom_metadata": {"team": "x", "site": "z"}}
-    assert (await node.ask("read", "a/sys/namespaces/c/")).data == patched
+    assert (await node.request("read", "a/sys/namespaces/c/")).data == patched
     for operation, name, metadata in (("patch", "d", {}), ("update", "c", {"n": 1}), ("update", "c", {"n": "x" * 513})):
-        error = await node.refusal(operation, f"a/sys/namespaces/{name}", custom_metadata=metadata)
+        error = await node.expect_error(operation, f"a/sys/namespaces/{name}", custom_metadata=metadata)
         assert isinstance(error, BadRequest)
     for operation in ("read", "update", "patch", "delete"):
-        assert 'must not contain "/"' in (await node.refusal(operation, "sys/namespaces/a/c")).messages[0]
+        assert 'must not contain "/"' in (await node.expect_error(operation, "sys/namespaces/a/c")).messages[0]
 
 
 async def test_a_list_has_the_children_and_a_scan_all_descendants(node):
     await create_namespaces(node, "a-b")
-    assert (await node.ask("list", "sys/namespaces")).data["keys"] == ["a/", "a-b/", "b/"]
-    assert (await node.ask("list", "a/sys/namespaces")).data["key_info"]["c/"]["path"] == "a/c/"
-    assert isinstance(await node.refusal("list", "b/sys/namespaces"), NotFound)
+    assert (await node.request("list", "sys/namespaces")).data["keys"] == ["a/", "a-b/", "b/"]
+    assert (await node.request("list", "a/sys/namespaces")).data["key_info"]["c/"]["path"] == "a/c/"
+    assert isinstance(await node.expect_error("list", "b/sys/namespaces"), NotFound)
     for operation, expected in (("list", ["a/", "a-b/", "b/"]), ("scan", ["a/", "a/c/", "a-b/", "b/"])):
         pages = [""]
         for _ in expected:
-            pages += (await node.ask(operation, "sys/namespaces", after=pages[-1], limit=1)).data["keys"]
+            pages += (await node.request(operation, "sys/namespaces", after=pages[-1], limit=1)).data["keys"]
         assert pages[1:] == expected
 
 
 async def test_a_mount_and_a_namespace_never_share_a_name(node):
-    await node.ask("update", "a/sys/mounts/deep/kv", type="kv")
+    await node.request("update", "a/sys/mounts/deep/kv", type="kv")
     for path, data in (
         ("a/sys/namespaces/deep", {}),
         ("a/sys/mounts/c/kv", {"type": "kv"}),
         ("sys/remount", {"from": "kv", "to": "a/moved"}),
     ):
-        assert "already in use" in (await node.refusal("update", path, **data)).messages[0]
+        assert "already in use" in (await node.expect_error("update", path, **data)).messages[0]
     for name, order in (("one", 1), ("two", -1)):
-        requests = [node.ask("update", f"sys/namespaces/{name}"), node.ask("update", f"sys/mounts/{name}", type="kv")]
+        requests = [
+            node.request("update", f"sys/namespaces/{name}"),
+            node.request("update", f"sys/mounts/{name}", type="kv"),
+        ]
         results = await asyncio.gather(*requests[::order], return_exceptions=True)
         assert [isinstance(result, BadRequest) for result in results] == [False, True]
 
 
 async def test_a_ninth_level_is_rejected(node):
     await create_namespaces(node, *("b" + "/n" * depth for depth in range(1, 8)))
-    assert "at most 8 levels" in (await node.refusal("update", "b/" + "n/" * 7 + "sys/namespaces/n")).messages[0]
+    assert "at most 8 levels" in (await node.expect_error("update", "b/" + "n/" * 7 + "sys/namespaces/n")).messages[0]
 
 
 async def test_no_namespace_is_created_while_an_older_node_is_a_member(node):
     node.core.store.barrier.all_read = lambda number: number <= 2
     before = list_keys(node)
-    assert "upgrade or remove the older nodes" in (await node.refusal("update", "sys/namespaces/d")).messages[0]
+    assert "upgrade or remove the older nodes" in (await node.expect_error("update", "sys/namespaces/d")).messages[0]
     assert list_keys(node) == before
 
 
 async def test_a_lock_stops_all_requests_to_the_subtree_but_not_expiry(node):
     token = await create_token(node, "a/c/")
-    await node.ask("update", "a/sys/auth/userpass", type="userpass")
-    lease_id = (await node.ask("read", "a/c/accounts/creds")).secret.lease_id
-    wrapped = (await node.ask("read", "a/kv/x", wrap=60)).wrap_info.token
-    key = (await node.ask("update", f"{LOCK}/a")).data["unlock_key"]
+    await node.request("update", "a/sys/auth/userpass", type="userpass")
+    lease_id = (await node.request("read", "a/c/accounts/creds")).secret.lease_id
+    wrapped = (await node.request("read", "a/kv/x", wrap=60)).wrap_info.token
+    key = (await node.request("update", f"{LOCK}/a")).data["unlock_key"]
     for operation, path, caller, data in (
         ("read", "a/c/kv/x", "root", {}),
         ("read", "a/auth/token/lookup-self", "root", {}),
@@ -75,35 +78,35 @@ async def test_a_lock_stops_all_requests_to_the_subtree_but_not_expiry(node):
         ("update", "sys/wrapping/unwrap", "root", {"token": wrapped}),
         ("update", f"a/c/{UNLOCK}", "root", {}),
     ):
-        error = await node.refusal(operation, path, caller, **data)
+        error = await node.expect_error(operation, path, caller, **data)
         assert isinstance(error, NamespaceLocked), path
         assert '"a/" must be unlocked' in error.messages[0]
-    await node.ask("read", "b/kv/x")
+    await node.request("read", "b/kv/x")
     await run_due_work(node, 601)
     assert not node.accounts.existing
     for path, data in ((f"{LOCK}/a", {}), (LOCK, {}), (f"{UNLOCK}/a", {"unlock_key": "wrong"}), (f"{UNLOCK}/b", {})):
-        assert isinstance(await node.refusal("update", path, **data), BadRequest)
-    await node.ask("update", f"a/{UNLOCK}", unlock_key=key)
-    await node.ask("read", "a/c/kv/x", token)
+        assert isinstance(await node.expect_error("update", path, **data), BadRequest)
+    await node.request("update", f"a/{UNLOCK}", unlock_key=key)
+    await node.request("read", "a/c/kv/x", token)
 
 
 async def test_a_lock_from_above_needs_its_key(node):
     admin = await create_token(node, "a/")
-    await node.ask("update", f"a/{LOCK}/c", admin)
-    await node.ask("update", f"a/{UNLOCK}/c", admin)
-    own_key = (await node.ask("update", f"a/{LOCK}/c", admin)).data["unlock_key"]
-    key = (await node.ask("update", f"{LOCK}/a/c")).data["unlock_key"]  # replaces the tenant's lock
+    await node.request("update", f"a/{LOCK}/c", admin)
+    await node.request("update", f"a/{UNLOCK}/c", admin)
+    own_key = (await node.request("update", f"a/{LOCK}/c", admin)).data["unlock_key"]
+    key = (await node.request("update", f"{LOCK}/a/c")).data["unlock_key"]  # replaces the tenant's lock
     for operation, path, data in (
         ("update", f"a/{UNLOCK}/c", {}),
         ("update", f"a/c/{UNLOCK}", {}),
         ("update", f"a/{UNLOCK}/c", {"unlock_key": own_key}),
         ("delete", "a/sys/namespaces/c", {}),
     ):
-        assert isinstance(await node.refusal(operation, path, admin, **data), BadRequest)
-    await node.ask("update", f"a/{UNLOCK}/c", admin, unlock_key=key)
+        assert isinstance(await node.expect_error(operation, path, admin, **data), BadRequest)
+    await node.request("update", f"a/{UNLOCK}/c", admin, unlock_key=key)
 
 
 async def test_the_placeholder_of_vaults_cli_is_no_unlock_key(node):
-    await node.ask("update", f"{LOCK}/a")
-    await node.ask("update", f"{UNLOCK}/a", unlock_key="(not set)")
-    assert not (await node.ask("read", "sys/namespaces/a")).data["locked"]
+    await node.request("update", f"{LOCK}/a")
+    await node.request("update", f"{UNLOCK}/a", unlock_key="(not set)")
+    assert not (await node.request("read", "sys/namespaces/a")).data["locked"]

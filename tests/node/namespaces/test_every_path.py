@@ -50,7 +50,7 @@ async def fill_namespace(node, prefix: str, note: str) -> dict[str, str]:
     """Create one object of each kind, with `note` in all that can hold text, and return their IDs."""
 
     async def write(path, token="root", /, **fields):
-        return await node.ask("update", prefix + path, token, **fields)
+        return await node.request("update", prefix + path, token, **fields)
 
     await write("sys/mounts/shared", type="kv-v2", description=note)
     await write("sys/mounts/accounts", type="accounts")
@@ -58,12 +58,12 @@ async def fill_namespace(node, prefix: str, note: str) -> dict[str, str]:
     await write("shared/data/x", data={"value": note})
     token = await create_token(node, prefix, meta={"note": note})
     entity = (await write("identity/entity", name=note)).data["id"]
-    mount_accessor = (await node.ask("read", f"{prefix}sys/auth")).data["people/"]["accessor"]
+    mount_accessor = (await node.request("read", f"{prefix}sys/auth")).data["people/"]["accessor"]
     alias = await write("identity/entity-alias", name=note, canonical_id=entity, mount_accessor=mount_accessor)
     return {
-        "lease": (await node.ask("read", f"{prefix}accounts/creds", token)).secret.lease_id,
+        "lease": (await node.request("read", f"{prefix}accounts/creds", token)).secret.lease_id,
         "mount_accessor": mount_accessor,
-        "accessor": (await node.ask("read", f"{prefix}auth/token/lookup-self", token)).data["accessor"],
+        "accessor": (await node.request("read", f"{prefix}auth/token/lookup-self", token)).data["accessor"],
         "token": token,
         "alias": alias.data["id"],
         "group": (await write("identity/group", name=note, member_entity_ids=[entity])).data["id"],
@@ -143,7 +143,7 @@ async def test_no_path_reaches_another_namespace():
                         assert status != 500 or "BadRequestAs500" in text, (where, text)
                         assert MARKER not in text, where
                         if parts.descendants.get_own_record().lock:
-                            await node.ask("update", "sys/namespaces/api-lock/unlock/a")
+                            await node.request("update", "sys/namespaces/api-lock/unlock/a")
                         if parts.tokens.lookup(token) is None:
                             token = await create_token(node, "a/")
                 changed = {key for key, _ in dump_outside(node, own_id).items() ^ before.items()}
@@ -156,7 +156,7 @@ async def test_no_path_reaches_another_namespace():
 async def send(node, operation: str, path: str, token: str, body: dict[str, str]) -> tuple[int, str]:
     """Return the status of a request, and all text of its response."""
     try:
-        response = await node.ask(operation, path, token, body)
+        response = await node.request(operation, path, token, body)
     except Exception as error:
         encoded = build_exception_response(error)
         return encoded.status, f"{encoded.body!r} {error!r}"

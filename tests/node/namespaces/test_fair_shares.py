@@ -18,7 +18,7 @@ from strongroom_node.system import openapi, policy_tests, watch
 async def node():
     async with running_node() as node:
         node.ids = dict(zip(("a", "a/c", "b"), await create_namespaces(node, "a", "a/c", "b"), strict=True))
-        await node.ask("update", "a/sys/mounts/kv", type="kv")
+        await node.request("update", "a/sys/mounts/kv", type="kv")
         yield node
 
 
@@ -48,7 +48,7 @@ def record_iterations(monkeypatch, module, name):
 
 
 async def run_watch(node, token, paths):
-    response = await node.ask("update", "a/sys/watch", token, paths=paths, wait="30s")
+    response = await node.request("update", "a/sys/watch", token, paths=paths, wait="30s")
     try:
         return msgspec.json.decode(b"".join([chunk async for chunk in response.stream.pieces]))["data"]
     finally:
@@ -97,30 +97,30 @@ async def test_tenants_take_turns_and_receive_their_errors(release):
 async def test_tenants_records_evict_only_its_own(node):
     cache = node.core.store.barrier.checked
     cache._budget.bytes_max = 1 << 20
-    await node.ask("read", "b/sys/policies/acl/default", await create_token(node, "b/"))
+    await node.request("read", "b/sys/policies/acl/default", await create_token(node, "b/"))
     others = {key for key in cache.entries if node.ids["a"] not in key and node.ids["a/c"] not in key}
     for number in range(20):
         path = f"{'a/c' if number % 2 else 'a'}/sys/policies/acl/large{number}"
-        await node.ask("update", path, policy="#" * 10_000)
-        await node.ask("read", path)
-        await node.ask("delete", path)
+        await node.request("update", path, policy="#" * 10_000)
+        await node.request("read", path)
+        await node.request("delete", path)
     assert others <= cache.entries.keys()
     assert sum("acl/large" in key for key in cache.entries) == 3
 
 
 async def test_policy_tests_end_when_their_cpu_time_is_spent(node, monkeypatch):
     files = {"p.hcl": 'path "a" { capabilities = ["read"] }', "t.hcl": 'test "t" { policies=["p"] allow=["read a"] }'}
-    assert (await node.ask("update", "a/sys/policies/test", files=files)).data["assertions"] == 1
+    assert (await node.request("update", "a/sys/policies/test", files=files)).data["assertions"] == 1
     monkeypatch.setattr(policy_tests, "CPU_SECONDS_MAX", -1.0)
-    error = await node.refusal("update", "a/sys/policies/test", files=files)
+    error = await node.expect_error("update", "a/sys/policies/test", files=files)
     assert isinstance(error, BadRequest)
     assert "strongroom policy test" in str(error)
 
 
 async def test_openapi_document_is_built_in_slices_and_once_for_concurrent_requests(node, monkeypatch):
-    await node.ask("update", "a/sys/mounts/pki", type="pki", config={"listing_visibility": "unauth"})
+    await node.request("update", "a/sys/mounts/pki", type="pki", config={"listing_visibility": "unauth"})
     iterations = record_iterations(monkeypatch, openapi, "_add_path")
-    first, second = await asyncio.gather(*(node.ask("read", "a/sys/internal/specs/openapi", "") for _ in range(2)))
+    first, second = await asyncio.gather(*(node.request("read", "a/sys/internal/specs/openapi", "") for _ in range(2)))
     assert first.raw.body is second.raw.body
     assert "/pki/issue/{role}" in msgspec.json.decode(first.raw.body)["paths"]
     assert len(set(iterations)) == len(iterations)
@@ -131,7 +131,7 @@ async def test_watch_yields_between_its_paths_in_every_check(node, monkeypatch):
     task = asyncio.create_task(run_watch(node, "root", {f"kv/{number}": 0 for number in range(10)}))
     while not len(node.core.parts.watchers):
         await asyncio.sleep(0)
-    await node.ask("update", "a/kv/9", value="1")
+    await node.request("update", "a/kv/9", value="1")
     assert list((await task)["changed"]) == ["kv/9"]
     assert len(set(iterations)) == len(iterations) >= 20
 
@@ -145,8 +145,8 @@ async def test_watch_sees_a_write_and_a_revocation_between_the_slices_of_its_fir
     while not iterations:
         await asyncio.sleep(0)
     if is_revoked:
-        await node.ask("update", "a/auth/token/revoke-self", token)
-    await node.ask("update", "a/" + paths[-1 if is_revoked else 0], value="1")
+        await node.request("update", "a/auth/token/revoke-self", token)
+    await node.request("update", "a/" + paths[-1 if is_revoked else 0], value="1")
     assert len(iterations) < len(paths)
     result = await task
     assert (list(result["changed"]), list(result["refused"])) == (([], paths) if is_revoked else (paths[:1], []))

@@ -11,24 +11,24 @@ READ_KV = 'path "kv/*" { capabilities = ["read"] } path "c/kv/*" { capabilities 
 async def log_in(node, prefix: str = "", name: str = "ann"):
     """Return the `auth` of a login with only the default policy."""
     if node.core.namespaces.open(node.ids.get(prefix[:-1], "root")).parts.mounts.get("auth/approle/") is None:
-        await node.ask("update", f"{prefix}sys/auth/approle", type="approle")
+        await node.request("update", f"{prefix}sys/auth/approle", type="approle")
     role = f"{prefix}auth/approle/role/{name}"
-    await node.ask("update", role, bind_secret_id=False, token_bound_cidrs=["127.0.0.1/32"])
-    role_id = (await node.ask("read", f"{role}/role-id")).data["role_id"]
-    return (await node.ask("update", f"{prefix}auth/approle/login", "", role_id=role_id)).auth
+    await node.request("update", role, bind_secret_id=False, token_bound_cidrs=["127.0.0.1/32"])
+    role_id = (await node.request("read", f"{role}/role-id")).data["role_id"]
+    return (await node.request("update", f"{prefix}auth/approle/login", "", role_id=role_id)).auth
 
 
 async def write_group(node, prefix: str, name: str, rules: str = "", **members) -> str:
-    await node.ask("update", f"{prefix}sys/policies/acl/{name}", policy=rules or "# nothing")
-    await node.ask("update", f"{prefix}identity/group/name/{name}", policies=[name], **members)
-    return (await node.ask("read", f"{prefix}identity/group/name/{name}")).data["id"]
+    await node.request("update", f"{prefix}sys/policies/acl/{name}", policy=rules or "# nothing")
+    await node.request("update", f"{prefix}identity/group/name/{name}", policies=[name], **members)
+    return (await node.request("read", f"{prefix}identity/group/name/{name}")).data["id"]
 
 
 async def list_readable(node, token: str) -> list[str]:
     readable = []
     for prefix in ("", "a/", "a/c/", "b/"):
         try:
-            await node.ask("read", f"{prefix}kv/x", token)
+            await node.request("read", f"{prefix}kv/x", token)
             readable.append(prefix)
         except PermissionDenied:
             pass
@@ -40,10 +40,10 @@ async def test_a_group_grants_its_policies_in_its_namespace_and_below(node):
     assert await list_readable(node, ann.client_token) == []
     await write_group(node, "a/", "readers", READ_KV, member_entity_ids=[ann.entity_id])
     assert await list_readable(node, ann.client_token) == ["a/", "a/c/"]
-    assert (await node.ask("read", "sys/internal/ui/namespaces", ann.client_token)).data["keys"] == ["a/", "a/c/"]
-    await node.ask("update", f"identity/entity/id/{ann.entity_id}", disabled=True)
+    assert (await node.request("read", "sys/internal/ui/namespaces", ann.client_token)).data["keys"] == ["a/", "a/c/"]
+    await node.request("update", f"identity/entity/id/{ann.entity_id}", disabled=True)
     assert await list_readable(node, ann.client_token) == []
-    await node.ask("update", f"identity/entity/id/{ann.entity_id}", disabled=False)
+    await node.request("update", f"identity/entity/id/{ann.entity_id}", disabled=False)
     await write_group(node, "a/", "readers", READ_KV, member_entity_ids=[])
     assert await list_readable(node, ann.client_token) == []
 
@@ -54,15 +54,15 @@ async def test_membership_follows_groups_through_several_namespaces(node):
     team = await write_group(node, "a/", "team", member_group_ids=[staff])
     await write_group(node, "a/c/", "readers", READ_KV, member_group_ids=[team])
     assert await list_readable(node, ann.client_token) == ["a/c/"]
-    assert (await node.ask("read", "sys/internal/ui/namespaces", ann.client_token)).data["keys"] == ["a/c/"]
-    await node.ask("delete", "identity/group/name/staff")
+    assert (await node.request("read", "sys/internal/ui/namespaces", ann.client_token)).data["keys"] == ["a/c/"]
+    await node.request("delete", "identity/group/name/staff")
     assert await list_readable(node, ann.client_token) == []
 
 
 async def test_a_merged_entity_keeps_its_memberships(node):
-    ann, other = await log_in(node), (await node.ask("update", "identity/entity", name="other")).data["id"]
+    ann, other = await log_in(node), (await node.request("update", "identity/entity", name="other")).data["id"]
     await write_group(node, "b/", "readers", READ_KV, member_entity_ids=[ann.entity_id])
-    await node.ask("update", "identity/entity/merge", from_entity_ids=[ann.entity_id], to_entity_id=other)
+    await node.request("update", "identity/entity/merge", from_entity_ids=[ann.entity_id], to_entity_id=other)
     assert await list_readable(node, ann.client_token) == ["b/"]
 
 
@@ -73,13 +73,13 @@ async def test_a_denial_in_any_namespace_wins(node, denying, path):
     rules = f'path "{path}" {{ capabilities = ["deny"] }}'
     await write_group(node, denying, "denied", rules, member_entity_ids=[ann.entity_id])
     assert await list_readable(node, ann.client_token) == ["a/"]
-    listed = await node.ask("update", "sys/capabilities-self", ann.client_token, paths=["a/kv/x", "a/c/kv/x"])
+    listed = await node.request("update", "sys/capabilities-self", ann.client_token, paths=["a/kv/x", "a/c/kv/x"])
     assert listed.data == {"a/kv/x": ["read"], "a/c/kv/x": ["deny"]}
 
 
 async def test_templates_see_the_entity_of_the_home(node):
     ann = await log_in(node)
-    await node.ask("update", f"identity/entity/id/{ann.entity_id}", name="x")
+    await node.request("update", f"identity/entity/id/{ann.entity_id}", name="x")
     rules = 'path "kv/{{identity.entity.name}}" { capabilities = ["read"] }'
     await write_group(node, "b/", "own", rules, member_entity_ids=[ann.entity_id])
     assert await list_readable(node, ann.client_token) == ["b/"]
@@ -87,24 +87,26 @@ async def test_templates_see_the_entity_of_the_home(node):
 
 async def test_members_and_aliases_cannot_come_from_below_or_aside(node):
     entity_id = (await log_in(node, "a/c/")).entity_id
-    assert (await node.ask("read", f"a/c/identity/entity/id/{entity_id}")).data["namespace_id"] == node.ids["a/c"]
+    assert (await node.request("read", f"a/c/identity/entity/id/{entity_id}")).data["namespace_id"] == node.ids["a/c"]
     group_id = await write_group(node, "a/c/", "team")
-    accessor = (await node.ask("read", "a/c/sys/auth/approle")).data["accessor"]
+    accessor = (await node.request("read", "a/c/sys/auth/approle")).data["accessor"]
     for prefix in ("", "a/", "b/"):
         for path, data in (
             ("group", {"member_entity_ids": [entity_id]}),
             ("group", {"member_group_ids": [group_id]}),
             ("entity-alias", {"name": "ann", "mount_accessor": accessor}),
         ):
-            assert isinstance(await node.refusal("update", f"{prefix}identity/{path}", **data), BadRequest)
+            assert isinstance(await node.expect_error("update", f"{prefix}identity/{path}", **data), BadRequest)
 
 
 async def test_a_tenants_group_gives_a_member_from_root_no_authority_of_root(node):
     ann = await log_in(node)
     await write_group(node, "a/", "admins", EVERYTHING, member_entity_ids=[ann.entity_id])
-    created = (await node.ask("update", "a/auth/token/create", ann.client_token)).auth
+    created = (await node.request("update", "a/auth/token/create", ann.client_token)).auth
     assert (created.entity_id, created.policies) == ("", ["default"])
-    await node.ask("update", "sys/namespaces/api-lock/lock/a")
-    assert isinstance(await node.refusal("update", "a/sys/namespaces/api-lock/unlock", ann.client_token), BadRequest)
+    await node.request("update", "sys/namespaces/api-lock/lock/a")
+    assert isinstance(
+        await node.expect_error("update", "a/sys/namespaces/api-lock/unlock", ann.client_token), BadRequest
+    )
     operator = await create_token(node, "")
-    await node.ask("update", "a/sys/namespaces/api-lock/unlock", operator)
+    await node.request("update", "a/sys/namespaces/api-lock/unlock", operator)

@@ -17,48 +17,52 @@ async def node():
     async with running_node(undo_window=WINDOW_SECONDS) as running:
         await create_namespaces(running, "a", "b")
         for prefix in ("", "a/", "b/"):
-            await running.ask("update", f"{prefix}sys/mounts/kv", type="kv-v2")
-            await running.ask("update", f"{prefix}kv/data/team/db", data={"owner": prefix})
+            await running.request("update", f"{prefix}sys/mounts/kv", type="kv-v2")
+            await running.request("update", f"{prefix}kv/data/team/db", data={"owner": prefix})
         running.time += 1
         yield running
 
 
 async def list_secrets(node):
-    return [(await node.ask("scan", f"{prefix}kv/metadata")).data["keys"] for prefix in ("", "a/", "b/")]
+    return [(await node.request("scan", f"{prefix}kv/metadata")).data["keys"] for prefix in ("", "a/", "b/")]
 
 
 @pytest.mark.parametrize("home", ["", "a/"])
 async def test_each_tool_changes_only_its_namespace(node, home):
     token, before = await create_token(node, home), format_micros(micros(node.time))
     node.time += 1
-    await node.ask("delete", "a/kv/metadata/team/db", token)
-    await node.ask("update", "a/sys/undo", token, path="kv/", to=before)
-    await node.ask("update", "a/sys/move", token, **MOVE)
-    await node.ask("delete", "a/sys/mounts/kv", token)
-    assert [len((await node.ask("read", f"{p}sys/trash/mounts")).data["mounts"]) for p in ("", "a/", "b/")] == [0, 1, 0]
-    assert isinstance(await node.refusal("update", "b/sys/trash/mounts/kv"), NotFound)
-    await node.ask("update", "a/sys/trash/mounts/kv", token)
+    await node.request("delete", "a/kv/metadata/team/db", token)
+    await node.request("update", "a/sys/undo", token, path="kv/", to=before)
+    await node.request("update", "a/sys/move", token, **MOVE)
+    await node.request("delete", "a/sys/mounts/kv", token)
+    assert [len((await node.request("read", f"{p}sys/trash/mounts")).data["mounts"]) for p in ("", "a/", "b/")] == [
+        0,
+        1,
+        0,
+    ]
+    assert isinstance(await node.expect_error("update", "b/sys/trash/mounts/kv"), NotFound)
+    await node.request("update", "a/sys/trash/mounts/kv", token)
     assert await list_secrets(node) == [["team/db"], ["shop/db"], ["team/db"]]
 
 
 async def test_a_move_cannot_cross_namespaces(node):
     for path, body in (("sys/move", {"to": "a/kv/shop/"}), ("a/sys/move", {"to": "../b/kv/shop/"})):
-        assert isinstance(await node.refusal("update", path, **MOVE | body), BadRequest)
-    assert isinstance(await node.refusal("update", "a/sys/undo/snapshot"), (BadRequest, NotFound))
+        assert isinstance(await node.expect_error("update", path, **MOVE | body), BadRequest)
+    assert isinstance(await node.expect_error("update", "a/sys/undo/snapshot"), (BadRequest, NotFound))
 
 
 async def test_the_rules_of_an_ancestor_apply_to_each_path(node):
     rules = {"a/sys/move": "update", "a/kv/metadata/team/*": "list delete", "a/kv/data/shop/*": "create read"}
-    error = await node.refusal("update", "a/sys/move", await create_token(node, "", build_policy(rules)), **MOVE)
+    error = await node.expect_error("update", "a/sys/move", await create_token(node, "", build_policy(rules)), **MOVE)
     assert isinstance(error, PermissionDenied)
     assert 'lacks "read" on kv/data/team/db' in error.messages[0]
 
 
 async def test_an_idle_namespace_empties_its_trash(node):
-    await node.ask("update", "b/sys/mounts/kept", type="kv-v2")
-    await node.ask("update", "b/kept/data/db", data={"a": "b"})
-    await node.ask("delete", "b/kept/metadata/db")
-    await node.ask("delete", "a/sys/mounts/kv")
+    await node.request("update", "b/sys/mounts/kept", type="kv-v2")
+    await node.request("update", "b/kept/data/db", data={"a": "b"})
+    await node.request("delete", "b/kept/metadata/db")
+    await node.request("delete", "a/sys/mounts/kv")
 
     def count_records():
         return [sum(part in key for key in list_keys(node, "ns/")) for part in ("/trash/", "/versions/")]
@@ -70,7 +74,7 @@ async def test_an_idle_namespace_empties_its_trash(node):
 
 
 async def test_a_restore_counts_against_the_mount_quota(node):
-    await node.ask("update", "sys/quotas/namespace/a", max_mounts=1)
-    await node.ask("delete", "a/sys/mounts/kv")
-    await node.ask("update", "a/sys/mounts/other", type="kv")
-    assert isinstance(await node.refusal("update", "a/sys/trash/mounts/kv"), TooManyRequests)
+    await node.request("update", "sys/quotas/namespace/a", max_mounts=1)
+    await node.request("delete", "a/sys/mounts/kv")
+    await node.request("update", "a/sys/mounts/other", type="kv")
+    assert isinstance(await node.expect_error("update", "a/sys/trash/mounts/kv"), TooManyRequests)

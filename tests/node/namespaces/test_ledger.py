@@ -14,7 +14,7 @@ COUNTS = ("bytes", "leases", "mounts", "namespaces")
 
 
 async def read_usage(node, prefix: str) -> dict[str, int]:
-    data = (await node.ask("read", f"{prefix}sys/usage/namespace")).data
+    data = (await node.request("read", f"{prefix}sys/usage/namespace")).data
     return {name: data[name] for name in COUNTS}
 
 
@@ -52,7 +52,7 @@ async def send_random_request(node, random: Random, tokens: list[str]) -> None:
         ]
     )
     with suppress(RequestError):
-        response = await node.ask(operation, path, random.choice((token, "root")), **data)
+        response = await node.request(operation, path, random.choice((token, "root")), **data)
         if response is not None and response.auth is not None:
             tokens[1:] = [*tokens[1:][-9:], response.auth.client_token]
 
@@ -61,7 +61,7 @@ async def send_random_request(node, random: Random, tokens: list[str]) -> None:
 async def test_usage_equals_a_recount_after_random_requests_and_failovers(node, monkeypatch):
     monkeypatch.setattr(descendants, "DELETION_WAIT_SECONDS", 0)
     random, tokens = Random(node.core.namespaces.open_max), ["root"]
-    await node.ask("update", "sys/quotas/namespace/b", max_bytes=9000, max_leases=20)
+    await node.request("update", "sys/quotas/namespace/b", max_bytes=9000, max_leases=20)
     for number in range(200):
         await asyncio.gather(*(send_random_request(node, random, tokens) for _ in range(10)))
         if number % 20 == 0:
@@ -69,7 +69,7 @@ async def test_usage_equals_a_recount_after_random_requests_and_failovers(node, 
             await node.core._stop_duties()
             await node.core._start_duties()
     await run_due_work(node)
-    records = (await node.ask("scan", "sys/namespaces")).data["key_info"]
+    records = (await node.request("scan", "sys/namespaces")).data["key_info"]
     for path in records:
         subtree = [record for other, record in records.items() if other.startswith(path)]
         assert await read_usage(node, path) == recount(node, subtree), path
@@ -78,96 +78,96 @@ async def test_usage_equals_a_recount_after_random_requests_and_failovers(node, 
 
 
 async def test_deleting_a_value_restores_the_previous_figure(node):
-    await node.ask("update", "a/c/sys/mounts/v2", type="kv-v2")
-    await node.ask("update", "a/c/v2/data/first", data={})
+    await node.request("update", "a/c/sys/mounts/v2", type="kv-v2")
+    await node.request("update", "a/c/v2/data/first", data={})
     before = await read_usage(node, "a/")
-    await node.ask("update", "a/c/kv/large", v="x" * 100_000)
+    await node.request("update", "a/c/kv/large", v="x" * 100_000)
     assert 100_000 < (await read_usage(node, "a/"))["bytes"] - before["bytes"] < 102_000
-    await node.ask("delete", "a/c/kv/large")
+    await node.request("delete", "a/c/kv/large")
     assert await read_usage(node, "a/") == before
-    assert (await node.ask("list", "sys/usage/namespace")).data["key_info"]["a/"]["bytes"] == before["bytes"]
+    assert (await node.request("list", "sys/usage/namespace")).data["key_info"]["a/"]["bytes"] == before["bytes"]
 
 
 async def test_exactly_as_many_concurrent_leases_succeed_as_the_limit_allows(node):
-    await node.ask("update", "sys/quotas/namespace/a", max_leases=10)
-    requests = (node.ask("read", f"{prefix}accounts/creds") for prefix in 15 * ("a/", "a/c/"))
+    await node.request("update", "sys/quotas/namespace/a", max_leases=10)
+    requests = (node.request("read", f"{prefix}accounts/creds") for prefix in 15 * ("a/", "a/c/"))
     errors = [
         result for result in await asyncio.gather(*requests, return_exceptions=True) if isinstance(result, Exception)
     ]
     assert (len(errors), len(node.accounts.existing)) == (20, 10)
     assert {str(error) for error in errors} == {'namespace quota exceeded: max_leases of "a/" is 10'}
     await run_due_work(node, 601)
-    await node.ask("update", "a/auth/token/create")
+    await node.request("update", "a/auth/token/create")
 
 
 async def test_mounts_and_namespaces_are_limited_in_the_whole_subtree(node):
-    await node.ask("update", "sys/quotas/namespace/a", max_mounts=4)
-    await node.ask("update", "sys/quotas/namespace/a", max_namespaces=2)
-    await node.ask("update", "a/sys/quotas/namespace/c", max_mounts=100)
+    await node.request("update", "sys/quotas/namespace/a", max_mounts=4)
+    await node.request("update", "sys/quotas/namespace/a", max_namespaces=2)
+    await node.request("update", "a/sys/quotas/namespace/c", max_mounts=100)
     await create_namespaces(node, "a/c/d")
-    assert "max_namespaces" in (await node.refusal("update", "a/c/sys/namespaces/e")).messages[0]
-    assert "max_mounts" in (await node.refusal("update", "a/c/d/sys/auth/approle", type="approle")).messages[0]
-    await node.ask("update", "a/sys/mounts/kv/tune", description="still allowed")
-    assert (await node.ask("list", "sys/quotas/namespace")).data["keys"] == ["a"]
-    await node.ask("delete", "sys/quotas/namespace/a")
+    assert "max_namespaces" in (await node.expect_error("update", "a/c/sys/namespaces/e")).messages[0]
+    assert "max_mounts" in (await node.expect_error("update", "a/c/d/sys/auth/approle", type="approle")).messages[0]
+    await node.request("update", "a/sys/mounts/kv/tune", description="still allowed")
+    assert (await node.request("list", "sys/quotas/namespace")).data["keys"] == ["a"]
+    await node.request("delete", "sys/quotas/namespace/a")
     await create_namespaces(node, "a/c/e")
-    assert "negative" in (await node.refusal("update", "sys/quotas/namespace/a", rate=-1)).messages[0]
+    assert "negative" in (await node.expect_error("update", "sys/quotas/namespace/a", rate=-1)).messages[0]
 
 
 async def test_a_tenant_at_its_byte_limit_can_shrink_and_revoke_but_not_grow(node):
-    await node.ask("update", "a/sys/mounts/v2", type="kv-v2")
-    await node.ask("update", "a/v2/data/x", data={"v": "1"})
+    await node.request("update", "a/sys/mounts/v2", type="kv-v2")
+    await node.request("update", "a/v2/data/x", data={"v": "1"})
     admin, counted = await create_token(node, "a/"), await create_token(node, "a/", num_uses=100)
-    await node.ask("update", "sys/quotas/namespace/a", max_bytes=1)
+    await node.request("update", "sys/quotas/namespace/a", max_bytes=1)
     for token in (admin, counted, "root"):
-        error = await node.refusal("update", "a/c/kv/y", token, v="1")
+        error = await node.expect_error("update", "a/c/kv/y", token, v="1")
         assert isinstance(error, TooManyRequests)
         assert "max_bytes" in error.messages[0]
-    await node.ask("update", "a/c/kv/x", admin, o="")
-    await node.ask("update", "a/v2/delete/x", admin, versions=[1])
-    await node.ask("delete", "a/v2/metadata/x", admin)
-    await node.ask("update", "a/auth/token/create", admin)
-    await node.ask("read", "a/accounts/creds", admin)
-    await node.ask("update", "a/auth/token/revoke-self", admin)
-    await node.ask("update", "b/kv/y", v="1")
+    await node.request("update", "a/c/kv/x", admin, o="")
+    await node.request("update", "a/v2/delete/x", admin, versions=[1])
+    await node.request("delete", "a/v2/metadata/x", admin)
+    await node.request("update", "a/auth/token/create", admin)
+    await node.request("read", "a/accounts/creds", admin)
+    await node.request("update", "a/auth/token/revoke-self", admin)
+    await node.request("update", "b/kv/y", v="1")
 
 
 async def test_only_stored_certificates_can_be_revoked_beyond_the_reserve(node, monkeypatch):
     monkeypatch.setattr(ledger, "REVOCATION_RESERVE_BYTES", 2000)
-    await node.ask("update", "a/c/sys/mounts/pki", type="pki")
-    await node.ask("update", "a/c/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="10h")
+    await node.request("update", "a/c/sys/mounts/pki", type="pki")
+    await node.request("update", "a/c/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="10h")
 
     async def issue(*, no_store):
-        await node.ask("update", "a/c/pki/roles/web", allow_any_name=True, key_type="ec", no_store=no_store)
-        return (await node.ask("update", "a/c/pki/issue/web", common_name="web.test", ttl="1h")).data
+        await node.request("update", "a/c/pki/roles/web", allow_any_name=True, key_type="ec", no_store=no_store)
+        return (await node.request("update", "a/c/pki/issue/web", common_name="web.test", ttl="1h")).data
 
     stored, unstored = [await issue(no_store=False) for _ in range(2)], [await issue(no_store=True) for _ in range(6)]
     limit = (await read_usage(node, "a/"))["bytes"]
-    await node.ask("update", "sys/quotas/namespace/a", max_bytes=limit)
+    await node.request("update", "sys/quotas/namespace/a", max_bytes=limit)
     for issued in unstored[:-1]:
         with suppress(TooManyRequests):
-            await node.ask("update", "a/c/pki/revoke", certificate=issued["certificate"])
+            await node.request("update", "a/c/pki/revoke", certificate=issued["certificate"])
     assert limit < (await read_usage(node, "a/"))["bytes"] < limit + 2500  # the CRL follows the last revocation
     for path, names in (("revoke", ["certificate"]), ("revoke-with-key", ["certificate", "private_key"])):
         with pytest.raises(TooManyRequests, match="max_bytes"):
-            await node.ask("update", f"a/c/pki/{path}", **{name: unstored[-1][name] for name in names})
+            await node.request("update", f"a/c/pki/{path}", **{name: unstored[-1][name] for name in names})
     for issued, name in zip(stored, ("certificate", "serial_number"), strict=True):
-        assert (await node.ask("update", "a/c/pki/revoke", **{name: issued[name]})).data["state"] == "revoked"
-    await node.ask("update", "a/c/pki/issuer/default/revoke")
+        assert (await node.request("update", "a/c/pki/revoke", **{name: issued[name]})).data["state"] == "revoked"
+    await node.request("update", "a/c/pki/issuer/default/revoke")
 
 
 async def test_the_rate_covers_all_clients_of_a_subtree(node):
-    await node.ask("update", "sys/quotas/namespace/a", rate=2)
-    await node.ask("read", "a/kv/x", address="10.0.0.1")
-    await node.ask("read", "a/c/kv/x", address="10.0.0.2")
-    error = await node.refusal("read", "a/c/kv/x", address="10.0.0.3")
+    await node.request("update", "sys/quotas/namespace/a", rate=2)
+    await node.request("read", "a/kv/x", address="10.0.0.1")
+    await node.request("read", "a/c/kv/x", address="10.0.0.2")
+    error = await node.expect_error("read", "a/c/kv/x", address="10.0.0.3")
     assert (error.messages[0], error.headers["Retry-After"]) == (
         'namespace quota exceeded: rate of "a/" is 2 requests per second',
         "1",
     )
-    await node.ask("read", "b/kv/x")
+    await node.request("read", "b/kv/x")
     node.time += 1
-    await node.ask("read", "a/c/kv/x")
+    await node.request("read", "a/c/kv/x")
 
 
 @pytest.mark.parametrize(
@@ -182,13 +182,13 @@ async def test_the_rate_covers_all_clients_of_a_subtree(node):
     ],
 )
 async def test_a_rate_limit_of_root_reaches_descendants_if_it_is_inheritable(node, path, inheritable, limited):
-    await node.ask("update", "sys/quotas/rate-limit/q", path=path, inheritable=inheritable, rate=1)
+    await node.request("update", "sys/quotas/rate-limit/q", path=path, inheritable=inheritable, rate=1)
     rejected = []
     for prefix in ("", "a/", "a/c/", "b/"):
         node.time += 2
-        await node.ask("read", f"{prefix}kv/x")
+        await node.request("read", f"{prefix}kv/x")
         try:
-            await node.ask("read", f"{prefix}kv/x")
+            await node.request("read", f"{prefix}kv/x")
         except TooManyRequests:
             rejected.append(prefix)
     assert rejected == limited

@@ -24,33 +24,33 @@ class RecordingWriter:
 async def test_audit_entries_name_the_namespaces_of_the_request_and_of_its_policies(node):
     token = await create_token(node, "a/")
     writer = node.core.parts.audit.keeper = RecordingWriter()
-    await node.ask("update", "sys/audit/file", type="file", options={"file_path": "discard"})
-    await node.ask("read", "a/c/kv/x", token)
+    await node.request("update", "sys/audit/file", type="file", options={"file_path": "discard"})
+    await node.request("read", "a/c/kv/x", token)
     entry = writer.entries[-1]
     assert entry["request"]["namespace"] == {"id": node.ids["a/c"], "path": "a/c/"}
     assert (entry["request"]["path"], entry["request"]["mount_point"]) == ("kv/x", "a/c/kv/")
     assert entry["auth"]["policy_results"]["granting_policies"] == [
         {"name": "admin", "namespace_id": node.ids["a"], "namespace_path": "a/", "type": "acl"}
     ]
-    await node.ask("update", "sys/namespaces/api-lock/lock/a/c")
+    await node.request("update", "sys/namespaces/api-lock/lock/a/c")
     for prefix in ("a", "b", "a/c"):
-        await node.refusal("read", f"{prefix}/nowhere/x")
+        await node.expect_error("read", f"{prefix}/nowhere/x")
         assert writer.entries[-1]["request"]["namespace"]["path"] == f"{prefix}/"
     assert "locked" in writer.entries[-1]["error"]
 
 
 async def test_the_oidc_issuer_leads_into_the_namespace(node):
-    document = json.loads((await node.ask("read", "a/c/identity/oidc/.well-known/openid-configuration")).raw.body)
+    document = json.loads((await node.request("read", "a/c/identity/oidc/.well-known/openid-configuration")).raw.body)
     assert document["issuer"].endswith("/v1/a/c/identity/oidc")
 
 
 async def test_irrevocable_leases_of_descendants_are_counted_on_request(node):
-    lease_id = (await node.ask("read", "a/c/accounts/creds")).secret.lease_id
+    lease_id = (await node.request("read", "a/c/accounts/creds")).secret.lease_id
     for _ in range(6):
         await node.core.namespaces.open(node.ids["a/c"]).parts.leases.removal.record_failures({lease_id: "rejected"})
     for prefix, includes, count in (("", False, 0), ("", True, 1), ("b/", True, 0), ("a/c/", False, 1)):
         for path in ("sys/leases", "sys/leases/count"):
-            response = await node.ask("read", prefix + path, type="irrevocable", include_child_namespaces=includes)
+            response = await node.request("read", prefix + path, type="irrevocable", include_child_namespaces=includes)
             assert response.data["lease_count"] == count
 
 
@@ -60,12 +60,14 @@ async def test_a_tenant_cannot_use_the_identity_of_the_host(node, monkeypatch, t
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "of-the-node")
     monkeypatch.setenv("PGSSLCERT", str(tmp_path / "node.crt"))
     for kind in ("aws", "database"):
-        await node.ask("update", f"a/sys/mounts/{kind}", type=kind)
-    await node.ask("update", "a/aws/config/root", iam_endpoint="http://127.0.0.1:1", sts_endpoint="http://127.0.0.1:1")
-    await node.ask(
+        await node.request("update", f"a/sys/mounts/{kind}", type=kind)
+    await node.request(
+        "update", "a/aws/config/root", iam_endpoint="http://127.0.0.1:1", sts_endpoint="http://127.0.0.1:1"
+    )
+    await node.request(
         "update", "a/aws/roles/r", credential_type="assumed_role", role_arns=["arn:aws:iam::123456789012:role/r"]
     )
-    error = await node.refusal("read", "a/aws/creds/r")
+    error = await node.expect_error("read", "a/aws/creds/r")
     assert isinstance(error, BadRequest)
     assert "set access_key" in error.messages[0]
     for plugin, url, field in (
@@ -74,7 +76,7 @@ async def test_a_tenant_cannot_use_the_identity_of_the_host(node, monkeypatch, t
         ("mysql", f"a:b@unix({tmp_path}/mysql.sock)/db", "TCP host"),
     ):
         config = {"plugin_name": f"{plugin}-database-plugin", "connection_url": url, "verify_connection": False}
-        assert field in (await node.refusal("update", "a/database/config/db", **config)).messages[0]
+        assert field in (await node.expect_error("update", "a/database/config/db", **config)).messages[0]
 
 
 @pytest.mark.integration

@@ -29,15 +29,15 @@ async def repeat(count: int, request) -> None:
 @pytest.mark.integration
 async def test_startup_failover_and_idle_time_open_no_namespace():
     async with running_node() as node:
-        await repeat(MANY, lambda number: node.ask("update", f"sys/namespaces/n{number}"))
+        await repeat(MANY, lambda number: node.request("update", f"sys/namespaces/n{number}"))
         await node.core.keeper.seal()
         await node.core.keeper.unseal(UnsealBody(key=node.share))
         await fail_over(node)
         await run_due_work(node, 61)
         await node.core.periodic.run_hooks()
-        assert len((await node.ask("scan", "sys/namespaces")).data["keys"]) == MANY
-        assert len((await node.ask("read", "sys/internal/ui/namespaces")).data["keys"]) == MANY
-        assert (await node.ask("read", "sys/usage/namespace")).data["namespaces"] == MANY
+        assert len((await node.request("scan", "sys/namespaces")).data["keys"]) == MANY
+        assert len((await node.request("read", "sys/internal/ui/namespaces")).data["keys"]) == MANY
+        assert (await node.request("read", "sys/usage/namespace")).data["namespaces"] == MANY
         assert node.core.namespaces.opened_count == 0
 
 
@@ -47,10 +47,10 @@ async def test_a_lease_expires_after_a_failover_while_another_tenant_has_many_du
         accounts = Accounts().install(node)
         await create_namespaces(node, "busy", "quiet")
         for name in ("busy", "quiet"):
-            await node.ask("update", f"{name}/sys/mounts/accounts", type="accounts")
-        await repeat(MANY, lambda _: node.ask("read", "busy/accounts/creds"))
+            await node.request("update", f"{name}/sys/mounts/accounts", type="accounts")
+        await repeat(MANY, lambda _: node.request("read", "busy/accounts/creds"))
         node.time += 1
-        quiet = (await node.ask("read", "quiet/accounts/creds")).secret.lease_id
+        quiet = (await node.request("read", "quiet/accounts/creds")).secret.lease_id
         node.time += 601
         await fail_over(node)
         async with asyncio.timeout(60):
@@ -64,23 +64,23 @@ async def test_a_lease_expires_after_a_failover_while_another_tenant_has_many_du
 @pytest.mark.integration
 async def test_a_namespace_falls_asleep_with_every_engine_that_has_periodic_work(node):
     for kind in ("kv-v2", "transit", "pki", "database"):
-        await node.ask("update", f"b/sys/mounts/{kind}", type=kind)
+        await node.request("update", f"b/sys/mounts/{kind}", type=kind)
     for kind in ("approle", "aws", "cert", "jwt"):
-        await node.ask("update", f"b/sys/auth/{kind}", type=kind)
+        await node.request("update", f"b/sys/auth/{kind}", type=kind)
     await run_due_work(node, 61)
     assert list_keys(node, "namespaces/due") == []
 
 
 @pytest.mark.integration
 async def test_periodic_work_wakes_a_closed_namespace_when_it_is_due(node):
-    await node.ask("update", "b/sys/mounts/transit", type="transit")
-    await node.ask("update", "b/transit/keys/k", auto_rotate_period="24h")
-    await node.ask("update", "b/sys/auth/approle", type="approle")
-    await node.ask("update", "b/auth/approle/role/r", secret_id_ttl="1h")
-    await node.ask("update", "b/auth/approle/role/r/secret-id")
-    await node.ask("update", "b/sys/mounts/pki", type="pki")
-    await node.ask("update", "b/pki/root/generate/internal", common_name="ca", key_type="ec", ttl="700h")
-    crl = (await node.ask("read", "b/pki/cert/crl")).data["certificate"]
+    await node.request("update", "b/sys/mounts/transit", type="transit")
+    await node.request("update", "b/transit/keys/k", auto_rotate_period="24h")
+    await node.request("update", "b/sys/auth/approle", type="approle")
+    await node.request("update", "b/auth/approle/role/r", secret_id_ttl="1h")
+    await node.request("update", "b/auth/approle/role/r/secret-id")
+    await node.request("update", "b/sys/mounts/pki", type="pki")
+    await node.request("update", "b/pki/root/generate/internal", common_name="ca", key_type="ec", ttl="700h")
+    crl = (await node.request("read", "b/pki/cert/crl")).data["certificate"]
     await run_due_work(node, 61)
     await run_due_work(node, 61)
     await fail_over(node)
@@ -90,16 +90,16 @@ async def test_periodic_work_wakes_a_closed_namespace_when_it_is_due(node):
     await run_due_work(node, 600)
     assert not [key for key in list_keys(node, f"ns/{node.ids['b']}/auth") if "/due/" in key]
     await run_due_work(node, DAY)
-    assert (await node.ask("read", "b/transit/keys/k")).data["latest_version"] == 2
-    await node.ask("delete", "b/sys/mounts/transit")
+    assert (await node.request("read", "b/transit/keys/k")).data["latest_version"] == 2
+    await node.request("delete", "b/sys/mounts/transit")
     await run_due_work(node, 61)
     await run_due_work(node, 1.7 * DAY)
-    assert (await node.ask("read", "b/pki/cert/crl")).data["certificate"] != crl
+    assert (await node.request("read", "b/pki/cert/crl")).data["certificate"] != crl
 
 
 async def test_a_failing_namespace_is_postponed_and_others_continue(node):
     for prefix in ("a/", "b/"):
-        await node.ask("read", f"{prefix}accounts/creds")
+        await node.request("read", f"{prefix}accounts/creds")
 
     async def fail(**_options):
         raise NotFound

@@ -16,7 +16,7 @@ DENIED = "permission denied"
 
 
 async def watch(node, prefix, token, **fields):
-    response = await node.ask("update", f"{prefix}sys/watch", token, wait="30s", **fields)
+    response = await node.request("update", f"{prefix}sys/watch", token, wait="30s", **fields)
     try:
         return msgspec.json.decode(b"".join([chunk async for chunk in response.stream.pieces]))["data"]
     finally:
@@ -41,19 +41,19 @@ async def test_a_watch_reports_its_namespace_even_after_an_eviction(node, home, 
     token = await create_token(node, home)
     task, sibling = await start_watch(node, prefix, token, path), await start_watch(node, "b/", "root", "kv/x")
     node.core.namespaces.evict(node.ids["a/c"])
-    await node.ask("update", "a/c/kv/x", value="new")
+    await node.request("update", "a/c/kv/x", value="new")
     assert await task == await watch(node, prefix, token, paths={path: None})
     assert not sibling.done()
-    await node.ask("delete", "b/kv/x")
+    await node.request("delete", "b/kv/x")
     assert (await sibling)["changed"] == {"kv/x": 0}
 
 
 @pytest.mark.parametrize(("home", "prefix"), [("a/c/", "a/c/"), ("a/", "a/c/"), ("a/", "a/")])
 async def test_a_watch_reports_a_revoked_lease(node, home, prefix):
     token = await create_token(node, home)
-    lease_id = (await node.ask("read", "a/c/accounts/creds", token)).secret.lease_id
+    lease_id = (await node.request("read", "a/c/accounts/creds", token)).secret.lease_id
     task = await start_watch(node, prefix, token, lease_id, "leases")
-    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert (await task)["changed"] == {lease_id: 0}
 
 
@@ -62,16 +62,16 @@ async def test_a_watch_needs_the_permission_in_the_namespace_of_the_path(node):
     result = await watch(node, "a/", token, paths=dict.fromkeys(("kv/x", "c/kv/x", "../b/kv/x")))
     assert (list(result["changed"]), result["refused"]) == (["kv/x"], dict.fromkeys(("c/kv/x", "../b/kv/x"), DENIED))
     assert (await watch(node, "a/c/", token, paths={"kv/x": None}))["refused"] == {"kv/x": DENIED}
-    assert isinstance(await node.refusal("update", "b/sys/watch", token, paths={"kv/x": None}), PermissionDenied)
+    assert isinstance(await node.expect_error("update", "b/sys/watch", token, paths={"kv/x": None}), PermissionDenied)
 
 
 async def test_a_lock_and_a_deletion_end_a_watch(node):
     inside, above = await start_watch(node, "a/c/", "root", "kv/x"), await start_watch(node, "", "root", "a/kv/x")
-    await node.ask("update", "sys/namespaces/api-lock/lock/a")
+    await node.request("update", "sys/namespaces/api-lock/lock/a")
     assert ((await inside)["ended"], (await above)["refused"]) == (LOCKED, {"a/kv/x": DENIED})
-    assert isinstance(await node.refusal("update", "sys/explain", path="a/kv/x"), NamespaceLocked)
+    assert isinstance(await node.expect_error("update", "sys/explain", path="a/kv/x"), NamespaceLocked)
     deleted = await start_watch(node, "b/", "root", "kv/x")
-    await node.ask("delete", "sys/namespaces/b")
+    await node.request("delete", "sys/namespaces/b")
     assert (await deleted)["refused"] == {"kv/x": DENIED}
 
 
@@ -88,10 +88,10 @@ async def test_one_watch_opens_a_limited_number_of_namespaces(node):
 async def create_guest(node, root_rules: dict[str, str], group_rules: dict[str, str]) -> str:
     """Return a token of root whose entity is in a group of `a`."""
     await node.policy("home", build_policy(root_rules))
-    await node.ask("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["home"])
-    auth = (await node.ask("update", "auth/token/create/r", entity_alias="ann")).auth
-    await node.ask("update", "a/sys/policies/acl/team", policy=build_policy(group_rules))
-    await node.ask("update", "a/identity/group", name="g", policies=["team"], member_entity_ids=[auth.entity_id])
+    await node.request("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["home"])
+    auth = (await node.request("update", "auth/token/create/r", entity_alias="ann")).auth
+    await node.request("update", "a/sys/policies/acl/team", policy=build_policy(group_rules))
+    await node.request("update", "a/identity/group", name="g", policies=["team"], member_entity_ids=[auth.entity_id])
     return auth.client_token
 
 
@@ -108,23 +108,23 @@ async def create_guest(node, root_rules: dict[str, str], group_rules: dict[str, 
 )
 async def test_an_explanation_names_the_rule_that_decides_for_a_guest(node, root_rules, group_rules, reason, rule):
     token = await create_guest(node, root_rules, group_rules)
-    data = (await node.ask("update", "sys/explain", token, path="a/c/kv/x")).data
+    data = (await node.request("update", "sys/explain", token, path="a/c/kv/x")).data
     assert (data["path"], data["reason"]) == ("a/c/kv/x", reason)
     assert [(each["policy"], each["path"]) for each in data["rules"]] == ([rule] if rule else [])
     assert data["policies"] == ["a/team", "default", "home"]
     assert any(hint.startswith("The rules belong to") for hint in data["hints"])
     if data["allowed"]:
-        assert (await node.ask("read", "a/c/kv/x", token)).data.keys() == {"owner"}
-        assert (await node.ask("update", "a/c/sys/explain", token, path="kv/x")).data == {**data, "path": "kv/x"}
+        assert (await node.request("read", "a/c/kv/x", token)).data.keys() == {"owner"}
+        assert (await node.request("update", "a/c/sys/explain", token, path="kv/x")).data == {**data, "path": "kv/x"}
     else:
-        assert isinstance(await node.refusal("read", "a/c/kv/x", token), PermissionDenied)
+        assert isinstance(await node.expect_error("read", "a/c/kv/x", token), PermissionDenied)
 
 
 async def test_a_tenant_explains_its_own_tokens_and_policies_only(node):
     admin, reader = await create_token(node, "a/"), await create_token(node, "a/", build_policy({"kv/*": "read"}), "r")
 
     async def explain(**fields):
-        return (await node.ask("update", "a/sys/explain", admin, **{"path": "kv/x", **fields})).data
+        return (await node.request("update", "a/sys/explain", admin, **{"path": "kv/x", **fields})).data
 
     assert (await explain(token=reader))["allowed"]
     assert (await explain(policies=["r"]))["allowed"]
@@ -139,10 +139,10 @@ async def test_a_tenant_explains_its_own_tokens_and_policies_only(node):
 
 async def test_a_search_covers_one_namespace_with_the_rules_of_all_levels(node):
     for path in ("a/kv/open", "a/kv/hidden", "b/kv/open-b", "kv/open-root", "a/c/kv/open-c"):
-        await node.ask("update", path, value="v")
+        await node.request("update", path, value="v")
     guest = await create_guest(node, {"a/kv/hidden": "deny"}, {"kv/*": "list"})
     for token, expected in ((await create_token(node, "a/"), ["hidden", "open", "x"]), (guest, ["open", "x"])):
-        results = (await node.ask("update", "a/sys/search", token)).data["results"]
+        results = (await node.request("update", "a/sys/search", token)).data["results"]
         assert [result["path"] for result in results] == [f"kv/{name}" for name in expected]
 
 
@@ -151,8 +151,8 @@ async def test_tenants_cannot_take_the_watches_of_others(node, monkeypatch, limi
     monkeypatch.setattr(registry, limit, value)
     await create_namespaces(node, "d", "e")
     for prefix in ("d/", "e/"):
-        await node.ask("update", f"{prefix}sys/mounts/kv", type="kv")
-        await node.ask("update", f"{prefix}kv/x", v="1")
+        await node.request("update", f"{prefix}sys/mounts/kv", type="kv")
+        await node.request("update", f"{prefix}kv/x", v="1")
     tasks = {"a/": await start_watch(node, "a/", "root", "kv/x")}
     for prefix in ("a/", "a/c/"):
         with pytest.raises(TooManyRequests, match="top-level namespace"):
@@ -161,12 +161,12 @@ async def test_tenants_cannot_take_the_watches_of_others(node, monkeypatch, limi
     with pytest.raises(TooManyRequests, match="other than root"):
         await start_watch(node, "e/", "root", "kv/x")
     tasks[""] = await start_watch(node, "", "root", "kv/x")
-    await node.ask("update", "a/kv/x", v="2")
+    await node.request("update", "a/kv/x", v="2")
     await tasks.pop("a/")
     tasks["a/c/"] = await start_watch(node, "a/c/", "root", "kv/x")
     for prefix, task in tasks.items():
-        await node.ask("update", f"{prefix}kv/x", v="2")
+        await node.request("update", f"{prefix}kv/x", v="2")
         await task
     tasks = [await start_watch(node, "", "root", "kv/x") for _ in range(4)]
-    await node.ask("update", "kv/x", v="3")
+    await node.request("update", "kv/x", v="3")
     await asyncio.gather(*tasks)

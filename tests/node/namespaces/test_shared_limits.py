@@ -50,13 +50,13 @@ async def test_a_tenant_exhausts_only_its_own_outgoing_calls(kind, monkeypatch):
     async with running_node() as node, asyncio.TaskGroup() as tasks:
         node.core.namespaces.register(lambda _runtime: caller)
         await create_namespaces(node, "a", "b")
-        await node.ask("update", "a/sys/mounts/caller", type="caller")
+        await node.request("update", "a/sys/mounts/caller", type="caller")
         tasks.create_task(run_due_work(node, 120))
         outcomes = [await server.outcomes.get()]
         for prefix in ("b/", ""):
-            await node.ask("update", f"{prefix}sys/mounts/caller", type="caller")
+            await node.request("update", f"{prefix}sys/mounts/caller", type="caller")
         for prefix in ("a/", "b/", ""):
-            tasks.create_task(node.ask("update", f"{prefix}caller/call"))
+            tasks.create_task(node.request("update", f"{prefix}caller/call"))
             outcomes.append(await server.outcomes.get())
         server.may_respond.set()
     assert outcomes == ["sent", "rejected", "sent", "sent"]

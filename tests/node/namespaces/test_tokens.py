@@ -7,7 +7,7 @@ from strongroom_node.sdk.errors import NotFound, PermissionDenied
 
 
 async def test_a_token_created_from_above_inherits_nothing(node):
-    created = (await node.ask("update", "a/auth/token/create")).auth
+    created = (await node.request("update", "a/auth/token/create")).auth
     assert (created.policies, created.entity_id, created.orphan) == (["default"], "", False)
     assert created.lease_duration > 0
     without_sudo = await create_token(node, "", 'path "a/auth/token/create*" { capabilities = ["update"] }')
@@ -19,33 +19,33 @@ async def test_a_token_created_from_above_inherits_nothing(node):
         (admin, "create", {"policies": ["root"]}, "root tokens may not be created"),
         ("root", "create", {"id": "chosen"}, "only be manually specified in the root namespace"),
     ):
-        assert reason in (await node.refusal("update", f"a/auth/token/{path}", token, **data)).messages[0]
-    await node.ask("update", "a/auth/token/roles/top", allowed_policies=["root"])
-    assert "root tokens may not" in (await node.refusal("update", "a/auth/token/create/top")).messages[0]
-    assert (await node.ask("list", "a/sys/policies/acl")).data["keys"] == ["admin", "default"]
+        assert reason in (await node.expect_error("update", f"a/auth/token/{path}", token, **data)).messages[0]
+    await node.request("update", "a/auth/token/roles/top", allowed_policies=["root"])
+    assert "root tokens may not" in (await node.expect_error("update", "a/auth/token/create/top")).messages[0]
+    assert (await node.request("list", "a/sys/policies/acl")).data["keys"] == ["admin", "default"]
 
 
 @pytest.mark.parametrize("ending", ["revoked", "expired"])
 async def test_what_a_token_created_two_levels_down_ends_with_it(node, ending):
     owner = await create_token(node, "", ttl="5m")
-    child = (await node.ask("update", "a/auth/token/create", owner)).auth.client_token
-    batch = (await node.ask("update", "a/c/auth/token/create", owner, type="batch")).auth.client_token
-    await node.ask(
+    child = (await node.request("update", "a/auth/token/create", owner)).auth.client_token
+    batch = (await node.request("update", "a/c/auth/token/create", owner, type="batch")).auth.client_token
+    await node.request(
         "update", "a/sys/policies/acl/default", policy='path "*" { capabilities = ["read", "update", "sudo"] }'
     )
-    grandchild = (await node.ask("update", "a/c/auth/token/create", child)).auth.client_token
+    grandchild = (await node.request("update", "a/c/auth/token/create", child)).auth.client_token
     for token in (owner, child):
-        await node.ask("read", "a/c/accounts/creds", token)
-    await node.ask("update", "a/c/cubbyhole/note", owner, text="mine")
+        await node.request("read", "a/c/accounts/creds", token)
+    await node.request("update", "a/c/cubbyhole/note", owner, text="mine")
     assert len(node.accounts.existing) == 2
-    await node.ask("read", "auth/token/lookup-self", batch)
+    await node.request("read", "auth/token/lookup-self", batch)
     if ending == "revoked":
-        await node.ask("update", "auth/token/revoke", token=owner)
+        await node.request("update", "auth/token/revoke", token=owner)
     else:
         node.time += 301
         await node.core.parts.expiration.revoke_all_due()
     for token in (child, grandchild, batch):
-        assert isinstance(await node.refusal("read", "auth/token/lookup-self", token), PermissionDenied)
+        assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
     await run_due_work(node)
     assert not node.accounts.existing
     assert not [
@@ -56,33 +56,33 @@ async def test_what_a_token_created_two_levels_down_ends_with_it(node, ending):
 
 async def test_revoke_orphan_spares_the_children_in_descendants(node):
     owner = await create_token(node, "")
-    child = (await node.ask("update", "a/c/auth/token/create", owner)).auth.client_token
-    await node.ask("read", "a/c/accounts/creds", owner)
-    await node.ask("update", "auth/token/revoke-orphan", token=owner)
+    child = (await node.request("update", "a/c/auth/token/create", owner)).auth.client_token
+    await node.request("read", "a/c/accounts/creds", owner)
+    await node.request("update", "auth/token/revoke-orphan", token=owner)
     await run_due_work(node)
-    assert (await node.ask("read", "auth/token/lookup-self", child)).data["orphan"]
+    assert (await node.request("read", "auth/token/lookup-self", child)).data["orphan"]
     assert not node.accounts.existing
 
 
 async def test_a_tidy_keeps_the_links_and_the_shadows(node):
     owner = await create_token(node, "")
-    await node.ask("read", "a/accounts/creds", owner)
+    await node.request("read", "a/accounts/creds", owner)
     assert await node.core.parts.tokens.tidy() == 0
     for path in ("auth/token/tidy", "sys/leases/tidy"):
-        await node.ask("update", f"a/{path}")
+        await node.request("update", f"a/{path}")
         await run_due_work(node)
     assert node.accounts.existing
-    await node.ask("update", "auth/token/revoke", token=owner)
+    await node.request("update", "auth/token/revoke", token=owner)
     await run_due_work(node)
     assert not node.accounts.existing
 
 
 async def test_a_token_has_one_cubbyhole_in_each_namespace(node):
-    await node.ask("update", "a/cubbyhole/note", text="in a")
-    assert (await node.ask("read", "a/cubbyhole/note")).data == {"text": "in a"}
+    await node.request("update", "a/cubbyhole/note", text="in a")
+    assert (await node.request("read", "a/cubbyhole/note")).data == {"text": "in a"}
     for prefix in ("", "a/c/"):
-        assert isinstance(await node.refusal("read", f"{prefix}cubbyhole/note"), NotFound)
-    assert (await node.ask("read", "a/sys/usage/namespace")).data["leases"] == 0, "a shadow is not counted"
+        assert isinstance(await node.expect_error("read", f"{prefix}cubbyhole/note"), NotFound)
+    assert (await node.request("read", "a/sys/usage/namespace")).data["leases"] == 0, "a shadow is not counted"
 
 
 async def test_a_new_batch_key_of_root_invalidates_the_batch_tokens_of_all_namespaces(node):
@@ -91,4 +91,4 @@ async def test_a_new_batch_key_of_root_invalidates_the_batch_tokens_of_all_names
         for key, value in node.core.parts.tokens.build_rotation_records().items():
             tx.put(key, value)
     await tx.commit()
-    assert isinstance(await node.refusal("read", "a/c/kv/x", token), PermissionDenied)
+    assert isinstance(await node.expect_error("read", "a/c/kv/x", token), PermissionDenied)

@@ -17,10 +17,10 @@ async def test_only_idle_namespaces_are_evicted(node):
     tree.open_max = 1
     with tree.keep_open(node.ids["a"]) as runtime:
         await create_namespaces(node, "d")
-        await node.ask("read", "d/sys/mounts")
+        await node.request("read", "d/sys/mounts")
         assert tree.open_count == 2
         assert tree.open(node.ids["a"]) is runtime
-    await node.ask("read", "b/kv/x")
+    await node.request("read", "b/kv/x")
     assert tree.open_count == 1
 
 
@@ -30,7 +30,7 @@ async def test_an_evicted_namespace_is_freed_without_a_garbage_collection(node):
     gc.disable()
     try:
         for path in ("kv/x", "sys/mounts", "accounts/creds", "auth/token/lookup-self"):
-            await node.ask("read", f"a/{path}", token)
+            await node.request("read", f"a/{path}", token)
         parts = node.core.namespaces.open(node.ids["a"]).parts
         names = ("mounts", "router", "policies", "identity", "tokens", "leases", "expiration", "acl_resolver", "usage")
         references = {name: weakref.ref(getattr(parts, name)) for name in names}
@@ -44,17 +44,17 @@ async def test_an_evicted_namespace_is_freed_without_a_garbage_collection(node):
 
 @pytest.mark.integration
 async def test_a_locked_out_user_stays_locked_out_after_an_eviction(node):
-    await node.ask("update", "a/c/sys/auth/approle", type="approle")
-    await node.ask("update", "a/c/sys/auth/approle/tune", user_lockout_config={"lockout_threshold": "1"})
-    await node.ask("update", "a/c/auth/approle/role/r")
-    role_id = (await node.ask("read", "a/c/auth/approle/role/r/role-id")).data["role_id"]
-    secret_id = (await node.ask("update", "a/c/auth/approle/role/r/secret-id")).data["secret_id"]
-    await node.refusal("update", "a/c/auth/approle/login", "", role_id=role_id, secret_id="wrong")
+    await node.request("update", "a/c/sys/auth/approle", type="approle")
+    await node.request("update", "a/c/sys/auth/approle/tune", user_lockout_config={"lockout_threshold": "1"})
+    await node.request("update", "a/c/auth/approle/role/r")
+    role_id = (await node.request("read", "a/c/auth/approle/role/r/role-id")).data["role_id"]
+    secret_id = (await node.request("update", "a/c/auth/approle/role/r/secret-id")).data["secret_id"]
+    await node.expect_error("update", "a/c/auth/approle/login", "", role_id=role_id, secret_id="wrong")
     node.core.namespaces.evict(node.ids["a/c"])
-    error = await node.refusal("update", "a/c/auth/approle/login", "", role_id=role_id, secret_id=secret_id)
+    error = await node.expect_error("update", "a/c/auth/approle/login", "", role_id=role_id, secret_id=secret_id)
     assert isinstance(error, PermissionDenied)
     totals = [
-        (await node.ask("read", f"{prefix}sys/locked-users")).data["total"] for prefix in ("", "a/", "a/c/", "b/")
+        (await node.request("read", f"{prefix}sys/locked-users")).data["total"] for prefix in ("", "a/", "a/c/", "b/")
     ]
     assert totals == [1, 1, 1, 0]
 
@@ -82,8 +82,8 @@ def test_the_caches_of_all_namespaces_share_one_limit():
 
 
 async def test_the_status_of_a_remount_outlives_an_eviction_and_stays_in_its_namespace(node):
-    moved = await node.ask("update", "a/sys/remount", **{"from": "kv", "to": "moved"})
+    moved = await node.request("update", "a/sys/remount", **{"from": "kv", "to": "moved"})
     path = f"sys/remount/status/{moved.data['migration_id']}"
     node.core.namespaces.evict(node.ids["a"])
-    assert (await node.ask("read", f"a/{path}")).data["migration_info"]["status"] == "success"
-    assert isinstance(await node.refusal("read", f"b/{path}"), NotFound)
+    assert (await node.request("read", f"a/{path}")).data["migration_info"]["status"] == "success"
+    assert isinstance(await node.expect_error("read", f"b/{path}"), NotFound)

@@ -124,5 +124,5 @@ async def test_large_policy_is_compiled_for_a_spelling_on_a_thread(prefix, monke
         await create_namespaces(node, "a")
         token = await create_token(node, "", build_policy(prefix + "sys/policies/acl/DefaultN", 500).replace("t0", "t"))
         for _ in range(2):
-            assert (await node.ask("read", prefix + "sys/policies/acl/default", token)).data["name"] == "default"
+            assert (await node.request("read", prefix + "sys/policies/acl/default", token)).data["name"] == "default"
     assert [name.partition("_")[0] for name in threads] == ["policy"]

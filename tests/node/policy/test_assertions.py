@@ -119,6 +119,6 @@ def test_the_command_reads_directories_and_files_as_editors_save_them(tmp_path):
 async def test_the_api_gives_the_same_report():
     files = {"app.hcl": APP, "t.hcl": FAILING}
     async with running_node() as node:
-        assert (await node.ask("update", "sys/policies/test", files=files)).data == run_policy_tests(files, 0)
+        assert (await node.request("update", "sys/policies/test", files=files)).data == run_policy_tests(files, 0)
         for invalid in ({"t.hcl": FAILING}, {"t.hcl": 1}):
-            assert isinstance(await node.refusal("update", "sys/policies/test", files=invalid), BadRequest)
+            assert isinstance(await node.expect_error("update", "sys/policies/test", files=invalid), BadRequest)

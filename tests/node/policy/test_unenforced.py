@@ -58,11 +58,11 @@ def test_only_a_restriction_that_is_set_denies_in_json(restriction, expected):
 async def test_write_warns_and_explanation_names_the_restriction():
     async with running_node() as node:
         text = build_rule("secret/data/x", RESTRICTIONS[0]) + build_rule("secret/*")
-        written = await node.ask("update", "sys/policies/acl/gated", policy=text)
-        await node.ask("update", "secret/data/x", data={"k": "v"})
-        denial = await node.refusal("read", "secret/data/x", await node.token("gated"))
+        written = await node.request("update", "sys/policies/acl/gated", policy=text)
+        await node.request("update", "secret/data/x", data={"k": "v"})
+        denial = await node.expect_error("read", "secret/data/x", await node.token("gated"))
         query = {"path": "secret/data/x", "operation": "read", "policies": ["gated"]}
-        explanation = (await node.ask("update", "sys/explain", "root", query)).data
+        explanation = (await node.request("update", "sys/explain", "root", query)).data
     assert written.warnings == ['path "secret/data/x": control_group is not supported, so this rule denies all access']
     assert isinstance(denial, PermissionDenied)
     assert explanation["summary"] == (

@@ -17,7 +17,7 @@ def server():
 
 
 async def ask(address, **parameters):
-    return await AWS(ANYBODY, lambda: 0.0).ask("sts", address, "eu-west-1", "AssumeRole", **parameters)
+    return await AWS(ANYBODY, lambda: 0.0).request("sts", address, "eu-west-1", "AssumeRole", **parameters)
 
 
 async def test_an_answer(server):

@@ -23,7 +23,7 @@ async def node():
 
 
 async def write(node, path, body):
-    return await node.ask(
+    return await node.request(
         "update", path.replace("$name", "x"), "root", json.loads(json.dumps(body).replace("$name", "x"))
     )
 
@@ -56,7 +56,7 @@ async def observe_null(node, sample):
         return REJECTED
     if sample.expected == ACCEPTED:
         return ACCEPTED
-    data = (await node.ask("read", sample.path.replace("$name", "x"))).data
+    data = (await node.request("read", sample.path.replace("$name", "x"))).data
     return json.loads(json.dumps(data.get(sample.field, type(sample.expected)())))
 
 
@@ -67,35 +67,35 @@ async def test_null_has_the_effect_that_it_has_in_vault(node):
 
 @pytest.mark.integration
 async def test_null_removes_policies_and_keeps_the_password(node):
-    await node.ask("update", USER, password="x", token_policies=["admin"])
-    await node.ask("update", USER, password=None, password_hash=None, token_policies=None)
-    login = await node.ask("update", "auth/userpass/login/ann", "", password="x")
+    await node.request("update", USER, password="x", token_policies=["admin"])
+    await node.request("update", USER, password=None, password_hash=None, token_policies=None)
+    login = await node.request("update", "auth/userpass/login/ann", "", password="x")
     assert list(login.auth.policies) == ["default"]
     for password in (None, ""):
-        await node.refusal("update", "auth/userpass/login/ann", "", password=password)
-        assert isinstance(await node.refusal("update", f"{USER}/password", password=password), BadRequest)
-        assert isinstance(await node.refusal("update", f"{USER}2", password=password), BadRequest)
+        await node.expect_error("update", "auth/userpass/login/ann", "", password=password)
+        assert isinstance(await node.expect_error("update", f"{USER}/password", password=password), BadRequest)
+        assert isinstance(await node.expect_error("update", f"{USER}2", password=password), BadRequest)
 
 
 async def test_null_cannot_remove_the_last_constraint_of_a_role(node):
-    assert "at least one constraint" in str(await node.refusal("update", ROLE, bind_secret_id=None))
+    assert "at least one constraint" in str(await node.expect_error("update", ROLE, bind_secret_id=None))
 
 
 async def test_null_at_creation_is_the_empty_value_and_not_the_default(node):
-    await node.ask("update", "auth/token/roles/web", renewable=None)
-    assert (await node.ask("read", "auth/token/roles/web")).data["renewable"] is False
+    await node.request("update", "auth/token/roles/web", renewable=None)
+    assert (await node.request("read", "auth/token/roles/web")).data["renewable"] is False
 
 
 @pytest.mark.parametrize("path", [ROLE, "auth/token/roles/web"])
 async def test_null_keeps_the_token_type(node, path):
-    await node.ask("update", path, token_type="batch", orphan=True, renewable=False)
-    await node.ask("update", path, token_type=None)
-    assert (await node.ask("read", path)).data["token_type"] == "batch"
+    await node.request("update", path, token_type="batch", orphan=True, renewable=False)
+    await node.request("update", path, token_type=None)
+    assert (await node.request("read", path)).data["token_type"] == "batch"
 
 
 async def test_patch_with_null_clears_only_that_field(node):
-    await node.ask("update", "pki/roles/web", allowed_domains="a.test", ou="shop", ttl=60)
-    role = (await node.ask("patch", "pki/roles/web", allowed_domains=None, allow_localhost=None, ttl=None)).data
+    await node.request("update", "pki/roles/web", allowed_domains="a.test", ou="shop", ttl=60)
+    role = (await node.request("patch", "pki/roles/web", allowed_domains=None, allow_localhost=None, ttl=None)).data
     assert (list(role["allowed_domains"]), role["allow_localhost"]) == ([], False)
     assert (list(role["ou"]), role["ttl"]) == (["shop"], 60)
 
@@ -105,11 +105,11 @@ async def test_patch_with_null_clears_only_that_field(node):
     ['denied_parameters = { "bind_secret_id" = [false] }', 'allowed_parameters = { "bind_secret_id" = [true] }'],
 )
 async def test_null_does_not_bypass_a_parameter_constraint(node, constraint):
-    await node.ask("update", ROLE, token_bound_cidrs="10.0.0.0/8")
+    await node.request("update", ROLE, token_bound_cidrs="10.0.0.0/8")
     await node.policy("roles", f'path "{ROLE}" {{\ncapabilities = ["update"]\n{constraint}\n}}')
     token = await node.token("roles")
-    await node.ask("update", ROLE, token, bind_secret_id=True)
-    assert isinstance(await node.refusal("update", ROLE, token, bind_secret_id=None), PermissionDenied)
+    await node.request("update", ROLE, token, bind_secret_id=True)
+    assert isinstance(await node.expect_error("update", ROLE, token, bind_secret_id=None), PermissionDenied)
 
 
 @pytest.mark.parametrize("denied", ["[]", '""'])
@@ -117,19 +117,19 @@ async def test_denied_empty_list_is_denied_in_every_spelling(node, denied):
     constraint = f'denied_parameters = {{ "token_bound_cidrs" = [{denied}] }}'
     await node.policy("roles", f'path "{ROLE}" {{\ncapabilities = ["create", "update"]\n{constraint}\n}}')
     token = await node.token("roles")
-    await node.ask("update", ROLE, token, token_bound_cidrs="10.0.0.0/8")
+    await node.request("update", ROLE, token, token_bound_cidrs="10.0.0.0/8")
     for empty in (None, [], "", ","):
-        assert isinstance(await node.refusal("update", ROLE, token, token_bound_cidrs=empty), PermissionDenied)
+        assert isinstance(await node.expect_error("update", ROLE, token, token_bound_cidrs=empty), PermissionDenied)
 
 
 async def test_null_keeps_the_limits_of_a_namespace(node):
     limits = {"max_bytes": 1 << 30, "max_leases": 5, "max_mounts": 6, "max_namespaces": 7, "rate": 8000}
-    await node.ask("update", "sys/namespaces/team")
-    await node.ask("update", "sys/quotas/namespace/team", **limits)
-    await node.ask("update", "sys/quotas/namespace/team", **dict.fromkeys(limits))
-    assert (await node.ask("read", "sys/quotas/namespace/team")).data == limits
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "sys/quotas/namespace/team", **limits)
+    await node.request("update", "sys/quotas/namespace/team", **dict.fromkeys(limits))
+    assert (await node.request("read", "sys/quotas/namespace/team")).data == limits
 
 
 async def test_null_token_type_does_not_override_the_config_of_a_new_auth_method(node):
-    await node.ask("update", "sys/auth/new", type="userpass", token_type=None, config={"token_type": "batch"})
-    assert (await node.ask("read", "sys/auth/new/tune")).data["token_type"] == "batch"
+    await node.request("update", "sys/auth/new", type="userpass", token_type=None, config={"token_type": "batch"})
+    assert (await node.request("read", "sys/auth/new/tune")).data["token_type"] == "batch"

@@ -80,9 +80,9 @@ def test_without_a_folder_there_is_no_place_for_the_key(tmp_path):
 async def core():
     """A node that signs certificates for its listeners."""
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/pki", type="pki")
-        await node.ask("update", "pki/root/generate/internal", common_name="Root", key_type="ec", ttl="700h")
-        await node.ask("update", "pki/roles/node", allow_any_name=True, key_type="ec", ttl="24h")
+        await node.request("update", "sys/mounts/pki", type="pki")
+        await node.request("update", "pki/root/generate/internal", common_name="Root", key_type="ec", ttl="700h")
+        await node.request("update", "pki/roles/node", allow_any_name=True, key_type="ec", ttl="24h")
         await node.policy("listener", 'path "+/sign/node" { capabilities = ["create", "update"] }')
         yield node.core
 
@@ -135,9 +135,9 @@ async def test_the_listener_gets_the_chain_of_any_kind_of_issuer(config, tmp_pat
     async with running_node() as node:
 
         async def write(path, fields):
-            return (await node.ask("update", f"pki/{path}", **fields)).data
+            return (await node.request("update", f"pki/{path}", **fields)).data
 
-        await node.ask("update", "sys/mounts/pki", type="pki")
+        await node.request("update", "sys/mounts/pki", type="pki")
         issuer = x509.load_pem_x509_certificate((await create_issuer(write, hierarchy)).encode())
         await write("roles/node", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
         await node.policy("listener", 'path "pki/sign/node" { capabilities = ["update"] }')

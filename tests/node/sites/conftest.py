@@ -59,16 +59,16 @@ class Site:
             await self.core.stop()
 
     async def dr(self, path, **data):
-        return await self.ask("update", DR + path, **data)
+        return await self.request("update", DR + path, **data)
 
     async def write(self, path, **data):
-        return decode_data(await self.ask("update", path, **data))
+        return decode_data(await self.request("update", path, **data))
 
     async def reject_dr(self, path, **data):
-        return str(await self.refusal("update", DR + path, **data))
+        return str(await self.expect_error("update", DR + path, **data))
 
     async def read(self, path, **more):
-        return decode_data(await self.ask("read", path, **more))
+        return decode_data(await self.request("read", path, **more))
 
     async def generate_operation_token(self):
         path = DR + "secondary/generate-operation-token/"
@@ -117,7 +117,7 @@ class Pair:
 
     async def follow(self, path, secondary, token, **data):
         """Call `enable` or `update-primary`, whose field `token` has the name of a keyword of `ask`."""
-        return await secondary.ask("update", DR + "secondary/" + path, body={"token": token}, **data)
+        return await secondary.request("update", DR + "secondary/" + path, body={"token": token}, **data)
 
     async def link(self, *, serve_reads=True):
         await self.east.dr("primary/enable")
@@ -155,7 +155,7 @@ async def pair(tmp_path, monkeypatch):
     try:
         for site in made.sites:
             await site.start()
-        await made.east.ask("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+        await made.east.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
         yield made
     finally:
         for site in made.sites:

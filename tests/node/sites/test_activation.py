@@ -46,9 +46,9 @@ async def test_a_wrong_expired_revoked_or_reused_token_is_rejected(pair, monkeyp
 async def test_a_cluster_with_data_needs_force_and_the_token_stays_unused(pair):
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
-    await pair.west.ask("update", "sys/policies/acl/own", policy='path "a" { capabilities = ["read"] }')
+    await pair.west.request("update", "sys/policies/acl/own", policy='path "a" { capabilities = ["read"] }')
     await assert_rejected(pair, "enable", pair.west, token, "has policies.*force")
-    await pair.west.ask("update", "sys/mounts/own", type="kv")
+    await pair.west.request("update", "sys/mounts/own", type="kv")
     await assert_rejected(pair, "enable", pair.west, token, 'the mount "own/".*force')
     await pair.follow("enable", pair.west, token, force=True)
     await pair.converge(pair.east, pair.west)
@@ -64,7 +64,7 @@ async def test_a_secondary_does_not_follow_a_foreign_cluster(pair):
 async def test_a_revoked_secondary_gets_neither_writes_nor_the_next_key(pair):
     await pair.link()
     await pair.east.dr("primary/revoke-secondary", id="west")
-    await pair.east.ask("update", "kv/data/later", data={"a": "b"})
+    await pair.east.request("update", "kv/data/later", data={"a": "b"})
     await pair.until(lambda: "revoked" in pair.west.core.replication.context.problem)
     assert [site.store.barrier.keyring.status().term for site in pair.sites] == [2, 1]
     assert not any(b"later" in key for key in pair.west.read_records())

@@ -29,17 +29,17 @@ OPERATION_ATTEMPT = "sys/replication/dr/secondary/generate-operation-token/attem
 async def test_without_serve_reads_a_secondary_serves_only_its_own_paths(pair):
     await pair.link(serve_reads=False)
     for operation, path in (("read", "kv/config"), ("update", "kv/data/a"), ("read", "sys/generate-root/attempt")):
-        assert str(await pair.west.refusal(operation, path)) == "path disabled in replication DR secondary mode"
+        assert str(await pair.west.expect_error(operation, path)) == "path disabled in replication DR secondary mode"
     assert (await pair.west.read("sys/ha-status"))["nodes"]
     assert pair.west.core.health()["replication_dr_mode"] == "secondary"
 
 
 async def test_reads_and_key_operations_are_served_and_writes_are_redirected(pair):
     east, west = pair.east, pair.west
-    await east.ask("update", "sys/mounts/transit", type="transit")
-    await east.ask("update", "transit/keys/k")
+    await east.request("update", "sys/mounts/transit", type="transit")
+    await east.request("update", "transit/keys/k")
     ciphertext = (await east.write("transit/encrypt/k", plaintext="aGk="))["ciphertext"]
-    limited = (await east.ask("update", "auth/token/create", num_uses=3)).auth.client_token
+    limited = (await east.request("update", "auth/token/create", num_uses=3)).auth.client_token
     await pair.link()
     assert (await west.write("transit/decrypt/k", ciphertext=ciphertext))["plaintext"] == "aGk="
     for operation, path, more in (
@@ -47,17 +47,19 @@ async def test_reads_and_key_operations_are_served_and_writes_are_redirected(pai
         ("update", "transit/encrypt/new", {"plaintext": "aGk="}),
         ("read", "kv/config", {"token": limited}),
     ):
-        error = await west.refusal(operation, path, **more)
+        error = await west.expect_error(operation, path, **more)
         assert isinstance(error, RedirectToActive)
         assert error.address == east.address
 
 
 async def test_a_new_token_works_at_once_also_in_a_namespace(pair):
     await pair.link()
-    await pair.east.ask("update", "sys/namespaces/team")
+    await pair.east.request("update", "sys/namespaces/team")
     await pair.converge(pair.east, pair.west)
     for prefix in ("", "team/"):
-        token = (await pair.east.ask("update", prefix + "auth/token/create", policies=["default"])).auth.client_token
+        token = (
+            await pair.east.request("update", prefix + "auth/token/create", policies=["default"])
+        ).auth.client_token
         assert (await pair.west.read(prefix + "auth/token/lookup-self", token=token))["policies"] == ["default"]
 
 
@@ -65,17 +67,17 @@ async def test_reads_stop_at_the_bound_and_after_a_restart_until_a_pull_returns(
     east, west = pair.east, pair.west
     await pair.link()
     await west.dr("secondary/config", max_staleness=2)
-    await east.ask("update", "kv/data/a", data={"value": "old"})
+    await east.request("update", "kv/data/a", data={"value": "old"})
     await pair.converge(east, west)
     await pair.partition()
-    await east.ask("update", "kv/data/a", data={"value": "new"})
+    await east.request("update", "kv/data/a", data={"value": "new"})
     await asyncio.sleep(2)
-    assert isinstance(await west.refusal("read", "kv/data/a"), NoActiveNode)
+    assert isinstance(await west.expect_error("read", "kv/data/a"), NoActiveNode)
     await west.dr("secondary/config", max_staleness=3600, dr_operation_token=await west.generate_operation_token())
     assert (await west.read("kv/data/a"))["data"] == {"value": "old"}
     await west.stop()
     await west.start()
-    assert isinstance(await west.refusal("read", "kv/data/a"), NoActiveNode)
+    assert isinstance(await west.expect_error("read", "kv/data/a"), NoActiveNode)
     pair.is_partitioned = False
     await pair.converge(east, west)
     assert (await west.read("kv/data/a"))["data"] == {"value": "new"}
@@ -94,21 +96,21 @@ async def test_stale_or_fenced_site_accepts_the_primarys_tokens_only_for_a_failo
         ("update", "sys/replication/dr/secondary/config"),
     )
     for operation, path in requests:
-        assert "DR operation token" in str(await west.refusal(operation, path))
+        assert "DR operation token" in str(await west.expect_error(operation, path))
     assert (await west.read("sys/rekey/init"))["started"] is False
     west.core.keeper.access.configure([])
-    assert "DR operation token" in str(await west.refusal("read", "sys/rekey/init"))
-    assert isinstance(await west.refusal("read", OPERATION_ATTEMPT, token="none"), PermissionDenied)
+    assert "DR operation token" in str(await west.expect_error("read", "sys/rekey/init"))
+    assert isinstance(await west.expect_error("read", OPERATION_ATTEMPT, token="none"), PermissionDenied)
     operation_token = await west.generate_operation_token()
     for path in ("sys/rekey/init", "sys/ha-status"):
         assert await west.read(path, token=operation_token)
-    assert isinstance(await west.refusal("read", "kv/config", token=operation_token), NoActiveNode)
-    assert await west.ask("read", "sys/metrics")
+    assert isinstance(await west.expect_error("read", "kv/config", token=operation_token), NoActiveNode)
+    assert await west.request("read", "sys/metrics")
     await west.dr("secondary/promote", force=True)
     pair.is_partitioned = False
     await pair.until(lambda: east.phase == "fenced")
     for operation, path in requests:
-        assert "DR operation token" in str(await east.refusal(operation, path))
+        assert "DR operation token" in str(await east.expect_error(operation, path))
     assert "exact" in await east.read("sys/replication/dr/lost")
 
 
@@ -117,7 +119,7 @@ async def test_a_read_is_never_older_than_the_index_that_it_presents(pair, monke
     await pair.link()
 
     async def write(value):
-        await east.ask("update", "kv/data/a", data={"value": value})
+        await east.request("update", "kv/data/a", data={"value": value})
         return {"X-Vault-Index": format_index_header(east.core.parts.settings.cluster_id(), east.store.applied_index)}
 
     monkeypatch.setattr(gate, "INDEX_TIMEOUT_SECONDS", 60)
@@ -127,18 +129,18 @@ async def test_a_read_is_never_older_than_the_index_that_it_presents(pair, monke
     monkeypatch.setattr(gate, "INDEX_TIMEOUT_SECONDS", 0.05)
     await pair.partition()
     lost = await write("lost")
-    assert isinstance(await west.refusal("read", "kv/data/a", headers=lost), PreconditionFailed)
+    assert isinstance(await west.expect_error("read", "kv/data/a", headers=lost), PreconditionFailed)
     await west.dr("secondary/promote", force=True)
-    assert isinstance(await west.refusal("read", "kv/data/a", headers=lost), PreconditionFailed)
+    assert isinstance(await west.expect_error("read", "kv/data/a", headers=lost), PreconditionFailed)
     assert (await west.read("kv/data/a", headers=replicated))["data"] == {"value": "c"}
 
 
 async def test_a_watch_reports_a_change_when_its_client_switches_sites(pair):
-    await pair.east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.east.request("update", "kv/data/a", data={"a": "b"})
     await pair.link()
     offsets = {site.core.parts.watchers.site_offset for site in pair.sites}
     for site in pair.sites:
-        chunks = (await site.ask("update", "sys/watch", paths={"kv/data/a": None})).stream.pieces
+        chunks = (await site.request("update", "sys/watch", paths={"kv/data/a": None})).stream.pieces
         body = b"".join([chunk async for chunk in chunks])
         chunks.close()
         assert min(offsets) <= json.loads(body)["data"]["changed"]["kv/data/a"] < 2**53
@@ -147,7 +149,7 @@ async def test_a_watch_reports_a_change_when_its_client_switches_sites(pair):
 
 async def test_reads_on_a_secondary_are_counted_by_the_primary(pair):
     east, west = pair.east, pair.west
-    await east.ask("update", "kv/data/a", data={"a": "b"})
+    await east.request("update", "kv/data/a", data={"a": "b"})
     await pair.link()
     await east.core.usage.flush()
     await west.dr("secondary/config", max_staleness=3600)
@@ -164,13 +166,13 @@ async def test_reads_on_a_secondary_are_counted_by_the_primary(pair):
 
 async def test_no_declared_path_changes_a_shared_record_or_calls_an_external_system(pair, monkeypatch):
     east, west = pair.east, pair.west
-    await east.ask("update", "sys/remount", body={"from": "kv", "to": "secret"})
+    await east.request("update", "sys/remount", body={"from": "kv", "to": "secret"})
     await mount_everything(east)
-    await east.ask("update", "sys/mounts/accounts", type="accounts")
-    await east.ask("read", "accounts/creds")
+    await east.request("update", "sys/mounts/accounts", type="accounts")
+    await east.request("read", "accounts/creds")
     with running_rabbitmq() as rabbitmq:
-        await east.ask("update", "rabbitmq/config/connection", **rabbitmq.connection)
-        await east.ask("update", "rabbitmq/roles/123456789012", tags="management")
+        await east.request("update", "rabbitmq/config/connection", **rabbitmq.connection)
+        await east.request("update", "rabbitmq/roles/123456789012", tags="management")
         await pair.link()
         await west.dr("secondary/config", max_staleness=3600)
         await pair.partition()
@@ -181,7 +183,7 @@ async def test_no_declared_path_changes_a_shared_record_or_calls_an_external_sys
             if not url.startswith(CHANGES_THE_NODE):
                 for operation in declaration.handlers:
                     with suppress(RequestError):
-                        await west.ask(operation.value.replace("create", "update"), url)
+                        await west.request(operation.value.replace("create", "update"), url)
         assert (connections, len(rabbitmq.asked), pair.accounts.existing) == ([], requests, accounts)
     assert west.read_records() == before
 
@@ -213,4 +215,4 @@ async def test_operation_token_is_rejected_after_24_hours(pair):
     west.skew_seconds = 24 * 3600 - 300
     assert await west.read(path, token=token)
     west.skew_seconds = 24 * 3600
-    assert isinstance(await west.refusal("read", path, token=token), PermissionDenied)
+    assert isinstance(await west.expect_error("read", path, token=token), PermissionDenied)

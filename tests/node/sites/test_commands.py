@@ -37,8 +37,8 @@ def read_runbook(section):
 async def test_runbooks_fail_over_and_back_with_the_prepared_token(pair, cli):
     east, west = pair.east, pair.west
     rules = 'path "sys/replication/dr/*" { capabilities = ["read", "update", "sudo"] }'
-    await east.ask("update", "sys/policies/acl/failover", policy=rules)
-    token = (await east.ask("update", "auth/token/create", policies=["failover"])).auth.client_token
+    await east.request("update", "sys/policies/acl/failover", policy=rules)
+    token = (await east.request("update", "auth/token/create", policies=["failover"])).auth.client_token
 
     async def follow(lines):
         results = [await cli(line, VAULT_TOKEN=token, VAULT_NAMESPACE="team", VAULT_WRAP_TTL="1m") for line in lines]
@@ -47,7 +47,7 @@ async def test_runbooks_fail_over_and_back_with_the_prepared_token(pair, cli):
 
     await pair.link()
     await pair.partition()
-    await east.ask("update", "kv/data/lost", data={"a": "b"})
+    await east.request("update", "kv/data/lost", data={"a": "b"})
     assert "WARNING! Writes after 20" in await follow(read_runbook("Disaster"))
     pair.is_partitioned = False
     output = await follow(read_runbook("Failback"))
@@ -80,7 +80,7 @@ async def test_runbooks_work_without_a_token_once_the_closed_ceremony_is_opened(
     for line in read_runbook("Disaster"):
         assert (result := await cli(line, VAULT_TOKEN=token)).code == 0, result
     pair.is_partitioned = False
-    new_token = (await west.ask("update", "auth/token/create", policies=["root"])).auth.client_token
+    new_token = (await west.request("update", "auth/token/create", policies=["root"])).auth.client_token
     wait_until_fenced, *lines = read_runbook("Failback")
     assert (await cli(wait_until_fenced, VAULT_TOKEN=new_token)).code == 0
     token = await generate_operation_token(east)
@@ -95,7 +95,7 @@ async def test_link_changes_nothing_without_confirmation_or_a_token_and_frees_it
     assert (plan.code, plan.json["applied"], len(plan.json["plan"])) == (2, False, 3)
     assert "Set VAULT_SECONDARY_TOKEN" in (await cli(f"{link} -yes")).err
     assert (await cli("replication status -field=mode")).out == "disabled"
-    await pair.west.ask("update", "sys/mounts/precious", type="kv")
+    await pair.west.request("update", "sys/mounts/precious", type="kv")
     rejected = await cli(f"{link} -yes", **own_token)
     assert (rejected.code, "precious" in rejected.err, "Use -force" in rejected.err) == (2, True, True)
     linked = await cli(f"{link} -yes -force -format=json", **own_token)

@@ -53,8 +53,8 @@ def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothi
         sites.succeed(west, DR + "secondary/config", {"serve_reads": True})
         for node in west:
             west.wait(lambda node=node: west.health(node) == 473, f"{node.name} serves reads")
-            assert node.ask("GET", "sys/health?standbyok").status in {472, 473}
-            redirect = node.ask("POST", "kv/a?b=c", {}, sites.token)
+            assert node.request("GET", "sys/health?standbyok").status in {472, 473}
+            redirect = node.request("POST", "kv/a?b=c", {}, sites.token)
             assert (redirect.status, redirect.headers["Location"]) == (307, sites.relays[east].address + "/v1/kv/a?b=c")
         sites.succeed(east, "sys/rotate")
         sites.set_partitioned(True)
@@ -70,7 +70,7 @@ def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_copy_and_nothi
         assert sites.switch_over(east, west)["exact"]
         write(sites, west, "switched")
         sites.wait_until_current(west, east)
-        assert [node.ask("GET", "sys/health", seconds=60).status for node in east.running()] == [472, 472]
+        assert [node.request("GET", "sys/health", seconds=60).status for node in east.running()] == [472, 472]
 
     traffic = b"".join(relay.traffic for relay in sites.relays.values())
     assert b"/v1/sys/replication/dr/link" in traffic

@@ -24,7 +24,7 @@ RULES = 'path "*" { capabilities = ["read", "update", "sudo"] }'
 
 
 async def create_token(site, parent=None, **data):
-    return (await site.ask("update", "auth/token/create", token=parent, policies=["p"], **data)).auth.client_token
+    return (await site.request("update", "auth/token/create", token=parent, policies=["p"], **data)).auth.client_token
 
 
 async def reconnect(pair, primary):
@@ -41,7 +41,7 @@ async def test_five_switchovers_under_writes_lose_nothing_and_need_no_copy(pair)
     async def write(site):
         while not is_done:
             with suppress(BadRequest, RedirectToActive):
-                versions.append((await site.ask("update", "kv/data/counter", data={"a": "b"})).data["version"])
+                versions.append((await site.request("update", "kv/data/counter", data={"a": "b"})).data["version"])
             await asyncio.sleep(0.002)
 
     writers = [asyncio.create_task(write(site)) for site in pair.sites * 2]
@@ -72,7 +72,7 @@ async def test_a_promotion_that_could_lose_writes_needs_force(pair):
     await pair.east.dr("primary/demote")
     assert "set force" in await pair.east.reject_dr("secondary/promote")
     await pair.east.dr("secondary/promote", force=True)
-    await pair.east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.east.request("update", "kv/data/a", data={"a": "b"})
     await pair.converge(pair.east, pair.west)
     status = await pair.west.read("sys/replication/dr/status")
     assert (status["timeline"], status["copies"]) == (2, 1)
@@ -80,18 +80,18 @@ async def test_a_promotion_that_could_lose_writes_needs_force(pair):
 
 async def test_the_report_equals_the_lost_writes_and_the_old_primary_can_fail_back(pair):
     east, west = pair.east, pair.west
-    await east.ask("update", "sys/namespaces/team")
+    await east.request("update", "sys/namespaces/team")
     for mount in ("team/sys/mounts/kv", "sys/mounts/gone"):
-        await east.ask("update", mount, type="kv")
+        await east.request("update", mount, type="kv")
     for path in ("kv/data/kept", "kv/data/deleted", "gone/a"):
-        await east.ask("update", path, data={"a": "b"})
+        await east.request("update", path, data={"a": "b"})
     await pair.link()
     await pair.partition()
-    await east.ask("update", "kv/data/new", data={"password": "hunter2"})
-    await east.ask("delete", "kv/metadata/deleted")
-    await east.ask("update", "team/kv/x", a="b")
-    await east.ask("update", "sys/policies/acl/p", policy=RULES)
-    await east.ask("delete", "sys/mounts/gone")
+    await east.request("update", "kv/data/new", data={"password": "hunter2"})
+    await east.request("delete", "kv/metadata/deleted")
+    await east.request("update", "team/kv/x", a="b")
+    await east.request("update", "sys/policies/acl/p", policy=RULES)
+    await east.request("delete", "sys/mounts/gone")
     await create_token(east)
     promoted = (await west.dr("secondary/promote")).data
     assert (promoted["exact"], promoted["changes"]) == (False, [])
@@ -107,7 +107,7 @@ async def test_the_report_equals_the_lost_writes_and_the_old_primary_can_fail_ba
         "team/kv/x": "written",
     }
     assert east.phase == "fenced"
-    assert "path disabled" in str(await east.refusal("read", "kv/data/kept"))
+    assert "path disabled" in str(await east.expect_error("read", "kv/data/kept"))
     await pair.until(lambda: not west.core.replication.store.state.needs_resend)
     await pair.follow("update-primary", east, await pair.issue_token(west, "east"))
     await pair.converge(west, east)
@@ -119,17 +119,17 @@ async def test_the_report_equals_the_lost_writes_and_the_old_primary_can_fail_ba
 
 async def test_lost_revocations_take_effect_and_no_external_account_is_orphaned(pair):
     east, west = pair.east, pair.west
-    await east.ask("update", "sys/policies/acl/p", policy=RULES)
-    await east.ask("update", "sys/mounts/accounts", type="accounts")
+    await east.request("update", "sys/policies/acl/p", policy=RULES)
+    await east.request("update", "sys/mounts/accounts", type="accounts")
     revoked, orphaning, untouched = [await create_token(east) for _ in range(3)]
     child, orphan = await create_token(east, revoked), await create_token(east, orphaning)
-    kept, revoked_lease = [(await east.ask("read", "accounts/creds")).secret.lease_id for _ in range(2)]
+    kept, revoked_lease = [(await east.request("read", "accounts/creds")).secret.lease_id for _ in range(2)]
     await pair.link()
     await pair.partition()
-    await east.ask("update", "auth/token/revoke", body={"token": revoked})
-    await east.ask("update", "auth/token/revoke-orphan", body={"token": orphaning})
-    await east.ask("update", "sys/leases/revoke", lease_id=revoked_lease)
-    await east.ask("read", "accounts/creds")
+    await east.request("update", "auth/token/revoke", body={"token": revoked})
+    await east.request("update", "auth/token/revoke-orphan", body={"token": orphaning})
+    await east.request("update", "sys/leases/revoke", lease_id=revoked_lease)
+    await east.request("read", "accounts/creds")
     await west.dr("secondary/promote", force=True)
     later_child = await create_token(west, revoked)
     await reconnect(pair, west)
@@ -141,13 +141,13 @@ async def test_lost_revocations_take_effect_and_no_external_account_is_orphaned(
 
 async def test_a_token_that_expired_at_the_old_primary_stays_valid_where_it_was_renewed(pair):
     east, west = pair.east, pair.west
-    await east.ask("update", "sys/policies/acl/p", policy=RULES)
+    await east.request("update", "sys/policies/acl/p", policy=RULES)
     parent = await create_token(east, ttl=3600)
     child = await create_token(east, parent, ttl=86400)
     await pair.link()
     await pair.partition()
     await west.dr("secondary/promote", force=True)
-    await west.ask("update", "auth/token/renew", body={"token": parent}, increment=86400)
+    await west.request("update", "auth/token/renew", body={"token": parent}, increment=86400)
     east.skew_seconds = 7200
     east.core.parts.expiration.wake()
     await pair.until(lambda: not any(b"token/parent/" in key for key in east.read_records()))
@@ -158,7 +158,7 @@ async def test_a_token_that_expired_at_the_old_primary_stays_valid_where_it_was_
 async def test_without_its_log_the_old_primary_reports_writes_but_is_not_exact(pair, monkeypatch):
     await pair.link()
     await pair.partition()
-    await pair.east.ask("update", "kv/data/new", data={"a": "b"})
+    await pair.east.request("update", "kv/data/new", data={"a": "b"})
 
     async def read_nothing(*_arguments):
         raise LogTruncated("compacted")
@@ -180,7 +180,7 @@ async def test_an_old_primary_that_restarts_within_reach_of_the_new_one_acknowle
     before, starting = west.read_records(), asyncio.create_task(east.start())
     await asyncio.sleep(0)
     while not starting.done():
-        assert isinstance(await east.refusal("update", "kv/data/a", data={"a": "b"}), RequestError)
+        assert isinstance(await east.expect_error("update", "kv/data/a", data={"a": "b"}), RequestError)
         await asyncio.sleep(0)
     await starting
     assert east.phase == "fenced"
@@ -193,7 +193,7 @@ async def test_of_two_sites_that_were_both_promoted_exactly_one_is_fenced(pair):
     await pair.east.dr("primary/demote")
     for site in pair.sites:
         await site.dr("secondary/promote", force=True)
-        await site.ask("update", f"kv/data/{site.folder.name}", data={"a": "b"})
+        await site.request("update", f"kv/data/{site.folder.name}", data={"a": "b"})
     winner, loser = sorted(pair.sites, key=lambda site: site.core.parts.settings.cluster_id())
     report = await reconnect(pair, winner)
     assert (winner.phase, loser.phase) == ("running", "fenced")
@@ -201,10 +201,10 @@ async def test_of_two_sites_that_were_both_promoted_exactly_one_is_fenced(pair):
 
 
 async def test_a_disabled_secondary_keeps_its_data_and_accepts_writes(pair):
-    await pair.east.ask("update", "kv/data/a", data={"a": "b"})
+    await pair.east.request("update", "kv/data/a", data={"a": "b"})
     await pair.link()
     await pair.west.dr("secondary/disable")
-    assert (await pair.west.ask("update", "kv/data/a", data={"a": "c"})).data["version"] == 2
+    assert (await pair.west.request("update", "kv/data/a", data={"a": "c"})).data["version"] == 2
     assert await pair.west.read("sys/replication/dr/status") == {"mode": "disabled"}
 
 
@@ -212,11 +212,11 @@ async def test_lost_lease_whose_mount_or_namespace_was_lost_is_reported_and_logg
     east, west = pair.east, pair.west
     await pair.link()
     await pair.partition()
-    await east.ask("update", "sys/namespaces/team")
+    await east.request("update", "sys/namespaces/team")
     expected = []
     for prefix in ("", "team/"):
-        await east.ask("update", prefix + "sys/mounts/accounts", type="accounts")
-        lease_id = (await east.ask("read", prefix + "accounts/creds")).secret.lease_id
+        await east.request("update", prefix + "sys/mounts/accounts", type="accounts")
+        lease_id = (await east.request("read", prefix + "accounts/creds")).secret.lease_id
         expected.append({"lease_id": prefix + lease_id, "mount": prefix + "accounts/", "account": lease_id})
     await west.dr("secondary/promote", force=True)
     with capture_logs() as events:
@@ -246,10 +246,10 @@ async def test_lost_lease_is_revoked_although_the_reservation_of_its_name_was_lo
     kind = EngineType("reserving", "", make=Engine, paths=(APIPath("creds", read=create),), secrets=secrets)
     for site in pair.sites:
         site.core.namespaces.register(lambda _runtime: kind)
-    await east.ask("update", "sys/mounts/directory", type="reserving")
+    await east.request("update", "sys/mounts/directory", type="reserving")
     await pair.link()
     await pair.partition()
-    lease_id = (await east.ask("read", "directory/creds")).secret.lease_id
+    lease_id = (await east.request("read", "directory/creds")).secret.lease_id
     await west.dr("secondary/promote", force=True)
     await reconnect(pair, west)
     await pair.until(lambda: west.core.parts.leases.get_stored(lease_id) is None)
@@ -259,19 +259,19 @@ async def test_lost_lease_is_revoked_although_the_reservation_of_its_name_was_lo
 async def test_report_names_lost_changes_of_sync_and_lists_unknown_records_but_no_index(pair):
     east, west = pair.east, pair.west
     destination = "sys/sync/destinations/aws-sm/main"
-    await east.ask("update", "sys/sync/config", disabled=True)
-    await east.ask("update", destination, access_key_id="AKIAEXAMPLE", secret_access_key="x", region="us-east-1")
+    await east.request("update", "sys/sync/config", disabled=True)
+    await east.request("update", destination, access_key_id="AKIAEXAMPLE", secret_access_key="x", region="us-east-1")
     for name in ("withdrawn", "added"):
-        await east.ask("update", f"kv/data/{name}", data={"a": "b"})
-    await east.ask("update", f"{destination}/associations/set", mount="kv", secret_name="withdrawn")
+        await east.request("update", f"kv/data/{name}", data={"a": "b"})
+    await east.request("update", f"{destination}/associations/set", mount="kv", secret_name="withdrawn")
     await pair.link()
     await pair.partition()
-    await east.ask("update", "sys/sync/config", queue_capacity=5000)
-    await east.ask("update", f"{destination}/associations/remove", mount="kv", secret_name="withdrawn")
-    await east.ask("update", f"{destination}/associations/set", mount="kv", secret_name="added")
-    await east.ask("update", "sys/namespaces/team")
-    await east.ask("update", "cubbyhole/a", a="b")
-    await east.ask("update", "team/auth/token/create", policies=["default"], wrap=60.0)
+    await east.request("update", "sys/sync/config", queue_capacity=5000)
+    await east.request("update", f"{destination}/associations/remove", mount="kv", secret_name="withdrawn")
+    await east.request("update", f"{destination}/associations/set", mount="kv", secret_name="added")
+    await east.request("update", "sys/namespaces/team")
+    await east.request("update", "cubbyhole/a", a="b")
+    await east.request("update", "team/auth/token/create", policies=["default"], wrap=60.0)
     entity = (await east.write("identity/entity", name="app"))["id"]
     group = (await east.write("identity/group", name="apps", member_entity_ids=[entity]))["id"]
     with east.store.barrier.view("feature/").transaction() as tx:

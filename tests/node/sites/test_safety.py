@@ -18,16 +18,16 @@ SNAPSHOT = "sys/storage/raft/snapshot"
 
 
 async def save_snapshot(site):
-    return b"".join([chunk async for chunk in (await site.ask("read", SNAPSHOT)).stream.pieces])
+    return b"".join([chunk async for chunk in (await site.request("read", SNAPSHOT)).stream.pieces])
 
 
 async def test_a_restore_that_was_uploading_during_a_demotion_is_rejected(pair):
     east, west = pair.east, pair.west
     snapshot = await save_snapshot(east)
-    await east.ask("update", "kv/data/a", data={"a": "b"})
+    await east.request("update", "kv/data/a", data={"a": "b"})
     await pair.link()
     gate = asyncio.Event()
-    restoring = asyncio.create_task(east.ask("update", SNAPSHOT, upload=Body(snapshot, gate=gate)))
+    restoring = asyncio.create_task(east.request("update", SNAPSHOT, upload=Body(snapshot, gate=gate)))
     await pair.until(lambda: east.core.cluster.archives.restorer.is_busy)
     await east.dr("primary/demote")
     before = east.read_records()
@@ -51,7 +51,7 @@ async def test_a_restore_does_not_undo_an_acknowledged_demotion_or_revocation(pa
         return await install(draft)
 
     monkeypatch.setattr(target, "restore", install_later)
-    restoring = asyncio.create_task(east.ask("update", SNAPSHOT, upload=Body(snapshot)))
+    restoring = asyncio.create_task(east.request("update", SNAPSHOT, upload=Body(snapshot)))
     await is_staged.wait()
     try:
         assert "being restored" in await east.reject_dr("primary/revoke-secondary", id="west")
@@ -81,7 +81,7 @@ async def test_a_merged_loss_report_is_kept_but_not_offered_again(pair):
     east, west = pair.east, pair.west
     await pair.link()
     await pair.partition()
-    await east.ask("update", "kv/data/old", data={"a": "b"})
+    await east.request("update", "kv/data/old", data={"a": "b"})
     await west.dr("secondary/promote")
     pair.is_partitioned = False
     await pair.until(lambda: west.core.replication.store.state.merged_report)
@@ -92,9 +92,9 @@ async def test_a_merged_loss_report_is_kept_but_not_offered_again(pair):
 
 
 async def test_a_namespace_that_arrived_in_a_full_copy_is_served(pair):
-    await pair.east.ask("update", "sys/namespaces/team")
-    await pair.east.ask("update", "team/sys/mounts/kv", type="kv")
-    await pair.east.ask("update", "team/kv/a", a="b")
+    await pair.east.request("update", "sys/namespaces/team")
+    await pair.east.request("update", "team/sys/mounts/kv", type="kv")
+    await pair.east.request("update", "team/kv/a", a="b")
     await pair.link()
     await pair.east.dr("primary/demote")
     await pair.west.dr("secondary/promote")
@@ -108,7 +108,7 @@ async def test_replacing_a_link_locks_out_its_old_keys_without_a_copy(pair):
     await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
     with pytest.raises(LinkRejected, match="does not know the link"):
         await west.core.replication.client.call(old, Announce(), Acknowledgment)
-    await east.ask("update", "kv/data/a", data={"a": "b"})
+    await east.request("update", "kv/data/a", data={"a": "b"})
     await pair.converge(east, west)
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
 
@@ -134,7 +134,7 @@ async def test_the_runbook_for_a_compromised_node_locks_out_the_keys_of_either_s
     await east.rekey()
     [warning] = await west.rekey()
     assert "revoke-secondary" in warning
-    await east.ask("update", "kv/data/a", data={"a": "b"})
+    await east.request("update", "kv/data/a", data={"a": "b"})
     with pytest.raises(LinkRejected, match="does not know the link"):
         await west.core.replication.client.call(old_links[west], CopyRequest(b"id"), CopyPart)
     with pytest.raises(LinkRejected, match="already been used"):
@@ -146,7 +146,7 @@ async def test_the_runbook_for_a_compromised_node_locks_out_the_keys_of_either_s
         assert read_frame_term(site.read_records(is_shared=False)[SITE_STATE_KEY], 1) == old_term + 2
         with pytest.raises(LinkRejected, match="does not know the link"):
             await site.core.replication.client.call(link, Announce(), Acknowledgment)
-    await west.ask("update", "sys/storage/raft/authority")
+    await west.request("update", "sys/storage/raft/authority")
     await pair.converge(east, west)
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
     assert await east.rekey() == [warning]

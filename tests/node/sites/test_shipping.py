@@ -15,21 +15,21 @@ pytestmark = pytest.mark.integration
 
 
 async def save_snapshot(site):
-    chunks = (await site.ask("read", "sys/storage/raft/snapshot")).stream.pieces
+    chunks = (await site.request("read", "sys/storage/raft/snapshot")).stream.pieces
     return b"".join([chunk async for chunk in chunks])
 
 
 async def test_a_restarted_secondary_unseals_with_its_own_shares_after_key_changes_at_both_sites(pair):
     east, west = pair.east, pair.west
     await pair.link()
-    await east.ask("update", "sys/rotate")
+    await east.request("update", "sys/rotate")
     await east.rekey()
-    await east.ask("update", "kv/data/a", data={"value": "1"})
+    await east.request("update", "kv/data/a", data={"value": "1"})
     await pair.converge(east, west)
     await west.rekey()
     await west.stop()
-    await east.ask("update", "sys/rotate")
-    await east.ask("update", "kv/data/a", data={"value": "2"})
+    await east.request("update", "sys/rotate")
+    await east.request("update", "kv/data/a", data={"value": "2"})
     await west.start()
     await pair.converge(east, west)
     assert (await west.read("kv/data/a"))["data"] == {"value": "2"}
@@ -59,10 +59,10 @@ async def test_no_local_record_leaves_the_primary(pair, monkeypatch):
 async def test_a_copy_of_many_parts_under_writes_converges(pair, monkeypatch):
     monkeypatch.setattr(sender, "COPY_PART_BYTES", 1)
     for number in range(6):
-        await pair.east.ask("update", f"kv/data/{number}", data={"value": "x" * 200_000})
+        await pair.east.request("update", f"kv/data/{number}", data={"value": "x" * 200_000})
     linking = asyncio.create_task(pair.link())
     while pair.west.phase != "stream-wals" and not linking.done():
-        await pair.east.ask("update", "kv/data/changing", data={"value": "y"})
+        await pair.east.request("update", "kv/data/changing", data={"value": "y"})
         await asyncio.sleep(0.01)
     await linking
     assert (await pair.west.read("sys/replication/dr/status"))["copies"] == 1
@@ -72,20 +72,20 @@ async def test_a_restore_on_the_primary_keeps_the_link_and_causes_a_copy(pair):
     east, west = pair.east, pair.west
     snapshot = await save_snapshot(east)
     await pair.link()
-    await east.ask("update", "sys/rotate")
-    await east.ask("update", "kv/data/undone", data={"a": "b"})
+    await east.request("update", "sys/rotate")
+    await east.request("update", "kv/data/undone", data={"a": "b"})
     await pair.converge(east, west)
-    await east.ask("update", "sys/storage/raft/snapshot", upload=Body(snapshot))
+    await east.request("update", "sys/storage/raft/snapshot", upload=Body(snapshot))
     await pair.converge(east, west)
     assert (await west.read("sys/replication/dr/status"))["copies"] == 2
     assert not any(b"undone" in key for key in west.read_records())
-    assert "path disabled" in str(await west.refusal("update", "sys/storage/raft/snapshot", upload=Body(snapshot)))
+    assert "path disabled" in str(await west.expect_error("update", "sys/storage/raft/snapshot", upload=Body(snapshot)))
 
 
 async def test_a_cluster_that_restores_a_sites_snapshot_does_not_get_its_links(pair):
     await pair.link()
     north = await pair.add_site("north")
-    await north.ask("update", "sys/storage/raft/snapshot-force", upload=Body(await save_snapshot(pair.east)))
+    await north.request("update", "sys/storage/raft/snapshot-force", upload=Body(await save_snapshot(pair.east)))
     assert north.store.backend.get(b"core/config/site") is None
 
 
@@ -99,7 +99,7 @@ async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data
     async def extend_log(name):
         """Write up to the same index in both histories. An election then adds an entry that is equal in both."""
         while east.store.applied_index < end:
-            await east.ask("update", f"kv/data/{name}", data={"a": "b"})
+            await east.request("update", f"kv/data/{name}", data={"a": "b"})
         if last_entry == "election":
             await east.core.keeper.seal()
             await east.unseal()
@@ -135,7 +135,7 @@ async def test_a_position_is_compared_with_every_entry_since_its_last_write(pair
     context = east.core.replication.context
     history, start = context.history, east.store.applied_index
     for name in ("a", "b"):
-        await east.ask("update", f"kv/data/{name}", data={"a": "b"})
+        await east.request("update", f"kv/data/{name}", data={"a": "b"})
     if source == "disk":  # as on a node that has restarted after the last write
         history.retain(0)
         history.retain(1 << 20)
@@ -152,18 +152,18 @@ async def test_a_position_is_compared_with_every_entry_since_its_last_write(pair
 async def test_key_holders_of_the_secondary_get_a_token_for_its_replication_paths_only(pair):
     await pair.link()
     west, path = pair.west, "sys/replication/dr/secondary/generate-operation-token/"
-    assert "not a DR secondary" in str(await pair.east.refusal("update", path + "attempt", token=""))
-    attempt = (await west.ask("update", path + "attempt", token="")).data
-    encoded = (await west.ask("update", path + "update", token="", key=west.share, nonce=attempt["nonce"])).data
+    assert "not a DR secondary" in str(await pair.east.expect_error("update", path + "attempt", token=""))
+    attempt = (await west.request("update", path + "attempt", token="")).data
+    encoded = (await west.request("update", path + "update", token="", key=west.share, nonce=attempt["nonce"])).data
     masked = base64.b64decode(encoded["encoded_token"] + "==")
     token = bytes(a ^ b for a, b in zip(masked, attempt["otp"].encode(), strict=True)).decode()
     assert (await west.read("sys/storage/raft/configuration", token=token))["config"]["servers"]
     for denied in ("kv/config", "sys/storage/raft/snapshot", "sys/key-status"):
-        assert "invalid token" in str(await west.refusal("read", denied, token=token))
+        assert "invalid token" in str(await west.expect_error("read", denied, token=token))
     assert "invalid token" in await west.reject_dr("secondary/promote", token="", dr_operation_token=token + "x")
     await pair.east.dr("primary/demote")
     assert (await west.dr("secondary/promote", token="", dr_operation_token=token)).data["exact"]
-    assert "invalid token" in str(await west.refusal("read", "sys/replication/dr/lost", token=token))
+    assert "invalid token" in str(await west.expect_error("read", "sys/replication/dr/lost", token=token))
 
 
 async def test_metrics_show_the_role_the_position_and_the_lag(pair):

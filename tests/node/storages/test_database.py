@@ -39,7 +39,7 @@ def test_three_nodes_over_one_database(tmp_path, database_server):
             "every node reports its disk and no lag",
         )
         kind = database_server.url.partition(":")[0]
-        assert first.ask("GET", "sys/seal-status").body["storage_type"] == kind
+        assert first.request("GET", "sys/seal-status").body["storage_type"] == kind
         metrics = cluster.root(first, "GET", "sys/metrics").body
         assert {"vault.raft.apply.writes", "vault.raft.commitTime"} <= {one["Name"] for one in metrics["Samples"]}
         assert any(one["Name"].endswith(".raft.apply.waiting") for one in metrics["Gauges"])  # after the host's name
@@ -80,7 +80,7 @@ def test_a_raft_snapshot_is_restored_on_a_database(tmp_path, database_server):
         node = database["n0"]
         transfer(database, node, "PUT", transfer(raft, raft["n0"], "GET", b""), "snapshot-force")
         database.token = raft.token
-        database.wait(lambda: node.ask("GET", "secret/a", token=raft.token).status == 200, "the snapshot is served")
+        database.wait(lambda: node.request("GET", "secret/a", token=raft.token).status == 200, "the snapshot is served")
         assert database.root(node, "GET", "secret/a").data == {"v": "1"}
     finally:
         raft.close()

@@ -28,6 +28,6 @@ def test_who_holds_the_lock_leads_and_gives_it_up_with_the_lead(tmp_path):
             with fake.changed:
                 assert fake.changed.wait_for(lambda: held_by(fake, first), 60)
             while (second := cluster.leader()) is first:  # a busy machine may take too long to take over
-                assert first.ask("PUT", "sys/step-down", token=cluster.token).status in {204, 503}
+                assert first.request("PUT", "sys/step-down", token=cluster.token).status in {204, 503}
             assert str(second.port) in fake.keys[KEY].value.decode()
             assert "not available" not in second.log

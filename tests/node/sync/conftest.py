@@ -27,20 +27,20 @@ class Synced:
         return self.store.cloud
 
     async def create(self):
-        await self.node.ask("update", f"{self.prefix}sys/mounts/kv", type="kv", options={"version": "2"})
-        await self.node.ask("update", self.path, **self.store.settings, secret_name_template="{{ .SecretPath }}")
+        await self.node.request("update", f"{self.prefix}sys/mounts/kv", type="kv", options={"version": "2"})
+        await self.node.request("update", self.path, **self.store.settings, secret_name_template="{{ .SecretPath }}")
         return self
 
     async def write(self, name, **data):
-        await self.node.ask("update", f"{self.prefix}kv/data/{name}", data=data)
+        await self.node.request("update", f"{self.prefix}kv/data/{name}", data=data)
 
     async def associate(self, name, action="set"):
         """Return the entry of the response, or of its first key."""
-        response = await self.node.ask("update", f"{self.path}/associations/{action}", mount="kv", secret_name=name)
+        response = await self.node.request("update", f"{self.path}/associations/{action}", mount="kv", secret_name=name)
         return next(iter(response.data["associated_secrets"].values()))
 
     async def read_entries(self):
-        return list((await self.node.ask("read", f"{self.path}/associations")).data["associated_secrets"].values())
+        return list((await self.node.request("read", f"{self.path}/associations")).data["associated_secrets"].values())
 
     async def settle(self, seconds=0.0):
         """Advance the clock, run the work that is due, and return the status of each association."""
@@ -77,7 +77,7 @@ async def node(store, monkeypatch):
         monkeypatch.setattr(f"strongroom_node.{module}.ROUND_SECONDS", 0.005)
     async with running_node(undo_window=3600.0) as running:
         store.cloud.clock.attach(running)
-        await running.ask("read", "sys/sync/config")
+        await running.request("read", "sys/sync/config")
         running.time += TAKEOVER_DELAY_SECONDS + 1
         yield running
 

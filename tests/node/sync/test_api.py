@@ -20,25 +20,27 @@ def kind():
 
 
 async def test_reads_and_lists_have_vaults_shape_and_hide_credentials(synced, node, store):
-    data = (await node.ask("read", synced.path)).data
+    data = (await node.request("read", synced.path)).data
     assert data["connection_details"] == store.settings | {"client_secret": "*****"}
     assert data["options"] == {
         "custom_tags": {},
         "granularity_level": "secret-path",
         "secret_name_template": "{{ .SecretPath }}",
     }
-    listed = (await node.ask("list", BASE)).data
+    listed = (await node.request("list", BASE)).data
     assert listed == {"keys": ["azure-kv/"], "key_info": {"azure-kv/": ["main"]}, "total_destinations": 1}
-    assert (await node.ask("list", f"{BASE}/azure-kv")).data["keys"] == ["main"]
-    secrets = (await node.ask("list", "sys/sync/associations")).data
+    assert (await node.request("list", f"{BASE}/azure-kv")).data["keys"] == ["main"]
+    secrets = (await node.request("list", "sys/sync/associations")).data
     assert (secrets["key_info"], secrets["total_associations"]) == (
         {"kv/app": [{"mount": "kv/", "secret_path": "app"}]},
         1,
     )
-    by_path = (await node.ask("read", "sys/sync/associations/kv/app")).data
+    by_path = (await node.request("read", "sys/sync/associations/kv/app")).data
     assert by_path["associated_destinations"]["azure-kv/main"]["sync_status"] == "SYNCED"
-    assert (await node.ask("read", "sys/sync/associations/destinations", mount="kv", secret_name="app")).data == by_path
-    assert (await node.ask("update", "sys/activation-flags/secrets-sync/activate")).data["activated"] == [
+    assert (
+        await node.request("read", "sys/sync/associations/destinations", mount="kv", secret_name="app")
+    ).data == by_path
+    assert (await node.request("update", "sys/activation-flags/secrets-sync/activate")).data["activated"] == [
         "secrets-sync"
     ]
     metrics = node.core.parts.metrics
@@ -46,7 +48,7 @@ async def test_reads_and_lists_have_vaults_shape_and_hide_credentials(synced, no
 
 
 async def test_the_default_name_has_the_accessor_and_only_valid_characters(sync, node, store):
-    await node.ask("patch", sync.path, secret_name_template="")
+    await node.request("patch", sync.path, secret_name_template="")
     await sync.write("Shop/db_1", n=1)
     entry = await sync.associate("Shop/db_1")
     assert list(store.read_values()) == [entry["external_name"]] == [f"vault-kv-{entry['accessor'][3:]}-shop-db-1"]
@@ -60,8 +62,10 @@ async def test_a_caller_that_may_not_read_a_secret_cannot_sync_it(sync, node, st
     )
     token, path = await node.token("sync"), f"{sync.path}/associations/set"
     for mount, name in (("kv", "payroll"), ("kv", "missing"), ("missing", "app")):
-        assert isinstance(await node.refusal("update", path, token, mount=mount, secret_name=name), PermissionDenied)
-    await node.ask("update", path, token, mount="kv", secret_name="app")
+        assert isinstance(
+            await node.expect_error("update", path, token, mount=mount, secret_name=name), PermissionDenied
+        )
+    await node.request("update", path, token, mount="kv", secret_name="app")
     assert list(store.read_values()) == ["app"]
 
 
@@ -79,7 +83,7 @@ async def test_an_invalid_association_is_rejected(sync, node, mount, name, messa
     await sync.write("A_b", n=2)
     await sync.associate("a/b")
     with pytest.raises(BadRequest, match=message):
-        await node.ask("update", f"{sync.path}/associations/set", mount=mount, secret_name=name)
+        await node.request("update", f"{sync.path}/associations/set", mount=mount, secret_name=name)
     assert len(await sync.read_entries()) == 1
 
 
@@ -107,7 +111,7 @@ async def test_an_invalid_association_is_rejected(sync, node, mount, name, messa
 )
 async def test_an_invalid_destination_is_rejected(node, destination, fields, message):
     with pytest.raises(BadRequest, match=message):
-        await node.ask("update", f"{BASE}/{destination}/x", **(KEYS if destination == "aws-sm" else {}) | fields)
+        await node.request("update", f"{BASE}/{destination}/x", **(KEYS if destination == "aws-sm" else {}) | fields)
     assert node.core.parts.sync.list_destinations() == []
 
 
@@ -117,47 +121,47 @@ async def test_a_destination_with_secrets_cannot_move_and_is_deleted_only_with_p
         await sync.write(name, n=1)
     await asyncio.gather(*map(sync.associate, names))
     with pytest.raises(BadRequest, match="create another one"):
-        await node.ask("patch", sync.path, key_vault_uri="https://other.vault.azure.net")
+        await node.request("patch", sync.path, key_vault_uri="https://other.vault.azure.net")
     with pytest.raises(BadRequest, match="still managing secrets"):
-        await node.ask("delete", sync.path)
+        await node.request("delete", sync.path)
     assert len(store.read_values()) == 40
-    await node.ask("delete", sync.path, purge=True)
+    await node.request("delete", sync.path, purge=True)
     assert (store.read_values(), node.core.parts.sync.view.walk()) == ({}, [])
 
 
 async def test_changes_stay_queued_while_sync_is_disabled(synced, node, store):
-    await node.ask("patch", "sys/sync/config", disabled="true", queue_capacity=1)
+    await node.request("patch", "sys/sync/config", disabled="true", queue_capacity=1)
     await synced.write("app", n=2)
     await synced.write("db", n=1)
     assert (await synced.settle(100), store.read_values()) == (["PENDING"], {"app": '{"n":1}'})
     with pytest.raises(TooManyRequests, match="queue_capacity"):
         await synced.associate("db")
-    await node.ask("delete", "sys/sync/config")
+    await node.request("delete", "sys/sync/config")
     assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})
 
 
 async def test_a_version_is_unsynced_at_its_deletion_time(synced, node, store):
-    await node.ask("update", "kv/metadata/app", delete_version_after="1h")
+    await node.request("update", "kv/metadata/app", delete_version_after="1h")
     await synced.write("app", n=2)
     assert await synced.settle(3599) == ["SYNCED"]
     assert (await synced.settle(1), store.read_values()) == (["UNSYNCED"], {})
 
 
 async def test_remote_secrets_follow_their_mount_through_the_trash(synced, node, store):
-    await node.ask("delete", "sys/mounts/kv")
+    await node.request("delete", "sys/mounts/kv")
     assert (await synced.settle(60), store.read_values()) == (["UNSYNCED"], {})
-    await node.ask("update", "sys/trash/mounts/kv")
+    await node.request("update", "sys/trash/mounts/kv")
     assert (await synced.settle(), list(store.read_values())) == (["SYNCED"], ["app"])
-    await node.ask("delete", "sys/mounts/kv")
+    await node.request("delete", "sys/mounts/kv")
     await synced.settle(60)
     assert (await synced.settle(3600), store.read_values()) == ([], {})
 
 
 async def test_a_moved_mount_keeps_its_remote_names_and_a_moved_secret_is_unsynced(synced, node, store):
-    await node.ask("update", "sys/remount", "root", {"from": "kv", "to": "apps"})
-    await node.ask("update", "apps/data/app", data={"n": 2})
+    await node.request("update", "sys/remount", "root", {"from": "kv", "to": "apps"})
+    await node.request("update", "apps/data/app", data={"n": 2})
     assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})
-    await node.ask("update", "sys/move", "root", {"from": "apps/app", "to": "apps/web"})
+    await node.request("update", "sys/move", "root", {"from": "apps/app", "to": "apps/web"})
     assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
 
 
@@ -173,7 +177,7 @@ async def test_everything_is_sent_again_after_a_restore(synced, node, store):
 async def test_sync_waits_until_all_nodes_are_upgraded(node, monkeypatch):
     monkeypatch.setattr(node.core.store.barrier, "all_read", lambda number: number < 3)
     with pytest.raises(BadRequest, match="upgraded"):
-        await node.ask("update", f"{BASE}/aws-sm/x", **KEYS)
+        await node.request("update", f"{BASE}/aws-sm/x", **KEYS)
 
 
 async def test_a_namespace_syncs_with_its_own_credentials_and_then_sleeps(sync, node, store):
@@ -190,9 +194,9 @@ async def test_a_namespace_syncs_with_its_own_credentials_and_then_sleeps(sync, 
 
     await sync.write("app", n=3)
     assert (await sync.associate("app"))["sync_status"] == "CLIENT_SIDE_ERROR", "another namespace is another owner"
-    assert isinstance(await node.refusal("patch", "team/sys/sync/config", disabled=True), BadRequest | NotFound)
+    assert isinstance(await node.expect_error("patch", "team/sys/sync/config", disabled=True), BadRequest | NotFound)
     with pytest.raises(BadRequest, match="syncs secrets to a cloud"):
-        await node.ask("delete", "sys/namespaces/team")
+        await node.request("delete", "sys/namespaces/team")
 
 
 @pytest.mark.parametrize(
@@ -205,31 +209,31 @@ async def test_a_namespace_syncs_with_its_own_credentials_and_then_sleeps(sync, 
 )
 async def test_only_the_root_namespace_may_use_the_nodes_identity(node, destination, fields):
     await create_namespaces(node, "team")
-    await node.ask("update", f"{BASE}/{destination}/x", **fields)
+    await node.request("update", f"{BASE}/{destination}/x", **fields)
     with pytest.raises(BadRequest, match="only the root namespace"):
-        await node.ask("update", f"team/{BASE}/{destination}/x", **fields)
+        await node.request("update", f"team/{BASE}/{destination}/x", **fields)
 
 
 @pytest.mark.parametrize("change", [{"access_key_id": "AKIAOTHERACCOUNT0000"}, {"role_arn": "arn:aws:iam::2:role/x"}])
 async def test_change_of_the_aws_account_needs_read_on_every_synced_secret(sync, node, change):
     path = f"{BASE}/aws-sm/main"
-    await node.ask("update", "sys/sync/config", disabled=True)
-    await node.ask("update", path, **KEYS)
+    await node.request("update", "sys/sync/config", disabled=True)
+    await node.request("update", path, **KEYS)
     for name in ("readable", "hidden"):
         await sync.write(name, n=1)
-        await node.ask("update", f"{path}/associations/set", mount="kv", secret_name=name)
+        await node.request("update", f"{path}/associations/set", mount="kv", secret_name=name)
     rule = 'path "%s" { capabilities = ["read", "update", "patch"] }\n'
     await node.policy("editor", rule % path + rule % "kv/data/readable")
     editor = await node.token("editor")
-    await node.ask("update", path, editor, **KEYS | {"secret_access_key": "new"}, custom_tags={"team": "shop"})
+    await node.request("update", path, editor, **KEYS | {"secret_access_key": "new"}, custom_tags={"team": "shop"})
     for operation in ("update", "patch"):
-        error = await node.refusal(operation, path, editor, **change)
+        error = await node.expect_error(operation, path, editor, **change)
         assert isinstance(error, PermissionDenied)
         assert "hidden" not in str(error)
-    await node.ask("delete", "sys/mounts/kv")
-    assert isinstance(await node.refusal("patch", path, editor, **change), PermissionDenied)
+    await node.request("delete", "sys/mounts/kv")
+    assert isinstance(await node.expect_error("patch", path, editor, **change), PermissionDenied)
     await node.policy("editor", rule % path + rule % "kv/data/*")
-    await node.ask("patch", path, editor, **change)
+    await node.request("patch", path, editor, **change)
 
 
 @pytest.mark.parametrize("kind", ["aws-sm"])
@@ -238,18 +242,18 @@ async def test_change_of_the_aws_account_needs_read_on_a_secret_until_its_remova
     await sync.write("hidden", n=1)
     sync.cloud.inject(store.create_call, status=500)
     await sync.associate("hidden")
-    await node.ask("update", "sys/sync/config", disabled=True)
+    await node.request("update", "sys/sync/config", disabled=True)
     await sync.associate("hidden", "remove")
     await node.policy("editor", f'path "{sync.path}" {{ capabilities = ["patch"] }}')
     editor, change = await node.token("editor"), {"access_key_id": "AKIAOTHERACCOUNT0000"}
-    assert isinstance(await node.refusal("patch", sync.path, editor, **change), PermissionDenied)
-    await node.ask("update", "sys/sync/config", disabled=False)
+    assert isinstance(await node.expect_error("patch", sync.path, editor, **change), PermissionDenied)
+    await node.request("update", "sys/sync/config", disabled=False)
     assert await sync.settle(600) == []
     assert [request.json["SecretString"] for request in sync.cloud.find_requests("CreateSecret")] == ['{"n":1}'] * 2
-    await node.ask("patch", sync.path, editor, **change)
+    await node.request("patch", sync.path, editor, **change)
 
 
 async def test_null_leaves_a_setting_of_sync_unchanged(node):
     settings = {"disabled": True, "queue_capacity": 5}
-    await node.ask("update", "sys/sync/config", **settings)
-    assert (await node.ask("update", "sys/sync/config", **dict.fromkeys(settings))).data == settings
+    await node.request("update", "sys/sync/config", **settings)
+    assert (await node.request("update", "sys/sync/config", **dict.fromkeys(settings))).data == settings

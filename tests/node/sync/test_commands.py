@@ -35,7 +35,7 @@ def test_commands_know_every_type_and_credential():
 
 
 async def test_destination_takes_its_credential_only_from_input_and_works_in_a_namespace(cli, node, store):
-    await node.ask("update", "sys/namespaces/team")
+    await node.request("update", "sys/namespaces/team")
     secret = store.settings["client_secret"]
     settings = " ".join(f"{key}={value}" for key, value in store.settings.items() if key != "client_secret")
     write = f"destination write -ns=team -tag=team=shop {MAIN} {settings} client_secret="
@@ -44,7 +44,7 @@ async def test_destination_takes_its_credential_only_from_input_and_works_in_a_n
     assert "is empty" in (await cli(write + "-")).err
     assert (await cli("destination list -ns=team -format=json")).json == []
     assert (await cli(write + "-", f"{secret}\n".encode())).code == 0
-    stored = node.core.namespaces.open((await node.ask("read", "sys/namespaces/team")).data["id"]).parts.sync
+    stored = node.core.namespaces.open((await node.request("read", "sys/namespaces/team")).data["id"]).parts.sync
     assert stored.get_destination(MAIN).settings == store.settings
     shown = (await cli(f"destination read -ns=team {MAIN}")).out
     assert ("team=shop" in shown, secret in shown) == (True, False)

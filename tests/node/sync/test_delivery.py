@@ -13,17 +13,17 @@ async def test_the_remote_secret_follows_writes_deletions_and_the_removal(synced
     assert store.read_values() == {"app": '{"n":1}'}
     await synced.write("app", n=2, text="grüß")
     assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2,"text":"grüß"}'})
-    await node.ask("delete", "kv/data/app")
+    await node.request("delete", "kv/data/app")
     assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
-    await node.ask("update", "kv/undelete/app", versions=[2])
+    await node.request("update", "kv/undelete/app", versions=[2])
     assert (await synced.settle(), list(store.read_values())) == (["SYNCED"], ["app"])
-    await node.ask("delete", "kv/metadata/app")
+    await node.request("delete", "kv/metadata/app")
     assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
     await synced.write("app", n=3)
     assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":3}'})
     assert (await synced.associate("app", "remove"))["sync_status"] == "UNSYNCED"
     assert (await synced.read_entries(), store.read_values()) == ([], {})
-    await node.ask("delete", synced.path)
+    await node.request("delete", synced.path)
     assert node.core.parts.sync.view.walk() == []
 
 
@@ -31,13 +31,13 @@ async def test_an_unchanged_value_and_an_unassociated_secret_cause_no_call(synce
     calls = len(synced.cloud.requests)
     await synced.write("app", n=1)
     await synced.write("other", n=1)
-    await node.ask("update", "kv/config", max_versions=5)
-    await node.ask("update", "kv/metadata/app", custom_metadata={"team": "shop"})
+    await node.request("update", "kv/config", max_versions=5)
+    await node.request("update", "kv/metadata/app", custom_metadata={"team": "shop"})
     assert (await synced.settle(), len(synced.cloud.requests)) == (["SYNCED"], calls)
 
 
 async def test_new_tags_reach_existing_secrets(synced, node, store):
-    await node.ask("patch", synced.path, custom_tags={"team": "shop"})
+    await node.request("patch", synced.path, custom_tags={"team": "shop"})
     await synced.settle()
     tags = store.read_tags("app")
     assert tags["team"] == "shop"
@@ -46,7 +46,7 @@ async def test_new_tags_reach_existing_secrets(synced, node, store):
 
 async def test_each_key_is_a_secret_once_the_association_is_set_again(synced, node, store):
     template = "{{ .SecretPath }}-{{ .SecretKey }}"
-    await node.ask("patch", synced.path, granularity="secret-key", secret_name_template=template)
+    await node.request("patch", synced.path, granularity="secret-key", secret_name_template=template)
     await synced.write("app", user="web", ports=[1, 2])
     await synced.settle()
     assert list(store.read_values()) == ["app"]
@@ -134,10 +134,10 @@ async def test_a_secret_that_was_deleted_in_the_cloud_is_created_again(synced, s
 
 
 async def test_a_recreated_destination_recognizes_its_secrets_by_their_tag(synced, node, store):
-    await node.ask("delete", synced.path, force_delete=True)
+    await node.request("delete", synced.path, force_delete=True)
     assert list(store.read_values()) == ["app"]
     store.allow_reading_tags()
-    await node.ask("update", synced.path, **store.settings, secret_name_template="{{ .SecretPath }}")
+    await node.request("update", synced.path, **store.settings, secret_name_template="{{ .SecretPath }}")
     await synced.write("app", n=2)
     await synced.associate("app")
     assert store.read_values() == {"app": '{"n":2}'}
@@ -145,7 +145,7 @@ async def test_a_recreated_destination_recognizes_its_secrets_by_their_tag(synce
 
 @only("aws-sm")
 async def test_aws_calls_use_the_session_of_an_assumed_role(synced, node):
-    await node.ask("patch", synced.path, role_arn="arn:aws:iam::123456789012:role/sync", external_id="shop-42")
+    await node.request("patch", synced.path, role_arn="arn:aws:iam::123456789012:role/sync", external_id="shop-42")
     await synced.write("app", n=2)
     assert await synced.settle() == ["SYNCED"]
     (assumed,) = synced.cloud.find_requests("sts")
@@ -191,10 +191,10 @@ async def test_a_change_during_a_failing_delivery_is_sent_even_if_the_clock_has_
 
 @only("azure-kv")
 async def test_azure_accepts_tags_of_up_to_512_characters(synced, node, store):
-    await node.ask("patch", synced.path, custom_tags={"k" * 512: "v" * 512})
+    await node.request("patch", synced.path, custom_tags={"k" * 512: "v" * 512})
     assert (await synced.settle(), store.read_tags("app")["k" * 512]) == (["SYNCED"], "v" * 512)
     with pytest.raises(BadRequest, match="512 characters"):
-        await node.ask("patch", synced.path, custom_tags={"team": "v" * 513})
+        await node.request("patch", synced.path, custom_tags={"team": "v" * 513})
 
 
 @only("azure-kv")
@@ -221,11 +221,11 @@ async def test_azure_waits_for_the_deletion_and_recovery_of_our_secret_but_recov
 
 @only("azure-kv")
 async def test_new_credentials_retry_a_rejected_secret(synced, node, store):
-    await node.ask("patch", synced.path, client_secret="wrong-secret")
+    await node.request("patch", synced.path, client_secret="wrong-secret")
     await synced.write("app", n=2)
     assert await synced.settle() == ["CLIENT_SIDE_ERROR"]
     assert "wrong-secret" not in str(await synced.read_entries())
-    await node.ask("patch", synced.path, client_secret=store.settings["client_secret"])
+    await node.request("patch", synced.path, client_secret=store.settings["client_secret"])
     assert await synced.settle() == ["SYNCED"]
 
 
@@ -241,7 +241,7 @@ async def test_gcp_keeps_one_version_whichever_response_is_lost(synced, store, c
 
 @only("gcp-sm")
 async def test_gcp_secrets_have_the_replication_policy(sync, node, store):
-    await node.ask("patch", sync.path, locational_kms_keys={"us-east1": "projects/p/key"})
+    await node.request("patch", sync.path, locational_kms_keys={"us-east1": "projects/p/key"})
     await sync.write("app", n=1)
     await sync.associate("app")
     replica = {"location": "us-east1", "customerManagedEncryption": {"kmsKeyName": "projects/p/key"}}

@@ -23,7 +23,7 @@ async def node(tmp_path):
     async with run_audited_node(tmp_path) as running:
         await create_namespaces(running, "a", "a/b")
         for namespace in ("a", "a/b"):
-            await running.ask("update", f"{namespace}/sys/mounts/secret", type="kv-v2")
+            await running.request("update", f"{namespace}/sys/mounts/secret", type="kv-v2")
         for path in PATHS:
             namespace, _, name = path.partition("secret/")
             running.time += 1
@@ -33,7 +33,7 @@ async def node(tmp_path):
 
 
 async def find(node, path, token="root", **fields):
-    return (await node.ask("update", "sys/audit-find", token, path=path, **fields)).data
+    return (await node.request("update", "sys/audit-find", token, path=path, **fields)).data
 
 
 def list_paths(data):
@@ -46,7 +46,7 @@ async def test_paths_are_matched_and_returned_from_the_root_namespace(node):
             entries = (await find(node, namespace + path))["entries"]
             assert [(one["namespace"], one["path"]) for one in entries] == [(namespace, f"{namespace}secret/data/db")]
     assert list_paths(await find(node, "a*")) == sorted(PATHS[2:])
-    await node.ask("delete", "a/sys/namespaces/b")
+    await node.request("delete", "a/sys/namespaces/b")
     assert list_paths(await find(node, "a/b/secret/data/db")) == ["a/b/secret/data/db"]
     assert search.NAMESPACE_DEPTH_MAX == DEPTH_MAX
 
@@ -57,7 +57,7 @@ async def test_paths_are_matched_and_returned_from_the_root_namespace(node):
 async def test_denied_entries_are_skipped_and_counted(node, rule, namespace, is_disabled):
     token = await create_token(node, AUDITOR | {namespace + rule: "deny"})
     if is_disabled:
-        await node.ask("delete", f"{namespace}sys/mounts/secret")
+        await node.request("delete", f"{namespace}sys/mounts/secret")
     data = await find(node, f"{namespace}secret/*", token)
     assert (list_paths(data), data["hidden"]) == ([f"{namespace}secret/data/db"], 1)
 
@@ -65,15 +65,15 @@ async def test_denied_entries_are_skipped_and_counted(node, rule, namespace, is_
 @pytest.mark.parametrize("namespace", ["", "a/"])
 async def test_a_denied_name_is_not_shown_in_a_mount_lookup_or_in_the_error_of_a_tool(node, tmp_path, namespace):
     for name in ("board/pay", "db"):
-        await node.ask("read", f"{namespace}sys/internal/ui/mounts/secret/{name}")
-    await node.refusal("update", f"{namespace}sys/move", to="secret/board/pay", **{"from": "secret/db"})
+        await node.request("read", f"{namespace}sys/internal/ui/mounts/secret/{name}")
+    await node.expect_error("update", f"{namespace}sys/move", to="secret/board/pay", **{"from": "secret/db"})
     await wait_for_entries(node, tmp_path)
     assert repr(await find(node, f"{namespace}sys/*")).count("board/pay") == 2
     token = await create_token(node, AUDITOR | {f"{namespace}secret/data/board/*": "deny"})
     text = repr(await find(node, f"{namespace}sys/*", token))
     assert ("board" in text, "mounts/secret/db" in text, "sys/move" in text) == (False, True, True)
     lookup = f"{namespace}sys/internal/ui/mounts/secret/board/pay"
-    assert isinstance(await node.refusal("update", "sys/audit-find", token, path=lookup), PermissionDenied)
+    assert isinstance(await node.expect_error("update", "sys/audit-find", token, path=lookup), PermissionDenied)
 
 
 async def test_a_response_does_not_confirm_a_guess_of_a_denied_name(node):
@@ -81,36 +81,36 @@ async def test_a_response_does_not_confirm_a_guess_of_a_denied_name(node):
     right, wrong = [await find(node, f"secret/data/board/{guess}*", token, limit=1) for guess in "pq"]
     assert right == wrong
     for path in ("secret/data/board/pay", "secret/data/none/pay", "secret/data/board/xy*"):
-        assert isinstance(await node.refusal("update", "sys/audit-find", token, path=path), PermissionDenied)
+        assert isinstance(await node.expect_error("update", "sys/audit-find", token, path=path), PermissionDenied)
 
 
 async def test_a_deny_that_the_caller_has_through_a_group_of_a_namespace_applies_there(node):
     await node.policy("auditor", build_policy(AUDITOR))
-    await node.ask("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["auditor"])
-    auth = (await node.ask("update", "auth/token/create/r", entity_alias="ann")).auth
-    await node.ask("update", "a/sys/policies/acl/board", policy=build_policy({"secret/data/board/*": "deny"}))
-    await node.ask("update", "a/identity/group", policies=["board"], member_entity_ids=[auth.entity_id])
+    await node.request("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["auditor"])
+    auth = (await node.request("update", "auth/token/create/r", entity_alias="ann")).auth
+    await node.request("update", "a/sys/policies/acl/board", policy=build_policy({"secret/data/board/*": "deny"}))
+    await node.request("update", "a/identity/group", policies=["board"], member_entity_ids=[auth.entity_id])
     assert list_paths(await find(node, "a/secret/*", auth.client_token)) == ["a/secret/data/db"]
 
 
 async def test_callers_have_the_names_of_their_lease_owners(tmp_path):
     async with run_audited_node(tmp_path) as node:
-        await node.ask("update", "sys/auth/ci/up", type="userpass")
-        await node.ask("update", "auth/ci/up/users/ann-b", password="pw")
-        await node.ask("update", "sys/auth/approle", type="approle")
-        await node.ask(
+        await node.request("update", "sys/auth/ci/up", type="userpass")
+        await node.request("update", "auth/ci/up/users/ann-b", password="pw")
+        await node.request("update", "sys/auth/approle", type="approle")
+        await node.request(
             "update", "auth/approle/role/web", role_id="id", bind_secret_id=False, token_bound_cidrs="127.0.0.1"
         )
         logins = (("auth/ci/up/login/ann-b", {"password": "pw"}), ("auth/approle/login", {"role_id": "id"}))
-        tokens = [(await node.ask("update", path, "", **fields)).auth.client_token for path, fields in logins]
+        tokens = [(await node.request("update", path, "", **fields)).auth.client_token for path, fields in logins]
         await node.policy("parent", build_policy({"auth/token/create": "update"}))
         entity_id = node.core.parts.tokens.lookup(tokens[0]).entity_id
-        await node.ask("update", f"identity/entity/id/{entity_id}", policies=["parent"])
-        child = (await node.ask("update", "auth/token/create", tokens[0])).auth.client_token
+        await node.request("update", f"identity/entity/id/{entity_id}", policies=["parent"])
+        child = (await node.request("update", "auth/token/create", tokens[0])).auth.client_token
         for token in (*tokens, child, await node.token("app", display_name="job"), "root"):
-            await node.refusal("read", "secret/data/db", token)
+            await node.expect_error("read", "secret/data/db", token)
         await wait_for_entries(node, tmp_path)
-        owners = (await node.ask("list", "sys/leases/owners")).data["key_info"].values()
+        owners = (await node.request("list", "sys/leases/owners")).data["key_info"].values()
         assert {one["caller"] for one in (await find(node, "secret/db"))["entries"]} == {one["name"] for one in owners}
 
 
@@ -124,7 +124,7 @@ async def test_the_remaining_bytes_fall_to_zero_while_the_cursors_are_followed(n
 
 async def test_a_denied_prefix_of_a_secret_is_named_in_a_warning(node):
     token = await create_token(node, AUDITOR | {"secret/destroy/*": "deny"})
-    response = await node.ask("update", "sys/audit-find", token, path="secret/db")
+    response = await node.request("update", "sys/audit-find", token, path="secret/db")
     assert list_paths(response.data) == ["secret/data/db"]
     assert response.warnings == ['secret/destroy/db was not searched, because the token has "deny" on it.']
 
@@ -156,5 +156,5 @@ async def test_the_entries_of_a_node_that_ignores_namespaces_are_not_used(node, 
 )
 async def test_a_null_field_of_a_tool_counts_as_omitted(node, path, body):
     declaration, _ = node.core.parts.router.find(path).match(path.removeprefix("sys/"), Operation.UPDATE)
-    expected = (await node.ask("update", path, "root", body)).data
-    assert (await node.ask("update", path, "root", dict.fromkeys(declaration.fields) | body)).data == expected
+    expected = (await node.request("update", path, "root", body)).data
+    assert (await node.request("update", path, "root", dict.fromkeys(declaration.fields) | body)).data == expected

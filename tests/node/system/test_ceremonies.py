@@ -43,52 +43,52 @@ def made_up(number):
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_stranger_cannot_keep_operators_from_finishing(node, kind):
     begin, update, wish = KINDS[kind]
-    await node.ask("update", begin, STRANGER, **wish)
-    nonce = (await node.ask("update", begin, "root", **wish)).data["nonce"]  # takes the place of the stranger's
-    assert (await node.ask("read", begin, STRANGER)).data["nonce"] == nonce
+    await node.request("update", begin, STRANGER, **wish)
+    nonce = (await node.request("update", begin, "root", **wish)).data["nonce"]  # takes the place of the stranger's
+    assert (await node.request("read", begin, STRANGER)).data["nonce"] == nonce
     weak = await node.token("default")
     for token in (STRANGER, "nonsense", weak):
-        assert isinstance(await node.refusal("delete", begin, token), errors.PermissionDenied)
-        assert isinstance(await node.refusal("update", begin, token, **wish), errors.BadRequest)
-    assert isinstance(await node.refusal("update", begin, "root", **wish), errors.BadRequest)
+        assert isinstance(await node.expect_error("delete", begin, token), errors.PermissionDenied)
+        assert isinstance(await node.expect_error("update", begin, token, **wish), errors.BadRequest)
+    assert isinstance(await node.expect_error("update", begin, "root", **wish), errors.BadRequest)
     first, second = node.shares[:2]
-    await node.ask("update", update, "root", key=first, nonce=nonce)
+    await node.request("update", update, "root", key=first, nonce=nonce)
     for number in range(5):
         assert isinstance(
-            await node.refusal("update", update, STRANGER, key=made_up(number), nonce=nonce), errors.BadRequest
+            await node.expect_error("update", update, STRANGER, key=made_up(number), nonce=nonce), errors.BadRequest
         )
-    done = await node.ask("update", update, "root", key=second, nonce=nonce)
+    done = await node.request("update", update, "root", key=second, nonce=nonce)
     assert done.data["complete"] is True
 
 
 async def test_people_without_a_token_can_still_hold_one(node):
-    begun = (await node.ask("update", "sys/generate-root/attempt", STRANGER, otp=OTP)).data
-    await node.ask("update", "sys/generate-root/update", STRANGER, key=node.shares[0], nonce=begun["nonce"])
-    done = await node.ask("update", "sys/generate-root/update", STRANGER, key=node.shares[2], nonce=begun["nonce"])
-    decoded = await node.ask("update", "sys/decode-token", "", encoded_token=done.data["encoded_token"], otp=OTP)
-    assert (await node.ask("read", "auth/token/lookup-self", decoded.data["token"])).data["policies"] == ["root"]
-    await node.ask("update", "sys/generate-root/attempt", STRANGER, otp=OTP)
-    assert await node.ask("delete", "sys/generate-root/attempt", STRANGER) is None
+    begun = (await node.request("update", "sys/generate-root/attempt", STRANGER, otp=OTP)).data
+    await node.request("update", "sys/generate-root/update", STRANGER, key=node.shares[0], nonce=begun["nonce"])
+    done = await node.request("update", "sys/generate-root/update", STRANGER, key=node.shares[2], nonce=begun["nonce"])
+    decoded = await node.request("update", "sys/decode-token", "", encoded_token=done.data["encoded_token"], otp=OTP)
+    assert (await node.request("read", "auth/token/lookup-self", decoded.data["token"])).data["policies"] == ["root"]
+    await node.request("update", "sys/generate-root/attempt", STRANGER, otp=OTP)
+    assert await node.request("delete", "sys/generate-root/attempt", STRANGER) is None
 
 
 async def test_shares_given_without_a_token_count_beside_those_given_with_one(node):
-    nonce = (await node.ask("update", "sys/generate-root/attempt", otp=OTP)).data["nonce"]
-    await node.ask("update", "sys/generate-root/update", key=node.shares[0], nonce=nonce)
-    done = await node.ask("update", "sys/generate-root/update", STRANGER, key=node.shares[1], nonce=nonce)
+    nonce = (await node.request("update", "sys/generate-root/attempt", otp=OTP)).data["nonce"]
+    await node.request("update", "sys/generate-root/update", key=node.shares[0], nonce=nonce)
+    done = await node.request("update", "sys/generate-root/update", STRANGER, key=node.shares[1], nonce=nonce)
     assert done.data["complete"] is True
 
 
 async def test_a_stranger_cannot_spoil_a_verification(node):
     wish = {"secret_shares": 3, "secret_threshold": 2, "require_verification": True}
-    nonce = (await node.ask("update", "sys/rekey/init", **wish)).data["nonce"]
-    await node.ask("update", "sys/rekey/update", key=node.shares[0], nonce=nonce)
-    done = (await node.ask("update", "sys/rekey/update", key=node.shares[1], nonce=nonce)).data
+    nonce = (await node.request("update", "sys/rekey/init", **wish)).data["nonce"]
+    await node.request("update", "sys/rekey/update", key=node.shares[0], nonce=nonce)
+    done = (await node.request("update", "sys/rekey/update", key=node.shares[1], nonce=nonce)).data
     nonce = done["verification_nonce"]
-    await node.ask("update", "sys/rekey/verify", key=done["keys"][0], nonce=nonce)
+    await node.request("update", "sys/rekey/verify", key=done["keys"][0], nonce=nonce)
     for number in range(3):
-        await node.refusal("update", "sys/rekey/verify", STRANGER, key=made_up(number), nonce=nonce)
-    assert isinstance(await node.refusal("delete", "sys/rekey/verify", STRANGER), errors.PermissionDenied)
-    finished = await node.ask("update", "sys/rekey/verify", key=done["keys"][1], nonce=nonce)
+        await node.expect_error("update", "sys/rekey/verify", STRANGER, key=made_up(number), nonce=nonce)
+    assert isinstance(await node.expect_error("delete", "sys/rekey/verify", STRANGER), errors.PermissionDenied)
+    finished = await node.request("update", "sys/rekey/verify", key=done["keys"][1], nonce=nonce)
     assert finished.data["complete"] is True
 
 
@@ -100,14 +100,14 @@ async def test_a_stranger_cannot_spoil_a_verification(node):
     ],
 )
 async def test_every_ceremony_has_a_path_that_takes_a_token(node, begin, update, wish):
-    assert isinstance(await node.refusal("update", begin, STRANGER, **wish), errors.PermissionDenied)
+    assert isinstance(await node.expect_error("update", begin, STRANGER, **wish), errors.PermissionDenied)
     await node.policy("ceremonies", f'path "{begin}" {{ capabilities = ["update", "read", "delete"] }}')
     holder = await node.token("ceremonies")
-    nonce = (await node.ask("update", begin, holder, **wish)).data["nonce"]
-    assert (await node.ask("read", begin, holder)).data["started"] is True
-    assert isinstance(await node.refusal("update", update, holder, key="x", nonce=nonce), errors.PermissionDenied)
-    assert await node.ask("delete", begin, holder) is None
-    assert (await node.ask("read", begin, holder)).data["started"] is False
+    nonce = (await node.request("update", begin, holder, **wish)).data["nonce"]
+    assert (await node.request("read", begin, holder)).data["started"] is True
+    assert isinstance(await node.expect_error("update", update, holder, key="x", nonce=nonce), errors.PermissionDenied)
+    assert await node.request("delete", begin, holder) is None
+    assert (await node.request("read", begin, holder)).data["started"] is False
 
 
 async def test_records_tell_of_every_step_and_hold_no_share(tmp_path):
@@ -115,18 +115,18 @@ async def test_records_tell_of_every_step_and_hold_no_share(tmp_path):
     async with running_node() as node:
         await rekeyed(node, 2, 2)
         node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
-        await node.ask("update", "sys/audit/file", type="file", options={"file_path": str(log), "log_raw": "true"})
-        nonce = (await node.ask("update", "sys/generate-root/attempt", STRANGER, otp=OTP)).data["nonce"]
+        await node.request("update", "sys/audit/file", type="file", options={"file_path": str(log), "log_raw": "true"})
+        nonce = (await node.request("update", "sys/generate-root/attempt", STRANGER, otp=OTP)).data["nonce"]
         answers = [
-            await node.ask("update", "sys/generate-root/update", STRANGER, KEY=share, nonce=nonce)
+            await node.request("update", "sys/generate-root/update", STRANGER, KEY=share, nonce=nonce)
             for share in node.shares
         ]
         encoded = answers[-1].data["encoded_token"]
-        await node.ask("update", "sys/decode-token", "", encoded_token=encoded, otp=OTP)
-        begun = await node.ask("update", "sys/rekey/init", secret_shares=1, secret_threshold=1)
+        await node.request("update", "sys/decode-token", "", encoded_token=encoded, otp=OTP)
+        begun = await node.request("update", "sys/rekey/init", secret_shares=1, secret_threshold=1)
         for share in node.shares:
-            done = await node.ask("update", "sys/rekey/update", STRANGER, key=share, nonce=begun.data["nonce"])
-        await node.ask("delete", "sys/rekey/init")
+            done = await node.request("update", "sys/rekey/update", STRANGER, key=share, nonce=begun.data["nonce"])
+        await node.request("delete", "sys/rekey/init")
     text = log.read_text()
     records = [json.loads(line) for line in text.splitlines()]
     told = [(each["request"]["path"], each["request"]["operation"]) for each in records if each["type"] == "response"]
@@ -143,16 +143,16 @@ async def test_ceremony_that_is_not_listed_as_unauthenticated_needs_a_token_for_
     await node.policy("holder", f'path "{begin.rpartition("/")[0]}/*" {{ capabilities = ["read", "update"] }}')
     holder, weak = await node.token("holder"), await node.token("default")
     node.core.keeper.access.configure([other_family, "Rekey", "Generate-Root"])
-    nonce = (await node.ask("update", begin, holder, **fields)).data["nonce"]
+    nonce = (await node.request("update", begin, holder, **fields)).data["nonce"]
     for token in (STRANGER, "nonsense", weak):
         for operation, path in (("read", begin), ("update", begin), ("delete", begin), ("update", update)):
-            error = await node.refusal(operation, path, token, **fields, key=node.shares[0], nonce=nonce)
+            error = await node.expect_error(operation, path, token, **fields, key=node.shares[0], nonce=nonce)
             assert isinstance(error, errors.PermissionDenied)
-    assert isinstance(await node.refusal("delete", begin, holder), errors.PermissionDenied)
+    assert isinstance(await node.expect_error("delete", begin, holder), errors.PermissionDenied)
     other_path = KINDS["rekey" if kind == "root" else "root"][0]
-    assert (await node.ask("read", other_path, STRANGER)).data["started"] is False
+    assert (await node.request("read", other_path, STRANGER)).data["started"] is False
     for share in node.shares[:2]:
-        response = await node.ask("update", update, holder, key=share, nonce=nonce)
+        response = await node.request("update", update, holder, key=share, nonce=nonce)
     assert response.data["complete"]
 
 
@@ -160,5 +160,5 @@ async def test_mandatory_token_of_a_ceremony_loses_a_use(node):
     await node.policy("holder", 'path "sys/rekey/init" { capabilities = ["read"] }')
     token = await node.token("holder", num_uses=1)
     node.core.keeper.access.configure([])
-    await node.ask("read", "sys/rekey/init", token)
-    assert isinstance(await node.refusal("read", "sys/rekey/init", token), errors.PermissionDenied)
+    await node.request("read", "sys/rekey/init", token)
+    assert isinstance(await node.expect_error("read", "sys/rekey/init", token), errors.PermissionDenied)

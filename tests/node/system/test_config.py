@@ -13,9 +13,9 @@ async def node():
 
 
 async def test_credentials_are_not_shared_with_every_page(node):
-    refusal = await node.refusal("update", "sys/config/cors", allowed_origins="*", allow_credentials=True)
+    refusal = await node.expect_error("update", "sys/config/cors", allowed_origins="*", allow_credentials=True)
     assert isinstance(refusal, BadRequest)
     assert "every page" in refusal.messages[0]
-    await node.ask("update", "sys/config/cors", allowed_origins="*")
-    await node.ask("update", "sys/config/cors", allowed_origins="https://a.example", allow_credentials=True)
-    assert (await node.ask("read", "sys/config/cors")).data["allow_credentials"] is True
+    await node.request("update", "sys/config/cors", allowed_origins="*")
+    await node.request("update", "sys/config/cors", allowed_origins="https://a.example", allow_credentials=True)
+    assert (await node.request("read", "sys/config/cors")).data["allow_credentials"] is True

@@ -24,14 +24,14 @@ async def server():
 async def node(server):
     async with running_node() as made:
         made.core.parts.plugins.register(ENGINE)
-        await made.ask("update", "sys/mounts/accounts", type="example")
-        await made.ask("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
-        await made.ask("update", "accounts/roles/dev", group="people", ttl="1s")
+        await made.request("update", "sys/mounts/accounts", type="example")
+        await made.request("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
+        await made.request("update", "accounts/roles/dev", group="people", ttl="1s")
         yield made
 
 
 async def shown(node):
-    (found,) = (await node.ask("read", "sys/connections")).data["connections"]
+    (found,) = (await node.request("read", "sys/connections")).data["connections"]
     return found
 
 
@@ -65,7 +65,7 @@ async def test_a_system_is_shown_before_it_was_asked(node):
 
 
 async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
-    await node.ask("read", "accounts/creds/dev")
+    await node.request("read", "accounts/creds/dev")
     assert (await shown(node))["state"] == "ok"
     assert gauges(collect_cheap_readings(node.core)) == {"up": 1}
     assert await counted(node) == {"held_leases": 0}
@@ -78,25 +78,25 @@ async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
     assert found["next_try"] == "2023-11-14T22:13:31Z"
     assert gauges(collect_cheap_readings(node.core)) == {"up": 0}
     assert await counted(node) == {"held_leases": 1}
-    await node.refusal("read", "accounts/creds/dev")
+    await node.expect_error("read", "accounts/creds/dev")
     await server.open()
-    await node.ask("update", "accounts/config", key=KEY)
-    await node.ask("read", "accounts/creds/dev")  # at once, since the settings were written
+    await node.request("update", "accounts/config", key=KEY)
+    await node.request("read", "accounts/creds/dev")  # at once, since the settings were written
     assert (await shown(node))["state"] == "ok"
 
 
 async def test_a_system_that_refuses_the_engine_is_told_from_one_that_is_away(node):
-    await node.ask("update", "accounts/config", key="other")
-    assert isinstance(await node.refusal("read", "accounts/creds/dev"), SystemRejected)
+    await node.request("update", "accounts/config", key="other")
+    assert isinstance(await node.expect_error("read", "accounts/creds/dev"), SystemRejected)
     found = await shown(node)
     assert (found["state"], found["error"]) == ("refused", "wrong key")
     assert gauges(collect_cheap_readings(node.core)) == {"up": 0}
 
 
 async def test_what_was_known_ends_with_the_mount(node):
-    await node.ask("read", "accounts/creds/dev")
-    await node.ask("delete", "sys/mounts/accounts")
-    assert (await node.ask("read", "sys/connections")).data == {"connections": []}
+    await node.request("read", "accounts/creds/dev")
+    await node.request("delete", "sys/mounts/accounts")
+    assert (await node.request("read", "sys/connections")).data == {"connections": []}
 
 
 @pytest.mark.parametrize(
@@ -110,10 +110,10 @@ async def test_a_mount_that_cannot_be_read_hides_no_other(node, fails, error):
         raise error
 
     node.core.parts.plugins.register(replace(ENGINE, name="broken"))
-    await node.ask("update", "sys/mounts/a", type="broken")
+    await node.request("update", "sys/mounts/a", type="broken")
     node.core.parts.plugins.register(replace(ENGINE, name="broken", **{fails: fail}))
-    await node.ask("update", "sys/mounts/a/tune", description="made anew")
-    await node.ask("read", "accounts/creds/dev")
+    await node.request("update", "sys/mounts/a/tune", description="made anew")
+    await node.request("read", "accounts/creds/dev")
     assert (await shown(node))["mount"] == "accounts/"
     assert gauges(collect_cheap_readings(node.core)) == {"up": 1}
     assert await counted(node) == {"held_leases": 0}

@@ -77,7 +77,7 @@ async def test_encoding_in_advance_does_not_change_a_response(kind, monkeypatch)
 async def test_a_record_that_is_deleted_during_a_list_is_left_out_of_its_details(monkeypatch):
     async with running_node() as node:
         await CROWDS["entities"].prepare(node, 1000)
-        before = (await node.ask("list", "identity/entity/id")).data
+        before = (await node.request("list", "identity/entity/id")).data
         assert list(before["key_info"]) == before["keys"]
         assert len(before["keys"]) == 1000
         last = before["keys"][-1]
@@ -85,9 +85,9 @@ async def test_a_record_that_is_deleted_during_a_list_is_left_out_of_its_details
         async def delete_between_slices(_pacer, records=1.0):
             if records == 1:  # the keys have been listed, and the first record has been read
                 monkeypatch.undo()
-                await node.ask("delete", f"identity/entity/id/{last}")
+                await node.request("delete", f"identity/entity/id/{last}")
 
         monkeypatch.setattr(pacing.Pacer, "add_work", delete_between_slices)
-        listed = await node.ask("list", "identity/entity/id")
+        listed = await node.request("list", "identity/entity/id")
         del before["key_info"][last]
         assert listed.data == before

@@ -70,7 +70,7 @@ class Stage:
 
         def is_served() -> bool:
             with contextlib.suppress(Unanswered):
-                responses[:] = [self.cluster.leader().ask(method, path, body, self.cluster.token)]
+                responses[:] = [self.cluster.leader().request(method, path, body, self.cluster.token)]
             return bool(responses) and responses[0].status < 500
 
         self.cluster.wait(is_served, f"{method} {path} is served")
@@ -226,7 +226,7 @@ def test_an_interrupt_removes_the_mount_and_a_silent_node_can_be_stopped(stage: 
 
 async def test_a_server_without_a_cluster_rejects_drills():
     async with running_node() as node:
-        assert "this server runs alone" in str(await node.refusal("update", "sys/drill", kind="step-down"))
+        assert "this server runs alone" in str(await node.expect_error("update", "sys/drill", kind="step-down"))
 
 
 async def test_a_drill_needs_sudo():
@@ -234,7 +234,7 @@ async def test_a_drill_needs_sudo():
         await node.policy("drill", 'path "sys/drill" { capabilities = ["read", "update", "delete"] }')
         token = await node.token("drill")
         for operation in ("read", "update", "delete"):
-            assert "permission denied" in str(await node.refusal(operation, "sys/drill", token))
+            assert "permission denied" in str(await node.expect_error(operation, "sys/drill", token))
 
 
 @pytest.mark.parametrize(
@@ -249,11 +249,11 @@ async def test_a_drill_needs_sudo():
 )
 async def test_bad_input_is_rejected_by_name(body, message):
     async with running_node() as node:
-        assert message in str(await node.refusal("update", "sys/drill", **body))
+        assert message in str(await node.expect_error("update", "sys/drill", **body))
 
 
 @pytest.mark.integration
 async def test_a_single_raft_node_has_no_failure_tolerance(tmp_path: Path):
     async with running_raft_node(tmp_path) as node:
-        assert "no failure tolerance" in str(await node.refusal("update", "sys/drill", kind="silence"))
-        assert MOUNT not in (await node.ask("read", "sys/mounts")).data
+        assert "no failure tolerance" in str(await node.expect_error("update", "sys/drill", kind="silence"))
+        assert MOUNT not in (await node.request("read", "sys/mounts")).data

@@ -8,7 +8,7 @@ READ_TEAM = 'path "secret/data/team/*" { capabilities = ["read", "update"] }'
 
 
 async def explain(node, token, operation, path, /, **more):
-    return (await node.ask("update", "sys/explain", token, operation=operation, path=path, **more)).data
+    return (await node.request("update", "sys/explain", token, operation=operation, path=path, **more)).data
 
 
 @pytest.fixture
@@ -22,16 +22,16 @@ async def test_response_does_not_depend_on_whether_the_secret_exists(node, app, 
     paths = ["secret/data/team/db", "secret/data/hidden/db", "secret/metadata/hidden"]
     before = [await explain(node, app, operation, path) for path in paths]
     for path in paths[:2]:
-        await node.ask("update", path, data={"k": "v"})
+        await node.request("update", path, data={"k": "v"})
     assert [await explain(node, app, operation, path) for path in paths] == before
 
 
 async def test_response_does_not_reveal_a_hidden_mount(node, app):
     paths = ["pki/root/sign-self-issued", "kv/x", "auth/up/users/Ann"]
     before = [await explain(node, app, "write", path) for path in paths]
-    await node.ask("update", "sys/mounts/pki", type="pki")
-    await node.ask("update", "sys/mounts/kv", type="kv-v2")
-    await node.ask("update", "sys/auth/up", type="userpass")
+    await node.request("update", "sys/mounts/pki", type="pki")
+    await node.request("update", "sys/mounts/kv", type="kv-v2")
+    await node.request("update", "sys/auth/up", type="userpass")
     assert [await explain(node, app, "write", path) for path in paths] == before
 
 
@@ -54,13 +54,13 @@ async def test_write_explains_both_create_and_update(node, app):
 )
 async def test_pipeline_allows_the_request_after_the_suggestion_is_added(node, app, operation, path):
     real_operation = "update" if operation == "write" else operation
-    assert isinstance(await node.refusal(real_operation, path, app), PolicyDenied)
+    assert isinstance(await node.expect_error(real_operation, path, app), PolicyDenied)
     result = await explain(node, app, operation, path)
     assert not result["allowed"]
     await node.policy("app", f"{READ_TEAM}\n{result['suggested_rule']}")
     assert (await explain(node, app, operation, path))["allowed"]
     try:
-        await node.ask(real_operation, path, app)
+        await node.request(real_operation, path, app)
     except RequestError as error:
         assert not isinstance(error, PolicyDenied)  # noqa: PT017 -- any other result is fine
 
@@ -70,15 +70,17 @@ async def test_pipeline_allows_the_request_after_the_suggestion_is_added(node, a
 )
 async def test_other_callers_and_previews_need_permission(node, field):
     await node.policy("plain", 'path "sys/explain" { capabilities = ["update"] }')
-    error = await node.refusal("update", "sys/explain", await node.token("plain"), path="a", **field)
+    error = await node.expect_error("update", "sys/explain", await node.token("plain"), path="a", **field)
     assert isinstance(error, PolicyDenied)
 
 
 async def test_deny_on_the_endpoint_and_limited_use_tokens_are_rejected(node):
     await node.policy("no", 'path "sys/*" { capabilities = ["deny"] }')
     for path in ("sys/explain", "sys/search"):
-        assert isinstance(await node.refusal("update", path, await node.token("no"), path="a"), PolicyDenied)
-        assert isinstance(await node.refusal("update", path, await node.token("x", num_uses=2), path="a"), BadRequest)
+        assert isinstance(await node.expect_error("update", path, await node.token("no"), path="a"), PolicyDenied)
+        assert isinstance(
+            await node.expect_error("update", path, await node.token("x", num_uses=2), path="a"), BadRequest
+        )
 
 
 async def test_path_without_policy_check_is_allowed_unless_it_honors_a_deny(node, app):
@@ -90,17 +92,17 @@ async def test_path_without_policy_check_is_allowed_unless_it_honors_a_deny(node
 async def test_sudo_explains_tokens_entities_and_policies(node, app):
     await node.policy("help", 'path "sys/explain" { capabilities = ["update", "sudo"] }')
     operator, path = await node.token("help"), "secret/data/team/db"
-    accessor = (await node.ask("update", "auth/token/lookup", token=app)).data["accessor"]
-    entity = (await node.ask("update", "identity/entity", name="ann", policies=["app", "typo"])).data["id"]
+    accessor = (await node.request("update", "auth/token/lookup", token=app)).data["accessor"]
+    entity = (await node.request("update", "identity/entity", name="ann", policies=["app", "typo"])).data["id"]
     for subject in ({"token": app}, {"accessor": accessor}, {"policies": ["App"]}, {"entity_id": entity}):
         result = await explain(node, operator, "read", path, **subject)
         assert result["summary"] == 'Allowed by policy "app", line 1.'
     assert result["hints"] == ['The policy "typo" does not exist, and grants nothing.']
-    await node.ask("update", f"identity/entity/id/{entity}", disabled=True)
+    await node.request("update", f"identity/entity/id/{entity}", disabled=True)
     assert (await explain(node, operator, "read", path, entity_id=entity))["reason"] == "entity_disabled"
     assert (await explain(node, operator, "read", path, token="expired"))["reason"] == "invalid_token"
-    await node.ask("update", "auth/token/roles/near", token_bound_cidrs=["10.0.0.0/8"])
-    near = (await node.ask("update", "auth/token/create/near", policies=["app"])).auth.client_token
+    await node.request("update", "auth/token/roles/near", token_bound_cidrs=["10.0.0.0/8"])
+    near = (await node.request("update", "auth/token/create/near", policies=["app"])).auth.client_token
     result = await explain(node, operator, "read", path, token=near, remote_address="192.0.2.1")
     assert result["reason"] == "address_not_allowed"
 
@@ -137,10 +139,10 @@ async def test_hints_name_the_usual_kv_mistakes(node):
     ],
 )
 async def test_invalid_requests_are_rejected(node, body):
-    assert isinstance(await node.refusal("update", "sys/explain", **body), BadRequest)
+    assert isinstance(await node.expect_error("update", "sys/explain", **body), BadRequest)
 
 
 async def test_a_path_with_the_api_prefix_gets_a_hint_and_no_suggested_rule(node):
-    data = (await node.ask("update", "sys/explain", await node.token("none"), path="/v1/secret/data/db")).data
+    data = (await node.request("update", "sys/explain", await node.token("none"), path="/v1/secret/data/db")).data
     assert (data["suggested_rule"], 'starts with "v1/"' in data["hints"][0]) == ("", True)
-    assert 'starts with "v1/"' in repr((await node.ask("update", "sys/who", path="/v1/secret/data/db")).warnings)
+    assert 'starts with "v1/"' in repr((await node.request("update", "sys/who", path="/v1/secret/data/db")).warnings)

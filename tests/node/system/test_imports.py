@@ -32,32 +32,32 @@ HISTORY = build_history({"created": 3_000_000, "data": '{"k":1.10}'}, {"created"
 
 
 async def read_digest(node):
-    metadata = (await node.ask("read", "secret/metadata/app")).data
+    metadata = (await node.request("read", "secret/metadata/app")).data
     return hashlib.sha256(msgspec.json.encode(metadata, order="sorted")).hexdigest()
 
 
 async def test_a_history_keeps_its_numbers_and_times_and_continues(node):
-    await node.ask("update", PATH, history=HISTORY)
-    old = (await node.ask("read", "secret/data/app", version=3)).data
+    await node.request("update", PATH, history=HISTORY)
+    old = (await node.request("read", "secret/data/app", version=3)).data
     assert (bytes(old["data"]), old["metadata"]["created_time"]) == (b'{"k":1.10}', "1970-01-01T00:00:03Z")
-    assert (await node.ask("update", "secret/data/app", data={"k": "c"})).data["version"] == 5
+    assert (await node.request("update", "secret/data/app", data={"k": "c"})).data["version"] == 5
 
 
 async def test_a_replacement_keeps_stored_data_and_erases_what_it_drops(node):
-    await node.ask("update", PATH, history=HISTORY)
+    await node.request("update", PATH, history=HISTORY)
     later = build_history({"created": 4_000_001}, {"created": 5_000_000, "destroyed": True}, current=5)
-    await node.ask("update", PATH, history=later, cas=await read_digest(node))
-    assert bytes((await node.ask("read", "secret/data/app", version=4)).data["data"]) == b'{"k":"b"}'
-    assert isinstance(await node.refusal("read", "secret/data/app", version=3), NotFound)
+    await node.request("update", PATH, history=later, cas=await read_digest(node))
+    assert bytes((await node.request("read", "secret/data/app", version=4)).data["data"]) == b'{"k":"b"}'
+    assert isinstance(await node.expect_error("read", "secret/data/app", version=3), NotFound)
     assert len(node.core.parts.router.find("secret/").engine.view.walk(VERSIONS)) == 1
 
 
 async def test_any_change_since_the_metadata_was_read_rejects_the_write(node):
-    await node.ask("update", PATH, history=HISTORY)
+    await node.request("update", PATH, history=HISTORY)
     stale = await read_digest(node)
-    await node.ask("delete", "secret/data/app")
+    await node.request("delete", "secret/data/app")
     for cas in (stale, ""):
-        assert "check-and-set" in str(await node.refusal("update", PATH, history=HISTORY, cas=cas))
+        assert "check-and-set" in str(await node.expect_error("update", PATH, history=HISTORY, cas=cas))
 
 
 @pytest.mark.parametrize(
@@ -77,10 +77,10 @@ async def test_any_change_since_the_metadata_was_read_rejects_the_write(node):
     ],
 )
 async def test_an_invalid_history_is_rejected_without_its_data_in_the_error(node, history):
-    error = await node.refusal("update", PATH, history=history)
+    error = await node.expect_error("update", PATH, history=history)
     assert isinstance(error, BadRequest)
     assert "marked" not in str(error)
-    assert isinstance(await node.refusal("read", "secret/metadata/app"), NotFound)
+    assert isinstance(await node.expect_error("read", "secret/metadata/app"), NotFound)
 
 
 @pytest.mark.parametrize(
@@ -100,32 +100,34 @@ async def test_a_write_needs_sudo_and_the_capabilities_of_the_ordinary_write(nod
     await node.policy("plain", 'path "sys/import*" { capabilities = ["update"] }')
     await node.policy("deny", f'path "{ordinary}" {{ capabilities = ["deny"] }}')
     for policies in (["sudo"], ["all", "plain"], ["all", "deny"]):
-        assert isinstance(await node.refusal("update", path, await node.token(*policies), **fields), PermissionDenied)
-    await node.ask("update", path, await node.token("all"), **fields)
+        assert isinstance(
+            await node.expect_error("update", path, await node.token(*policies), **fields), PermissionDenied
+        )
+    await node.request("update", path, await node.token("all"), **fields)
 
 
 async def test_a_caller_without_access_does_not_learn_whether_a_mount_exists(node):
     await node.policy("sudo", SUDO)
     token = await node.token("sudo")
     for mount in ("secret", "missing"):
-        error = await node.refusal("update", f"sys/import/secret/{mount}/a", token, history=HISTORY)
+        error = await node.expect_error("update", f"sys/import/secret/{mount}/a", token, history=HISTORY)
         assert isinstance(error, PermissionDenied)
-        assert isinstance(await node.refusal("read", f"sys/import/fields/{mount}/config", token), PermissionDenied)
+        assert isinstance(await node.expect_error("read", f"sys/import/fields/{mount}/config", token), PermissionDenied)
 
 
 async def test_accessors_and_ids_that_are_in_use_cannot_be_taken(node):
-    await node.ask("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
-    error = await node.refusal("update", "sys/import/auth/b", type="userpass", accessor="auth_userpass_1")
+    await node.request("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
+    error = await node.expect_error("update", "sys/import/auth/b", type="userpass", accessor="auth_userpass_1")
     assert "already in use" in str(error)
     alias = {"id": ALIAS, "name": "ann", "mount_accessor": "auth_userpass_1"}
-    await node.ask("update", f"sys/import/entity/{FIRST}", name="first", aliases=[alias])
+    await node.request("update", f"sys/import/entity/{FIRST}", name="first", aliases=[alias])
     for fields in (
         {"name": "first"},
         {"name": "second", "aliases": [{**alias, "name": "bob"}]},
         {"name": "second", "aliases": [{**alias, "id": SECOND}]},
     ):
-        assert "already in use" in str(await node.refusal("update", f"sys/import/entity/{SECOND}", **fields))
-    assert (await node.ask("read", f"identity/entity-alias/id/{ALIAS}")).data["canonical_id"] == FIRST
+        assert "already in use" in str(await node.expect_error("update", f"sys/import/entity/{SECOND}", **fields))
+    assert (await node.request("read", f"identity/entity-alias/id/{ALIAS}")).data["canonical_id"] == FIRST
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])
@@ -133,7 +135,7 @@ async def test_accessors_and_ids_that_are_in_use_cannot_be_taken(node):
     "fields", [{}, {"name": "a", "policies": ["root"]}, {"name": "a", "aliases": [{}]}, {"name": "a", "aliases": "x"}]
 )
 async def test_an_invalid_identity_is_rejected(node, kind, fields):
-    assert isinstance(await node.refusal("update", f"sys/import/{kind}/{FIRST}", **fields), BadRequest)
+    assert isinstance(await node.expect_error("update", f"sys/import/{kind}/{FIRST}", **fields), BadRequest)
 
 
 def build_key(key_type="aes256-gcm96", key=AES_KEY, **settings):
@@ -141,15 +143,17 @@ def build_key(key_type="aes256-gcm96", key=AES_KEY, **settings):
 
 
 async def test_a_transit_key_needs_the_restore_capability_and_replaces_another_only_with_force(node):
-    await node.ask("update", "sys/mounts/transit", type="transit")
+    await node.request("update", "sys/mounts/transit", type="transit")
     await node.policy("sudo", SUDO)
     path, key = "sys/import/transit-key/transit/k", build_key(min_decryption_version=3)
-    assert isinstance(await node.refusal("update", path, await node.token("sudo"), key=key), PermissionDenied)
-    await node.ask("update", path, key=key)
-    assert (await node.ask("read", "transit/keys/k")).data["keys"] == {"3": 1}
-    assert "already exists" in str(await node.refusal("update", path, key=key))
-    await node.ask("update", path, key=key, force=True)
-    assert "not in a transit mount" in str(await node.refusal("update", "sys/import/transit-key/secret/k", key=key))
+    assert isinstance(await node.expect_error("update", path, await node.token("sudo"), key=key), PermissionDenied)
+    await node.request("update", path, key=key)
+    assert (await node.request("read", "transit/keys/k")).data["keys"] == {"3": 1}
+    assert "already exists" in str(await node.expect_error("update", path, key=key))
+    await node.request("update", path, key=key, force=True)
+    assert "not in a transit mount" in str(
+        await node.expect_error("update", "sys/import/transit-key/secret/k", key=key)
+    )
 
 
 @pytest.mark.parametrize(
@@ -165,24 +169,24 @@ async def test_a_transit_key_needs_the_restore_capability_and_replaces_another_o
     ],
 )
 async def test_an_invalid_transit_key_is_rejected_without_its_material_in_the_error(node, key):
-    await node.ask("update", "sys/mounts/transit", type="transit")
-    error = await node.refusal("update", "sys/import/transit-key/transit/k", key=key)
+    await node.request("update", "sys/mounts/transit", type="transit")
+    error = await node.expect_error("update", "sys/import/transit-key/transit/k", key=key)
     assert isinstance(error, BadRequest)
     assert "marked" not in str(error)
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])
 async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
-    await node.ask("update", "sys/namespaces/a")
-    await node.ask("update", f"sys/import/{kind}/{FIRST}", name="outer")
-    assert "parent namespace" in str(await node.refusal("update", f"a/sys/import/{kind}/{FIRST}", name="inner"))
-    await node.ask("update", f"a/sys/import/{kind}/{SECOND}", name="inner")
-    assert isinstance(await node.refusal("read", f"identity/{kind}/id/{SECOND}"), NotFound)
+    await node.request("update", "sys/namespaces/a")
+    await node.request("update", f"sys/import/{kind}/{FIRST}", name="outer")
+    assert "parent namespace" in str(await node.expect_error("update", f"a/sys/import/{kind}/{FIRST}", name="inner"))
+    await node.request("update", f"a/sys/import/{kind}/{SECOND}", name="inner")
+    assert isinstance(await node.expect_error("read", f"identity/{kind}/id/{SECOND}"), NotFound)
 
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
 async def test_denying_policy_keys_are_reported_only_while_all_nodes_have_this_version(node, prefix):
-    await node.ask("update", "sys/namespaces/a")
+    await node.request("update", "sys/namespaces/a")
     roster = Roster(node.core.parts.barrier, node.now)
     await roster.store_record("first", NodeRecord(version=PRODUCT_VERSION))
     for version, keys in (
@@ -191,23 +195,23 @@ async def test_denying_policy_keys_are_reported_only_while_all_nodes_have_this_v
         (PRODUCT_VERSION, ["control_group", "mfa_methods"]),
     ):
         await roster.store_record("second", NodeRecord(version=version))
-        assert (await node.ask("read", f"{prefix}sys/import")).data["denying_policy_keys"] == keys
+        assert (await node.request("read", f"{prefix}sys/import")).data["denying_policy_keys"] == keys
 
 
 async def test_a_namespace_reaches_neither_the_parents_mounts_nor_its_fingerprint_key(node):
-    await node.ask("update", "sys/namespaces/a")
-    assert "not in a KV version 2 mount" in str(await node.refusal("update", f"a/{PATH}", history=HISTORY))
-    keys = {(await node.ask("read", f"{prefix}sys/import")).data["fingerprint_key"] for prefix in ("", "a/")}
+    await node.request("update", "sys/namespaces/a")
+    assert "not in a KV version 2 mount" in str(await node.expect_error("update", f"a/{PATH}", history=HISTORY))
+    keys = {(await node.request("read", f"{prefix}sys/import")).data["fingerprint_key"] for prefix in ("", "a/")}
     assert len(keys) == 2
 
 
 @pytest.mark.parametrize("prefix", ["delete", "undelete", "destroy"])
 async def test_a_replacement_needs_the_capabilities_for_every_change_of_a_version(node, prefix):
-    await node.ask("update", PATH, history=HISTORY)
-    await node.ask("delete", "secret/data/app")
+    await node.request("update", PATH, history=HISTORY)
+    await node.request("delete", "secret/data/app")
     await node.policy("most", f'path "*" {ALL} path "secret/{prefix}/*" {{ capabilities = ["deny"] }}')
     undeleted, token = build_history({"created": 3_000_000}, {"created": 4_000_001}), await node.token("most")
-    error = await node.refusal("update", PATH, token, history=undeleted, cas=await read_digest(node))
+    error = await node.expect_error("update", PATH, token, history=undeleted, cas=await read_digest(node))
     assert isinstance(error, PermissionDenied)
 
 
@@ -216,27 +220,29 @@ async def test_a_replacement_needs_the_capabilities_for_every_change_of_a_versio
     [("identity/entity", 'policies = ["admin"]'), ("identity/entity-alias", 'mount_accessor = ["auth_userpass_1"]')],
 )
 async def test_an_import_does_not_bypass_parameter_constraints(node, ordinary, denied):
-    await node.ask("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
+    await node.request("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
     constrained = f'path "{ordinary}" {{ capabilities = ["update"] denied_parameters = {{ {denied} }} }}'
     await node.policy("most", f'path "*" {ALL} {constrained}')
     fields = {"policies": "a,admin", "aliases": [{"id": ALIAS, "name": "ann", "mount_accessor": "auth_userpass_1"}]}
-    error = await node.refusal("update", f"sys/import/entity/{FIRST}", await node.token("most"), name="a", **fields)
+    error = await node.expect_error(
+        "update", f"sys/import/entity/{FIRST}", await node.token("most"), name="a", **fields
+    )
     assert isinstance(error, PermissionDenied)
 
 
 async def test_importing_a_deleted_entity_again_does_not_revive_its_tokens(node):
-    await node.ask("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
-    await node.ask("update", "auth/a/users/ann", password="password")
+    await node.request("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
+    await node.request("update", "auth/a/users/ann", password="password")
     entity = {"name": "ann", "aliases": [{"id": ALIAS, "name": "ann", "mount_accessor": "auth_userpass_1"}]}
 
     async def import_and_log_in():
         node.time += 1.5
-        await node.ask("update", f"sys/import/entity/{FIRST}", **entity)
-        return (await node.ask("update", "auth/a/login/ann", "", password="password")).auth.client_token
+        await node.request("update", f"sys/import/entity/{FIRST}", **entity)
+        return (await node.request("update", "auth/a/login/ann", "", password="password")).auth.client_token
 
     old = await import_and_log_in()
-    await node.ask("delete", f"identity/entity/id/{FIRST}")
+    await node.request("delete", f"identity/entity/id/{FIRST}")
     new = await import_and_log_in()
     await import_and_log_in()
-    assert isinstance(await node.refusal("read", "auth/token/lookup-self", old), PermissionDenied)
-    assert (await node.ask("read", "auth/token/lookup-self", new)).data["entity_id"] == FIRST
+    assert isinstance(await node.expect_error("read", "auth/token/lookup-self", old), PermissionDenied)
+    assert (await node.request("read", "auth/token/lookup-self", new)).data["entity_id"] == FIRST

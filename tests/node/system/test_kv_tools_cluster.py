@@ -61,7 +61,7 @@ def strongroom(cluster, tmp_path):
 
     yield run_command
     last_path = f"secret/data/last/{tmp_path.name}"
-    cluster.leader().ask("GET", last_path, token=cluster.token)
+    cluster.leader().request("GET", last_path, token=cluster.token)
     cluster.wait(lambda: last_path in (cluster.folder / "audit.log").read_text(), "the audit entries are delivered")
     logs = [node.log for node in cluster] + [(cluster.folder / "audit.log").read_text()]
     metrics = [json.dumps(cluster.root(node, "GET", "sys/metrics").body) for node in cluster]
@@ -207,7 +207,7 @@ def test_a_restore_prints_its_plan_and_acts_only_with_yes(cluster, strongroom):
     ]
     for flags, code, status in (((), 2, 404), (("-yes",), 0, 200)):
         assert strongroom("secrets", "restore", "-to=new", *flags, "old/")[0] == code
-        assert [node.ask("GET", "new/db", token=cluster.token).status for node in cluster] == [status] * 2
+        assert [node.request("GET", "new/db", token=cluster.token).status for node in cluster] == [status] * 2
 
 
 # --- atomicity under load and failover
@@ -232,9 +232,9 @@ class Load:
         while not self.is_done.wait(0.05):
             for node in self.cluster.running():
                 with suppress(Unanswered):
-                    node.ask("POST", "secret/data/counter", {"data": {"n": 1}}, self.cluster.token, seconds=1)
+                    node.request("POST", "secret/data/counter", {"data": {"n": 1}}, self.cluster.token, seconds=1)
                     for mount, allowed in (("secret", complete[:2]), ("other", complete[2:])):
-                        reply = node.ask("SCAN", f"{mount}/metadata/", token=self.cluster.token, seconds=1)
+                        reply = node.request("SCAN", f"{mount}/metadata/", token=self.cluster.token, seconds=1)
                         if reply.status == 200 and (names := set(reply.data["keys"]) - {"counter"}):
                             self.listing_count += 1
                             self.partial_listings += [] if names in allowed else [names]
@@ -252,7 +252,7 @@ def find_folder(cluster):
     """Return the one folder that has secrets."""
     leader = cluster.leader()
     statuses = {
-        folder: leader.ask("LIST", build_path("metadata", folder), token=cluster.token).status for folder in FOLDERS
+        folder: leader.request("LIST", build_path("metadata", folder), token=cluster.token).status for folder in FOLDERS
     }
     assert sorted(statuses.values()) == [200, 404, 404]
     return min(statuses, key=statuses.get)
@@ -273,7 +273,9 @@ def test_readers_see_the_complete_old_or_new_folder_even_if_the_leader_is_killed
             for kill_delay_seconds in (None, 0.005, None, 0.03, None, 0.1):
                 leader, source = cluster.leader(), find_folder(cluster)
                 target = FOLDERS[(FOLDERS.index(source) + 1) % 3]
-                moving = threads.submit(leader.ask, "POST", "sys/move", {"from": source, "to": target}, cluster.token)
+                moving = threads.submit(
+                    leader.request, "POST", "sys/move", {"from": source, "to": target}, cluster.token
+                )
                 if kill_delay_seconds is not None:
                     load.is_done.wait(kill_delay_seconds)
                     cluster.kill(leader)

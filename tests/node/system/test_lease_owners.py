@@ -11,28 +11,28 @@ from strongroom_node.system import lease_owners
 
 @pytest.fixture(autouse=True)
 async def _mounts(node):
-    await node.ask("update", "sys/auth/ci/approle", type="approle")
-    await node.ask("update", "sys/mounts/ssh", type="ssh")
-    await node.ask("update", "ssh/roles/r", key_type="otp", default_user="u", cidr_list="10.0.0.0/8")
+    await node.request("update", "sys/auth/ci/approle", type="approle")
+    await node.request("update", "sys/mounts/ssh", type="ssh")
+    await node.request("update", "ssh/roles/r", key_type="otp", default_user="u", cidr_list="10.0.0.0/8")
     await node.policy("app", 'path "ssh/creds/r" { capabilities = ["update"] }')
 
 
 async def log_in(node, role, **settings):
     path = f"auth/ci/approle/role/{role}"
-    await node.ask("update", path, token_policies=["app"], token_ttl="3h", **settings)
-    role_id = (await node.ask("read", f"{path}/role-id")).data["role_id"]
-    secret_id = (await node.ask("update", f"{path}/secret-id")).data["secret_id"]
+    await node.request("update", path, token_policies=["app"], token_ttl="3h", **settings)
+    role_id = (await node.request("read", f"{path}/role-id")).data["role_id"]
+    secret_id = (await node.request("update", f"{path}/secret-id")).data["secret_id"]
     return (
-        await node.ask("update", "auth/ci/approle/login", "", role_id=role_id, secret_id=secret_id)
+        await node.request("update", "auth/ci/approle/login", "", role_id=role_id, secret_id=secret_id)
     ).auth.client_token
 
 
 async def create_secret(node, token):
-    return (await node.ask("update", "ssh/creds/r", token, ip="10.0.0.1")).secret.lease_id
+    return (await node.request("update", "ssh/creds/r", token, ip="10.0.0.1")).secret.lease_id
 
 
 async def list_owners(node):
-    key_info = (await node.ask("list", "sys/leases/owners")).data["key_info"]
+    key_info = (await node.request("list", "sys/leases/owners")).data["key_info"]
     owners = {owner["name"]: {**owner, "id": owner_id} for owner_id, owner in key_info.items()}
     assert owners.pop("auth/token/ token [root]")["leases"] == 1  # the development root token
     return owners
@@ -58,9 +58,9 @@ async def test_counts_by_role_with_the_last_hour(node):
 
 @pytest.mark.integration
 async def test_users_are_named_by_their_login(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    await node.ask("update", "auth/up/users/ann", password="pw")
-    await node.ask("update", "auth/up/login/ann", "", password="pw")
+    await node.request("update", "sys/auth/up", type="userpass")
+    await node.request("update", "auth/up/users/ann", password="pw")
+    await node.request("update", "auth/up/login/ann", "", password="pw")
     assert list(await list_owners(node)) == ["auth/up/ ann"]
 
 
@@ -81,7 +81,7 @@ async def test_revokes_one_owner_only(node, monkeypatch, keep_tokens):
     leases = {role: [await create_secret(node, token) for token in tokens[role]] for role in tokens}
     path, cursor = "sys/leases/revoke-owner/" + (await list_owners(node))["auth/ci/approle/ role web"]["id"], None
     while cursor != "":
-        cursor = (await node.ask("update", path, keep_tokens=keep_tokens, after=cursor or "")).data["next"]
+        cursor = (await node.request("update", path, keep_tokens=keep_tokens, after=cursor or "")).data["next"]
     parts = node.core.parts
     assert [parts.tokens.lookup(token) is not None for token in tokens["web"]] == [keep_tokens] * 3
     assert all((lease := parts.leases.get(one)) is None or lease.expire_time <= node.time for one in leases["web"])
@@ -94,9 +94,9 @@ async def test_leases_that_a_deny_covers_are_skipped_and_counted(node):
     owner_id = (await list_owners(node))["auth/ci/approle/ role web"]["id"]
     rules = {f"sys/leases/{verb}/auth/*": "deny" for verb in ("lookup", "revoke", "revoke-prefix", "revoke-force")}
     token = await create_token(node, rules | {"sys/leases/*": "read list update sudo", "sys/leases/revoke": "deny"})
-    listed = (await node.ask("read", f"sys/leases/owners/{owner_id}", token)).data
+    listed = (await node.request("read", f"sys/leases/owners/{owner_id}", token)).data
     assert ([lease["path"] for lease in listed["leases"]], listed["hidden"]) == (["ssh/creds/r"], 1)
-    revoked = (await node.ask("update", f"sys/leases/revoke-owner/{owner_id}", token)).data
+    revoked = (await node.request("update", f"sys/leases/revoke-owner/{owner_id}", token)).data
     assert (revoked["tokens"], revoked["secrets"], revoked["hidden"]) == (0, 1, 1)
     assert node.core.parts.tokens.lookup(login) is not None
 
@@ -105,19 +105,19 @@ async def test_a_page_of_only_hidden_leases_has_its_count_and_an_opaque_cursor(n
     monkeypatch.setattr(lease_owners, "SLICE_LEASES", 1)
     monkeypatch.setattr(lease_owners, "DEADLINE_SECONDS", 0)
     token = await create_token(node, {"sys/leases/*": "list sudo", "sys/leases/lookup/*": "deny"})
-    page = (await node.ask("list", "sys/leases/owners", token)).data
+    page = (await node.request("list", "sys/leases/owners", token)).data
     assert (page["hidden"], bool(page["next"]), "auth/" in repr(page)) == (1, True, False)
-    assert isinstance(await node.refusal("list", "sys/leases/owners", token, after="auth/m"), BadRequest)
+    assert isinstance(await node.expect_error("list", "sys/leases/owners", token, after="auth/m"), BadRequest)
 
 
 async def test_callers_own_token_is_spared(node):
     await node.policy("operator", 'path "sys/leases/*" { capabilities = ["update", "sudo"] }')
     own, other = await node.token("operator"), await node.token("operator")
     (owner,) = (await list_owners(node)).values()
-    response = await node.ask("update", f"sys/leases/revoke-owner/{owner['id']}", own)
+    response = await node.request("update", f"sys/leases/revoke-owner/{owner['id']}", own)
     assert (response.data["tokens"], len(response.warnings)) == (1, 1)
     assert [node.core.parts.tokens.lookup(token) is not None for token in (own, other)] == [True, False]
-    assert isinstance(await node.refusal("update", "sys/leases/revoke-owner/unknown"), BadRequest)
+    assert isinstance(await node.expect_error("update", "sys/leases/revoke-owner/unknown"), BadRequest)
 
 
 async def test_scan_yields_and_counts_each_lease_once_across_deadlines(node, monkeypatch):
@@ -132,7 +132,7 @@ async def test_scan_yields_and_counts_each_lease_once_across_deadlines(node, mon
 
     task, pages = asyncio.create_task(advance_clock()), []
     while not pages or pages[-1]["next"]:
-        pages.append((await node.ask("list", "sys/leases/owners", after=pages[-1]["next"] if pages else "")).data)
+        pages.append((await node.request("list", "sys/leases/owners", after=pages[-1]["next"] if pages else "")).data)
     task.cancel()
     assert [page.get("total") for page in pages] == [31] + [None] * 7
     assert [page.get("scanned") for page in pages] == [4] * 7 + [None]

@@ -11,7 +11,7 @@ pytestmark = pytest.mark.integration
 
 async def ordinary(node, *policies):
     """A token with the default policy and these."""
-    return (await node.ask("update", "auth/token/create", policies=["default", *policies])).auth.client_token
+    return (await node.request("update", "auth/token/create", policies=["default", *policies])).auth.client_token
 
 
 @pytest.fixture
@@ -21,21 +21,22 @@ async def node():
 
 
 async def login(node, user="ann"):
-    auth = (await node.ask("update", f"auth/up/login/{user}", "", password="p")).auth
+    auth = (await node.request("update", f"auth/up/login/{user}", "", password="p")).auth
     return auth.client_token
 
 
 @pytest.fixture
 async def users(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
+    await node.request("update", "sys/auth/up", type="userpass")
     for user in ("ann", "anna"):
-        await node.ask("update", f"auth/up/users/{user}", password="p", token_ttl="1h")
+        await node.request("update", f"auth/up/users/{user}", password="p", token_ttl="1h")
     return node
 
 
 async def lease_of(node, user="ann"):
     return (
-        f"auth/up/login/{user}/" + (await node.ask("list", f"sys/leases/lookup/auth/up/login/{user}")).data["keys"][0]
+        f"auth/up/login/{user}/"
+        + (await node.request("list", f"sys/leases/lookup/auth/up/login/{user}")).data["keys"][0]
     )
 
 
@@ -43,7 +44,7 @@ async def test_a_login_shows_its_times(users):
     await login(users)
     lease_id = await lease_of(users)
     users.time += 600
-    data = (await users.ask("update", "sys/leases/lookup", lease_id=lease_id)).data
+    data = (await users.request("update", "sys/leases/lookup", lease_id=lease_id)).data
     assert data == {
         "id": lease_id,
         "path": "auth/up/login/ann",
@@ -57,11 +58,11 @@ async def test_a_login_shows_its_times(users):
 
 async def test_a_prefix_spares_a_longer_name(users):
     ann, anna = await login(users), await login(users, "anna")
-    await users.ask("update", "sys/leases/revoke-prefix/auth/up/login/ann")
-    assert isinstance(await users.refusal("read", "auth/token/lookup-self", ann), errors.PermissionDenied)
-    await users.ask("read", "auth/token/lookup-self", anna)
-    await users.ask("update", "sys/revoke-prefix/auth/up", sync=False)
-    assert isinstance(await users.refusal("read", "auth/token/lookup-self", anna), errors.PermissionDenied)
+    await users.request("update", "sys/leases/revoke-prefix/auth/up/login/ann")
+    assert isinstance(await users.expect_error("read", "auth/token/lookup-self", ann), errors.PermissionDenied)
+    await users.request("read", "auth/token/lookup-self", anna)
+    await users.request("update", "sys/revoke-prefix/auth/up", sync=False)
+    assert isinstance(await users.expect_error("read", "auth/token/lookup-self", anna), errors.PermissionDenied)
 
 
 @pytest.mark.parametrize("path", ["leases/revoke", "revoke", "leases/revoke/{0}", "revoke/{0}"])
@@ -69,8 +70,8 @@ async def test_every_spelling_of_revoke(users, path):
     token = await login(users)
     lease_id = await lease_of(users)
     data = {} if "{" in path else {"lease_id": lease_id}
-    await users.ask("update", "sys/" + path.format(lease_id), **data)
-    assert isinstance(await users.refusal("read", "auth/token/lookup-self", token), errors.PermissionDenied)
+    await users.request("update", "sys/" + path.format(lease_id), **data)
+    assert isinstance(await users.expect_error("read", "auth/token/lookup-self", token), errors.PermissionDenied)
 
 
 @pytest.mark.parametrize("path", ["leases/renew", "renew", "leases/renew/{0}", "renew/{0}"])
@@ -78,7 +79,7 @@ async def test_tokens_are_renewed_elsewhere(users, path):
     await login(users)
     lease_id = await lease_of(users)
     data = {} if "{" in path else {"lease_id": lease_id}
-    refused = await users.refusal("update", "sys/" + path.format(lease_id), **data)
+    refused = await users.expect_error("update", "sys/" + path.format(lease_id), **data)
     assert refused.messages == ("tokens cannot be renewed through this endpoint",)
 
 
@@ -93,18 +94,18 @@ async def test_what_needs_sudo(users):
         ("list", "sys/leases/lookup"),
         ("read", "sys/leases"),
     ):
-        assert isinstance(await users.refusal(operation, path, token), errors.PolicyDenied)
-    refused = await users.refusal("update", "sys/leases/lookup", token, lease_id="x/y")
+        assert isinstance(await users.expect_error(operation, path, token), errors.PolicyDenied)
+    refused = await users.expect_error("update", "sys/leases/lookup", token, lease_id="x/y")
     assert refused.messages == ("invalid lease",)
 
 
 async def test_limits_and_kinds_of_irrevocable_leases(node):
-    assert (await node.ask("read", "sys/leases", type="irrevocable")).data == {"lease_count": 0, "leases": []}
-    assert (await node.ask("read", "sys/leases", type="irrevocable", limit="none")).data["leases"] == []
+    assert (await node.request("read", "sys/leases", type="irrevocable")).data == {"lease_count": 0, "leases": []}
+    assert (await node.request("read", "sys/leases", type="irrevocable", limit="none")).data["leases"] == []
     for limit in ("x", "-1", "0", "9" * 20):
-        refused = await node.refusal("read", "sys/leases", type="irrevocable", limit=limit)
+        refused = await node.expect_error("read", "sys/leases", type="irrevocable", limit=limit)
         assert refused.messages == ("invalid 'limit' value",)
-    assert isinstance(await node.refusal("read", "sys/leases/count"), errors.NotFound)
+    assert isinstance(await node.expect_error("read", "sys/leases/count"), errors.NotFound)
 
 
 def test_every_path_has_help():
@@ -119,9 +120,9 @@ async def test_a_prefix_in_the_query_is_the_one_in_the_path_to_policies(users):
     token, other = await users.token("p"), await users.token("all")
     for prefix in ("auth/up/login/ann", "auth/up/login/ann/", "auth/up/"):
         for path, query in ((f"sys/leases/lookup/{prefix}", {}), ("sys/leases/lookup", {"prefix": prefix})):
-            assert isinstance(await users.refusal("list", path, token, **query), errors.PermissionDenied)
-            assert (await users.ask("list", path, other, **query)).data["keys"]
-    assert (await users.ask("list", "sys/leases/lookup", token, prefix="auth")).data["keys"]
+            assert isinstance(await users.expect_error("list", path, token, **query), errors.PermissionDenied)
+            assert (await users.request("list", path, other, **query)).data["keys"]
+    assert (await users.request("list", "sys/leases/lookup", token, prefix="auth")).data["keys"]
 
 
 @pytest.mark.parametrize("path", ["sys/leases/revoke/auth/up/login/anna/x", "sys/revoke/auth/up/login/anna/x"])
@@ -129,5 +130,5 @@ async def test_who_may_revoke_below_a_prefix_revokes_nothing_else(users, path):
     token, lease_id = await login(users), await lease_of(users)
     folder = path.removesuffix("x")
     await users.policy("anna", f'path "{folder}*" {{ capabilities = ["update"] }}')
-    await users.ask("update", path, await users.token("anna"), lease_id=lease_id)
-    await users.ask("read", "auth/token/lookup-self", token)
+    await users.request("update", path, await users.token("anna"), lease_id=lease_id)
+    await users.request("read", "auth/token/lookup-self", token)

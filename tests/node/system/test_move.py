@@ -24,19 +24,19 @@ MOVER = {
 @pytest.fixture
 async def team(node):
     """Fill `secret/team/` with every kind of version, and return its dump."""
-    await node.ask("update", "sys/mounts/other", type="kv-v2")
+    await node.request("update", "sys/mounts/other", type="kv-v2")
     await put(node, "secret/team/db", *range(1, 13))
     await put(node, "secret/team/sub/api", "a", "b", "c")
     await put(node, "secret/teammate", "stays")
-    await node.ask("update", "secret/metadata/team/empty", custom_metadata={"owner": "ops"})
-    await node.ask("update", "secret/destroy/team/db", versions=[5])
-    await node.ask("update", "secret/delete/team/sub/api", versions=[2])
+    await node.request("update", "secret/metadata/team/empty", custom_metadata={"owner": "ops"})
+    await node.request("update", "secret/destroy/team/db", versions=[5])
+    await node.request("update", "secret/delete/team/sub/api", versions=[2])
     node.time += 60
     return await dump_folder(node, "secret/team/")
 
 
 async def move(node, source="secret/team/", target="secret/shop/", token="root", **options):
-    return (await node.ask("update", "sys/move", token, to=target, **{"from": source}, **options)).data
+    return (await node.request("update", "sys/move", token, to=target, **{"from": source}, **options)).data
 
 
 async def reject(node, kind, *arguments, **options):
@@ -63,7 +63,7 @@ async def test_a_folder_arrives_with_all_versions_and_timestamps(node, team, tar
 
 async def test_a_copy_shares_no_data_with_its_source(node, team):
     await move(node, copy=True)
-    await node.ask("delete", "secret/metadata/team/db")
+    await node.request("delete", "secret/metadata/team/db")
     assert await dump_folder(node, "secret/shop/") == team
 
 
@@ -108,10 +108,10 @@ async def test_an_invalid_move_names_the_cause_and_changes_nothing(node, team, s
 
 
 async def test_a_version_1_mount_must_be_upgraded_first(node, team):
-    await node.ask("update", "sys/mounts/old", type="kv")
-    await node.ask("update", "old/a", value="v1")
+    await node.request("update", "sys/mounts/old", type="kv")
+    await node.request("update", "old/a", value="v1")
     assert "enable-versioning" in await reject(node, BadRequest, "old/", "secret/old/")
-    await node.ask("update", "sys/mounts/old/tune", options={"version": "2"})
+    await node.request("update", "sys/mounts/old/tune", options={"version": "2"})
     await move(node, "old/", "secret/old/")
     assert await get(node, "secret/old/a") == "v1"
 
@@ -190,7 +190,7 @@ async def test_a_copy_cannot_escape_the_constraints_of_a_rule(node, team, path, 
 async def test_only_a_secret_with_its_own_metadata_needs_the_metadata_path_of_the_target(node, team, metadata):
     token = await create_token(node, MOVER | {"secret/metadata/shop/*": "deny"})
     await move(node, "secret/team/db", "secret/shop/plain", token, copy=True)
-    await node.ask("update", "secret/metadata/team/db", **metadata)
+    await node.request("update", "secret/metadata/team/db", **metadata)
     assert "secret/metadata/shop/db" in await reject(node, PermissionDenied, "secret/team/db", token=token, copy=True)
 
 
@@ -212,7 +212,7 @@ async def test_a_hidden_secret_stops_the_move_without_being_named(node, team, ru
 async def test_a_denial_is_the_same_whether_or_not_the_path_exists(node, team, source, target):
     token = await create_token(node, MOVER)
     message = await reject(node, PermissionDenied, source, target, token)
-    await node.ask("update", "sys/mounts/hr", type="kv-v2")
+    await node.request("update", "sys/mounts/hr", type="kv-v2")
     await put(node, "secret/hr/x", 1)
     await put(node, "hr/x", 1)
     assert await reject(node, PermissionDenied, source, target, token) == message

@@ -19,14 +19,14 @@ VERBS = {"get", "post", "patch", "delete"}
 async def made():
     async with running_node() as node:
         for kind in ("transit", "ssh", "totp"):
-            await node.ask("update", f"sys/mounts/{kind}", type=kind)
-        await node.ask("update", "sys/mounts/old", type="kv", options={"version": "1"})
-        await node.ask("update", "sys/mounts/more", type="kv", options={"version": "2"})
+            await node.request("update", f"sys/mounts/{kind}", type=kind)
+        await node.request("update", "sys/mounts/old", type="kv", options={"version": "1"})
+        await node.request("update", "sys/mounts/more", type="kv", options={"version": "2"})
         for kind in ("approle", "userpass"):
-            await node.ask("update", f"sys/auth/{kind}", type=kind)
+            await node.request("update", f"sys/auth/{kind}", type=kind)
 
         async def read(**given):
-            return msgspec.json.decode((await node.ask("read", "sys/internal/specs/openapi", **given)).raw.body)
+            return msgspec.json.decode((await node.request("read", "sys/internal/specs/openapi", **given)).raw.body)
 
         return await read(), await read(generic_mount_paths=True)
 
@@ -118,7 +118,7 @@ def test_answers_say_what_they_hold_and_what_of_it_is_secret(documents):
 async def test_every_default_has_the_type_of_its_schema():
     async with running_node() as node:
         await mount_everything(node)
-        document = msgspec.json.decode((await node.ask("read", "sys/internal/specs/openapi")).raw.body)
+        document = msgspec.json.decode((await node.request("read", "sys/internal/specs/openapi")).raw.body)
     types = {
         "string": {str},
         "integer": {int},

@@ -16,13 +16,13 @@ TYPES = {
 
 
 async def read_document(node, token="root", **query):
-    return json.loads((await node.ask("read", "sys/internal/specs/openapi", token, **query)).raw.body)
+    return json.loads((await node.request("read", "sys/internal/specs/openapi", token, **query)).raw.body)
 
 
 @pytest.mark.integration
 async def test_a_document_can_describe_one_visible_mount():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/team/transit", type="transit")
+        await node.request("update", "sys/mounts/team/transit", type="transit")
         paths = (await read_document(node, mount="team/transit"))["paths"]
         assert all(path.startswith("/team/transit/") for path in paths)
         assert paths["/team/transit/backup/{name}"]["x-strongroom-side-effects"]

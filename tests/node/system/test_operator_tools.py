@@ -112,7 +112,7 @@ def test_revoke_owner_prints_its_plan_and_acts_only_with_yes(cluster, strongroom
 def test_audit_find_reports_each_request_once_from_any_node(cluster, strongroom):
     token = create_token(cluster, "snoop")
     for node in cluster:
-        assert node.ask("GET", "secret/data/hr/api", token=token).status == 403
+        assert node.request("GET", "secret/data/hr/api", token=token).status == 403
 
     def find_entries():
         result = json.loads(strongroom("audit", "find", "-format=json", "-from=1h", "secret/hr/api")[1])

@@ -8,9 +8,9 @@ POLICY = 'length = 20\nrule "charset" {\n  charset = "abc"\n}\n'
 
 async def test_entropy_source_is_read_back_until_a_write_omits_it():
     async with running_node() as node:
-        assert await node.ask("update", PATH, policy=POLICY, entropy_source="platform") is None
-        response = await node.ask("update", PATH, policy=POLICY, entropy_source="seal")
+        assert await node.request("update", PATH, policy=POLICY, entropy_source="platform") is None
+        response = await node.request("update", PATH, policy=POLICY, entropy_source="seal")
         assert response.warnings[0].startswith("entropy_source has no effect")
-        assert (await node.ask("read", PATH)).data == {"policy": POLICY, "entropy_source": "seal"}
-        await node.ask("update", PATH, policy=POLICY)
-        assert (await node.ask("read", PATH)).data == {"policy": POLICY}
+        assert (await node.request("read", PATH)).data == {"policy": POLICY, "entropy_source": "seal"}
+        await node.request("update", PATH, policy=POLICY)
+        assert (await node.request("read", PATH)).data == {"policy": POLICY}

@@ -110,11 +110,11 @@ async def test_no_request_holds_the_loop_for_long():
     async with running_node() as node:
         core = node.core
         for name in ENGINES:
-            await node.ask("update", f"sys/mounts/{name}", type=name)
+            await node.request("update", f"sys/mounts/{name}", type=name)
         for name in METHODS:
-            await node.ask("update", f"sys/auth/{name}", type=name)
+            await node.request("update", f"sys/auth/{name}", type=name)
         for path, data in PREPARED:
-            await node.ask("update", path, **data)
+            await node.request("update", path, **data)
         slow = []
         for operation, path, data in sorted(questions(core), key=lambda asked: asked[0] is Operation.DELETE):
             seconds = await held(core, operation, path, data)
@@ -123,7 +123,7 @@ async def test_no_request_holds_the_loop_for_long():
             if seconds > SECONDS_MAX:
                 slow.append(f"{operation} {path} {sorted(data)[:3]} {seconds * 1000:.0f} ms")
         assert slow == []
-        assert (await node.ask("read", "auth/token/lookup-self")).data["policies"] == ["root"]
+        assert (await node.request("read", "auth/token/lookup-self")).data["policies"] == ["root"]
 
 
 @pytest.mark.parametrize(
@@ -135,9 +135,9 @@ async def test_no_request_holds_the_loop_for_long():
 )
 async def test_paths_in_a_body_may_have_very_many_segments(path, data):
     async with running_node() as node:
-        token = (await node.ask("update", "auth/token/create", policies=["default"])).auth.client_token
+        token = (await node.request("update", "auth/token/create", policies=["default"])).auth.client_token
         with pauses() as found:
-            response = await node.ask("update", path, token, **data)
+            response = await node.request("update", path, token, **data)
             if response.stream is not None:
                 assert [piece async for piece in response.stream.pieces]
         assert found.longest < SECONDS_MAX
@@ -149,21 +149,23 @@ async def test_a_thousand_paths_are_looked_up_in_turns():
         await node.policy("deep", rules + 'path "sys/capabilities-self" { capabilities = ["update"] }')
         token = await node.token("deep")
         with pauses() as found:
-            await node.ask("update", "sys/capabilities-self", token, paths=["a/" * 60 + str(n) for n in range(1000)])
+            await node.request(
+                "update", "sys/capabilities-self", token, paths=["a/" * 60 + str(n) for n in range(1000)]
+            )
         assert found.longest < SECONDS_MAX
 
 
 async def test_long_policies_are_not_compiled_anew_for_names_in_any_case():
     """That happens when a mount is first asked for such a name, and nobody can wait for it elsewhere."""
     async with running_node() as node:
-        await node.ask("update", "sys/auth/up", type="userpass")
+        await node.request("update", "sys/auth/up", type="userpass")
         own = "".join(f'path "{where}/Boss" {{ capabilities = ["deny"] }}' for where in ("auth/up/users", "sys/policy"))
         await node.policy("long", f'{POLICY} path "*" {{ capabilities = ["read"] }} {own}')
         token = await node.token("long")
-        await node.ask("read", "sys/mounts", token)
+        await node.request("read", "sys/mounts", token)
         for path in ("auth/up/users", "sys/policy"):
             with pauses() as found:
-                assert isinstance(await node.refusal("read", f"{path}/boss", token), PolicyDenied)
+                assert isinstance(await node.expect_error("read", f"{path}/boss", token), PolicyDenied)
             assert found.longest < SECONDS_MAX / 3
 
 
@@ -185,9 +187,9 @@ async def test_long_policies_are_read_aside_also_where_no_policy_is_asked(operat
         if path == "sys/capabilities":
             token, data = "root", {**data, "token": token}
         if path == "sys/internal/specs/openapi":
-            await node.ask(operation, path)  # to load its modules
+            await node.request(operation, path)  # to load its modules
         with pauses() as found:
-            response = await node.ask(operation, path, token, **data)
+            response = await node.request(operation, path, token, **data)
             if response.stream is not None:
                 asking = [piece async for piece in response.stream.pieces]
         assert found.longest < SECONDS_MAX

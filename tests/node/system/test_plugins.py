@@ -7,34 +7,34 @@ from strongroom_node.sdk.errors import BadRequest
 
 async def test_only_mounts_that_there_are_can_be_made_anew():
     async with running_node() as node:
-        refusal = await node.refusal("update", "sys/plugins/reload/backend", mounts=["sys/", "nowhere/"])
+        refusal = await node.expect_error("update", "sys/plugins/reload/backend", mounts=["sys/", "nowhere/"])
         assert isinstance(refusal, BadRequest)
         assert refusal.messages == ('cannot fetch mount entry on "nowhere/"',)
         for mounts in ("cubbyhole/", "auth/token"):
-            assert (await node.ask("update", "sys/plugins/reload/backend", mounts=mounts)).data["reload_id"]
+            assert (await node.request("update", "sys/plugins/reload/backend", mounts=mounts)).data["reload_id"]
 
 
 async def test_the_catalog_lists_the_database_plugins():
     async with running_node() as node:
-        names = (await node.ask("list", "sys/plugins/catalog/database")).data["keys"]
+        names = (await node.request("list", "sys/plugins/catalog/database")).data["keys"]
         assert {"mysql-database-plugin", "postgresql-database-plugin"} < set(names)
-        assert (await node.ask("read", "sys/plugins/catalog")).data["database"] == names
-        assert (await node.ask("read", "sys/plugins/catalog/database/mysql-database-plugin")).data["builtin"]
+        assert (await node.request("read", "sys/plugins/catalog")).data["database"] == names
+        assert (await node.request("read", "sys/plugins/catalog/database/mysql-database-plugin")).data["builtin"]
 
 
 async def test_a_plugin_is_reloaded_by_type_and_name():
     async with running_node() as node:
         router = node.core.parts.router
         engine = router.find("secret/").engine
-        assert (await node.ask("update", "sys/plugins/reload/secret/none")).warnings == ["no plugins were reloaded"]
+        assert (await node.request("update", "sys/plugins/reload/secret/none")).warnings == ["no plugins were reloaded"]
         assert router.find("secret/").engine is engine
-        assert not (await node.ask("update", "sys/plugins/reload/secret/kv")).warnings
+        assert not (await node.request("update", "sys/plugins/reload/secret/kv")).warnings
         assert router.find("secret/").engine is not engine
 
 
 async def test_an_unknown_type_is_rejected_with_the_types_that_exist():
     async with running_node() as node:
-        error = await node.refusal("update", "sys/mounts/a", type="nomad")
+        error = await node.expect_error("update", "sys/mounts/a", type="nomad")
         assert "plugin not found in the catalog: nomad (available: aws, azure, consul, database, " in error.messages[0]
-        error = await node.refusal("update", "sys/auth/a", type="oci")
+        error = await node.expect_error("update", "sys/auth/a", type="oci")
         assert "plugin not found in the catalog: oci (available: approle, aws, azure, cert," in error.messages[0]

@@ -15,7 +15,7 @@ READ_TEAM = rule("secret/data/team/*", "read")
 
 
 async def try_policy(node, text, token="root", **fields):
-    return (await node.ask("update", "sys/policies/try", token, proposed_policies={"app": text}, **fields)).data
+    return (await node.request("update", "sys/policies/try", token, proposed_policies={"app": text}, **fields)).data
 
 
 def list_changes(data):
@@ -31,14 +31,14 @@ def generate_policy(generator):
 @pytest.mark.integration
 async def test_try_names_exactly_the_requests_whose_replay_changes(node):
     generator = random.Random(4)
-    await node.ask("update", "sys/mounts/kv", type="kv")
+    await node.request("update", "sys/mounts/kv", type="kv")
     for name in ("app", "other"):
         await node.policy(name, generate_policy(generator))
     tokens = {}
     for role, policies in {"a": ["app"], "b": ["app", "other"], "c": ["other"], "d": []}.items():
         tokens[role] = await log_in(node, role, *policies)
         entity_id = node.core.parts.tokens.lookup(tokens[role]).entity_id
-        await node.ask("update", f"identity/entity/id/{entity_id}", name=role, policies=["app"] * (role == "d"))
+        await node.request("update", f"identity/entity/id/{entity_id}", name=role, policies=["app"] * (role == "d"))
     requests = [
         (operation, f"kv/{folder}/{name}") for operation in ("read", "delete") for folder in "abcd" for name in "xy"
     ]
@@ -88,7 +88,7 @@ async def test_try_changes_nothing_and_names_the_deciding_line(node):
 async def test_a_new_constraint_is_unknown_and_an_unchanged_one_is_no_change(node):
     constrained = rule("sys/tools/random", "update", extra='allowed_parameters = { "bytes" = [] }')
     await node.policy("app", constrained)
-    await node.ask("update", "sys/tools/random", await node.token("app"), bytes=4)
+    await node.request("update", "sys/tools/random", await node.token("app"), bytes=4)
     assert (await try_policy(node, READ_TEAM + constrained))["changes"] == []
     assert (await try_policy(node, rule("sys/tools/random", "update")))["changes"] == []
     assert list_changes(await try_policy(node, constrained.replace("bytes", "format"))) == [
@@ -98,7 +98,7 @@ async def test_a_new_constraint_is_unknown_and_an_unchanged_one_is_no_change(nod
 
 
 async def test_sudo_spellings_and_paths_without_a_policy_are_decided_as_in_the_pipeline(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
+    await node.request("update", "sys/auth/up", type="userpass")
     await node.policy("app", rule("sys/audit", "read", "sudo") + rule("auth/up/users/bob", "read"))
     token = await node.token("app")
     for operation, path in (("read", "sys/audit"), ("read", "auth/up/users/BOB"), ("update", "sys/search")):
@@ -134,15 +134,15 @@ async def test_requests_beyond_the_limit_of_the_counters_are_not_reported_as_saf
 async def test_no_proposal_and_no_denial_distinguishes_hidden_names(mount):
     async def observe(name):
         async with running_node() as node:
-            await node.ask("update", "sys/mounts/transit", type="transit")
-            await node.ask("update", "sys/mounts/hidden-mount", type="kv")
+            await node.request("update", "sys/mounts/transit", type="transit")
+            await node.request("update", "sys/mounts/hidden-mount", type="kv")
             await node.policy("app", rule("*", "read"))
             token, operator = await node.token("app"), await create_operator(node, READ_TEAM)
             await send(node, "read", f"{mount}/{name}", token)
             await send(node, "delete", f"{mount}/{name}", token)
             texts = ["", rule("*", "read", "delete"), rule("*", "read") + rule(f"{mount}/a*", "deny")]
             reports = [await try_policy(node, text, operator) for text in texts]
-            return [*reports, (await node.ask("read", "sys/usage/denials", operator)).data]
+            return [*reports, (await node.request("read", "sys/usage/denials", operator)).data]
 
     reports = await observe("apple")
     assert reports == await observe("pear")
@@ -191,7 +191,7 @@ async def test_denials_are_explained_by_caller_under_the_current_policies(node):
     for _ in range(3):
         await send(node, "delete", "secret/data/team/db", token)
     await send(node, "read", "secret/data/team/db", "expired")
-    first, second = (await node.ask("read", "sys/usage/denials")).data["denials"]
+    first, second = (await node.request("read", "sys/usage/denials")).data["denials"]
     assert (first["caller"]["role"], first["requests"], first["reason"]) == ("web", 3, "missing_capability")
     assert (second["caller"]["name"], second["path"], second["reason"]) == (
         "unauthenticated",
@@ -199,7 +199,7 @@ async def test_denials_are_explained_by_caller_under_the_current_policies(node):
         "invalid_token",
     )
     await node.policy("app", READ_TEAM + first["suggested_rule"])
-    assert (await node.ask("read", "sys/usage/denials", limit=1)).data["denials"][0]["allowed"]
+    assert (await node.request("read", "sys/usage/denials", limit=1)).data["denials"][0]["allowed"]
 
 
 @pytest.mark.parametrize(
@@ -213,7 +213,7 @@ async def test_denials_are_explained_by_caller_under_the_current_policies(node):
     ],
 )
 async def test_try_reports_a_policy_that_does_not_exist_and_whether_it_is_held(node, path, fields, is_held):
-    await node.ask("update", path, **fields)
+    await node.request("update", path, **fields)
     assert (await try_policy(node, READ_TEAM))["unknown_policies"] == [{"name": "app", "is_held": is_held}]
     await node.policy("app", READ_TEAM)
     assert (await try_policy(node, ""))["unknown_policies"] == []
@@ -222,5 +222,5 @@ async def test_try_reports_a_policy_that_does_not_exist_and_whether_it_is_held(n
 async def test_a_report_does_not_name_a_secret_that_the_caller_may_read_but_not_list(node):
     await send(node, "read", "secret/data/links/3f9a", await log_in(node, "web", "app"))
     for rules, is_named in ((rule("secret/data/*", "read"), False), (rule("secret/metadata/*", "list"), True)):
-        data = (await node.ask("read", "sys/usage/denials", await create_operator(node, rules))).data
+        data = (await node.request("read", "sys/usage/denials", await create_operator(node, rules))).data
         assert ("3f9a" in repr(data), data["totals"]["hidden"]) == (is_named, int(not is_named))

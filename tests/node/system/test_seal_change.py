@@ -16,18 +16,18 @@ async def test_every_step_needs_sudo(operation, path):
     async with running_node() as node:
         await node.policy("no-sudo", 'path "sys/*" { capabilities = ["create", "read", "update", "delete"] }')
         for token in ("", await node.token("no-sudo")):
-            error = await node.refusal(operation, f"sys/seal-change/{path}", token, key=node.share, nonce="n")
+            error = await node.expect_error(operation, f"sys/seal-change/{path}", token, key=node.share, nonce="n")
             assert isinstance(error, PermissionDenied)
 
 
 async def test_the_new_seal_comes_only_from_the_configuration():
     async with running_node() as node:
-        error = await node.refusal("update", "sys/seal-change/init", type="static", **STATIC)
+        error = await node.expect_error("update", "sys/seal-change/init", type="static", **STATIC)
         assert "no new seal is staged" in str(error)
         node.core.keeper.stage_seal(create_seal("static", STATIC))
         await node.policy("change", 'path "sys/seal-change/*" { capabilities = ["read", "update", "delete", "sudo"] }')
         token = await node.token("change")
-        status = (await node.ask("update", "sys/seal-change/init", token)).data
+        status = (await node.request("update", "sys/seal-change/init", token)).data
         assert (status["seal_type"], status["new_seal"]) == ("shamir", "StaticSeal 'k1'")
-        response = await node.ask("update", "sys/seal-change/update", token, key=node.share, nonce=status["nonce"])
+        response = await node.request("update", "sys/seal-change/update", token, key=node.share, nonce=status["nonce"])
         assert (response.data["complete"], node.core.keeper.get_seal_status()["type"]) == (True, "static")

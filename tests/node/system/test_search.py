@@ -14,7 +14,7 @@ from strongroom_node.system import search as search_module
 
 
 async def search(node, token="root", **query):
-    return (await node.ask("update", "sys/search", token, **query)).data
+    return (await node.request("update", "sys/search", token, **query)).data
 
 
 async def search_pages(node, token="root", **query):
@@ -29,7 +29,7 @@ async def find_paths(node, token="root", **query):
 
 
 async def write_v1_secrets(node, names):
-    await node.ask("update", "sys/mounts/v1", type="kv")
+    await node.request("update", "sys/mounts/v1", type="kv")
     with node.core.parts.router.find("v1/").engine.view.transaction() as tx:
         for name in names:
             tx.put(f"unversioned/{name}", b'{"k":"v"}')
@@ -38,9 +38,9 @@ async def write_v1_secrets(node, names):
 
 async def test_finds_words_in_both_versions_and_never_values(node):
     await write_v1_secrets(node, ["prod/Stripe_hook", "prod/other"])
-    await node.ask("update", "secret/data/shop/stripe-key", data={"k": "v"})
-    await node.ask("update", "secret/data/shop/db", data={"stripe": "stripe"})
-    await node.ask("delete", "secret/data/shop/stripe-key")
+    await node.request("update", "secret/data/shop/stripe-key", data={"k": "v"})
+    await node.request("update", "secret/data/shop/db", data={"stripe": "stripe"})
+    await node.request("delete", "secret/data/shop/stripe-key")
     versioned, plain = (await search(node, text="STRIPE"))["results"]
     assert versioned == {
         "path": "secret/shop/stripe-key",
@@ -66,13 +66,13 @@ async def test_an_asterisk_in_a_word_matches_any_text(node):
 
 async def test_finds_secrets_of_an_unfinished_upgrade(node):
     await write_v1_secrets(node, ["a", "b"])
-    await node.ask("update", "sys/mounts/v1/tune", options={"version": "2"})
+    await node.request("update", "sys/mounts/v1/tune", options={"version": "2"})
     assert await find_paths(node, path="v1") == ["v1/a", "v1/b"]
 
 
 async def test_metadata_is_neither_shown_nor_matched_without_read(node):
-    await node.ask("update", "secret/data/a", data={"k": "v"})
-    await node.ask("update", "secret/metadata/a", custom_metadata={"owner": "payments"})
+    await node.request("update", "secret/data/a", data={"k": "v"})
+    await node.request("update", "secret/metadata/a", custom_metadata={"owner": "payments"})
     await node.policy("list", 'path "secret/metadata/*" { capabilities = ["list"] }')
     token = await node.token("list")
     assert await find_paths(node, where={"owner": "payments"}) == ["secret/a"]
@@ -135,7 +135,7 @@ async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch)
     names = sorted("/".join(parts) for depth in (1, 2, 3) for parts in itertools.product("ab", repeat=depth))
     await write_v1_secrets(node, names)
     for name in names:
-        await node.ask("update", f"secret/data/{name}", data={"k": "v"})
+        await node.request("update", f"secret/data/{name}", data={"k": "v"})
     generator, token, visible_total = random.Random(2), await node.token("random"), 0
     for _ in range(500):
         rules = {}
@@ -159,12 +159,12 @@ async def test_pages_and_cursors_do_not_depend_on_hidden_secrets(node, limit):
     await node.policy("app", 'path "secret/metadata/+/open/" { capabilities = ["list"] }')
     token = await node.token("app")
     for name in ("b/open/x", "d/open/x"):
-        await node.ask("update", f"secret/data/{name}", data={"k": "v"})
+        await node.request("update", f"secret/data/{name}", data={"k": "v"})
     before = await search_pages(node, token, limit=limit)
     assert sum(len(page["results"]) for page in before) == 2
     await write_v1_secrets(node, ["open"])
     for name in ("a/hidden", "b/open2", "c/hidden", "e/hidden"):
-        await node.ask("update", f"secret/data/{name}", data={"k": "v"})
+        await node.request("update", f"secret/data/{name}", data={"k": "v"})
     assert await search_pages(node, token, limit=limit) == before
 
 
@@ -210,10 +210,10 @@ async def test_cursor_at_a_hidden_name_is_opaque_and_bound_to_its_search(node):
     assert not any(b"hidden" in base64.urlsafe_b64decode(page["next"]) for page in empty)
     for caller, query in ((token, {"path": "v1/z"}), (await node.token("app"), {})):
         assert isinstance(
-            await node.refusal("update", "sys/search", caller, after=empty[0]["next"], **query), BadRequest
+            await node.expect_error("update", "sys/search", caller, after=empty[0]["next"], **query), BadRequest
         )
 
 
 @pytest.mark.parametrize("body", [{"limit": 0}, {"limit": 1001}, {"after": "x"}, {"after": "ü"}, {"path": "a\0"}])
 async def test_invalid_requests_are_rejected(node, body):
-    assert isinstance(await node.refusal("update", "sys/search", **body), BadRequest)
+    assert isinstance(await node.expect_error("update", "sys/search", **body), BadRequest)

@@ -31,31 +31,31 @@ async def node():
 @pytest.mark.integration
 async def test_every_setting_is_shown_and_may_be_written_back(node):
     for path, values in SYSTEM.items():
-        await node.ask("update", path, **values)
+        await node.request("update", path, **values)
     written = {*SYSTEM}
     for kind, examples in EXAMPLES.items():
         mount = {"identity": "identity/", "token": "auth/token/"}.get(kind)
         if mount is None:
             name = kind.removeprefix("secrets/")
             where, mount = ("sys/auth", f"auth/{name}/") if kind in auth.BUILTIN else ("sys/mounts", f"{name}/")
-            await node.ask("update", f"{where}/{name}", type=name)
+            await node.request("update", f"{where}/{name}", type=name)
         declared = {path.pattern: path for path in node.core.parts.router.find(mount).table.paths if path.setting}
         for pattern, values in examples.items():
             if pattern in declared and isinstance(values, dict):
                 folder, brace, _ = pattern.partition("{")
                 path = mount + (folder + NAMES.get(pattern, ("a",))[0] if brace else pattern)
-                await node.ask("update", path, **values)
+                await node.request("update", path, **values)
                 written.add(path)
-    before = (await node.ask("read", "sys/settings")).data["settings"]
+    before = (await node.request("read", "sys/settings")).data["settings"]
     assert before.keys() >= written
     assert "s3cret" not in str(before)
     for path, values in before.items():
-        assert (await node.ask("read", path)).data == values, "all that is read is declared"
+        assert (await node.request("read", path)).data == values, "all that is read is declared"
         if path in BUILT_IN:
-            assert isinstance(await node.refusal("update", path, **values), BadRequest)
+            assert isinstance(await node.expect_error("update", path, **values), BadRequest)
         else:
-            await node.ask("update", path, **values)
-    after = (await node.ask("read", "sys/settings")).data["settings"]
+            await node.request("update", path, **values)
+    after = (await node.request("read", "sys/settings")).data["settings"]
     assert after == before
 
 
@@ -70,7 +70,7 @@ async def test_who_asks_sees_what_he_may_read_in_pages(node):
     )
     token, found, after = await node.token("reader"), [], ""
     while True:
-        data = (await node.ask("read", "sys/settings", token, after=after, limit=2)).data
+        data = (await node.request("read", "sys/settings", token, after=after, limit=2)).data
         assert len(data["settings"]) <= 2
         found += data["settings"]
         after = data.get("after")
@@ -78,19 +78,19 @@ async def test_who_asks_sees_what_he_may_read_in_pages(node):
             break
         assert after in found, "the name of another setting is none of his business"
         if after == "sys/policies/acl/c":
-            await node.ask("delete", after)  # what was the last may be gone
+            await node.request("delete", after)  # what was the last may be gone
     assert found == [f"sys/policies/acl/{name}" for name in rules]
-    assert isinstance(await node.refusal("read", "sys/settings", after="sys/health"), BadRequest)
+    assert isinstance(await node.expect_error("read", "sys/settings", after="sys/health"), BadRequest)
 
 
 async def test_a_damaged_record_hides_no_other(node):
-    await node.ask("update", "sys/mounts/database", type="database")
+    await node.request("update", "sys/mounts/database", type="database")
     for name in ("a", "b"):
-        await node.ask("update", f"database/roles/{name}", db_name="pg")
+        await node.request("update", f"database/roles/{name}", db_name="pg")
     with node.core.parts.router.find("database/").engine.view.transaction() as tx:
         tx.put("role/a", b"\xc1")
     await tx.commit()
-    answer = await node.ask("read", "sys/settings")
+    answer = await node.request("read", "sys/settings")
     assert "database/roles/b" in answer.data["settings"]
     assert list(answer.warnings) == ["database/roles/a is omitted: its record is corrupt"]
 
@@ -105,11 +105,11 @@ async def test_export_compiles_a_large_policy_for_each_mount_off_the_event_loop(
     paths = ["sys/settings", "auth/+/role/a", *(f"+/other{number}" for number in range(500))]
     async with running_node() as node:
         await node.policy("large", "\n".join(f'path "{path}" {{ capabilities = ["read"] }}' for path in paths))
-        await node.ask("update", "sys/auth/approle", type="approle")
+        await node.request("update", "sys/auth/approle", type="approle")
         for name in "ab":
-            await node.ask("update", f"auth/approle/role/{name}")
+            await node.request("update", f"auth/approle/role/{name}")
         token = await node.token("large")
         monkeypatch.setattr(RuleTable, "compile_spelling", record_thread)
-        assert list((await node.ask("read", "sys/settings", token)).data["settings"]) == ["auth/approle/role/a"]
+        assert list((await node.request("read", "sys/settings", token)).data["settings"]) == ["auth/approle/role/a"]
     assert threads
     assert threading.current_thread() not in threads

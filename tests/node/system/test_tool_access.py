@@ -67,7 +67,7 @@ class Case:
     async def send(self, operation, path, /, **data):
         """Return the response's data, which is empty if nothing was found or done, or None if it is denied."""
         try:
-            response = await self.node.ask(operation, path, self.token, **data)
+            response = await self.node.request(operation, path, self.token, **data)
         except PermissionDenied:
             return None
         except (BadRequest, NotFound):
@@ -79,21 +79,21 @@ class Case:
 
     async def reset_secrets(self):
         node = self.node
-        await node.ask("delete", "sys/mounts/kv")
-        await node.ask("update", "sys/mounts/kv", type="kv-v2")
+        await node.request("delete", "sys/mounts/kv")
+        await node.request("update", "sys/mounts/kv", type="kv-v2")
         for name in {*LIVE, *REMOVED} - {"b/created"}:
             await put(node, f"kv/{name}", "old")
         for name in ("a/tagged", "a/removed-tagged"):
-            await node.ask("update", f"kv/metadata/{name}", custom_metadata={"owner": "ops"})
-        await node.ask("delete", "kv/data/a/b/history")
+            await node.request("update", f"kv/metadata/{name}", custom_metadata={"owner": "ops"})
+        await node.request("delete", "kv/data/a/b/history")
         await put(node, "kv/a/b/history", "new")
         self.before_changes = format_micros(micros(node.time + 1))
         node.time += 2
         for name in ("a/changed", "b/created"):
             await put(node, f"kv/{name}", "new")
-        await node.ask("delete", "kv/data/b/deleted")
+        await node.request("delete", "kv/data/b/deleted")
         for name in REMOVED:
-            await node.ask("delete", f"kv/metadata/{name}")
+            await node.request("delete", f"kv/metadata/{name}")
         node.time += 1
         self.secrets = await dump_folder(node, "kv/")
 
@@ -112,7 +112,7 @@ class Case:
     async def run_tool(self, path, named, /, **fields):
         """Run a tool that may change secrets. Return the secrets after it, and start again from those before it."""
         try:
-            response = (await self.node.ask("update", path, self.token, **fields)).data
+            response = (await self.node.request("update", path, self.token, **fields)).data
         except (PermissionDenied, BadRequest, NotFound) as error:
             response = error.messages
         await self.require_listed(response, named)
@@ -127,7 +127,7 @@ class Case:
         await self.require("update", f"kv/data/{name}", data={"value": value})
         custom = metadata["custom_metadata"]
         if custom and await self.send("update", f"kv/metadata/{name}", custom_metadata=custom) is None:
-            await self.node.ask("delete", f"kv/metadata/{name}")  # try "create" in place of "update"
+            await self.node.request("delete", f"kv/metadata/{name}")  # try "create" in place of "update"
             await self.require("update", f"kv/metadata/{name}", custom_metadata=custom)
 
 
@@ -151,7 +151,7 @@ async def test_search_and_watch_reveal_only_what_the_token_can_list_or_read(case
         for result in results:
             if result["version"] and await case.send("read", f"kv/data/{result['name']}") is None:
                 await case.require("read", f"kv/metadata/{result['name']}")
-        response = await case.node.ask("update", "sys/watch", case.token, paths=dict.fromkeys(paths), wait=0)
+        response = await case.node.request("update", "sys/watch", case.token, paths=dict.fromkeys(paths), wait=0)
         watched = json.loads(b"".join([chunk async for chunk in response.stream.pieces]))["data"]
         response.stream.pieces.close()
         for path in watched["changed"]:
@@ -228,9 +228,9 @@ async def test_audit_search_returns_exactly_the_entries_without_a_deny(tmp_path)
         await create_namespaces(node, "n")
         paths = [f"{namespace}kv/data/{name}" for namespace in ("", "n/") for name in LIVE]
         for namespace in ("", "n/"):
-            await node.ask("update", f"{namespace}sys/mounts/kv", type="kv-v2")
+            await node.request("update", f"{namespace}sys/mounts/kv", type="kv-v2")
         for path in paths:
-            await node.ask("update", path, data={"k": "v"})
+            await node.request("update", path, data={"k": "v"})
         await wait_for_entries(node, tmp_path)
         hidden_count = 0
         for _ in range(60):
@@ -250,13 +250,13 @@ async def test_audit_search_returns_exactly_the_entries_without_a_deny(tmp_path)
 
 async def test_lease_owners_shows_and_revokes_only_what_the_token_can_by_hand(case):
     node, counts = case.node, Counter()
-    await node.ask("update", "sys/mounts/ssh", type="ssh")
-    await node.ask("update", "ssh/roles/r", key_type="otp", default_user="u", cidr_list="10.0.0.0/8")
+    await node.request("update", "sys/mounts/ssh", type="ssh")
+    await node.request("update", "ssh/roles/r", key_type="otp", default_user="u", cidr_list="10.0.0.0/8")
     await node.policy("app", format_rule("ssh/*", ["update"]))
     for number in range(40):
         token = await node.token("app", display_name=f"app{number}")
-        secret = (await node.ask("update", "ssh/creds/r", token, ip="10.0.0.1")).secret.lease_id
-        owners = (await node.ask("list", "sys/leases/owners")).data["key_info"]
+        secret = (await node.request("update", "ssh/creds/r", token, ip="10.0.0.1")).secret.lease_id
+        owners = (await node.request("list", "sys/leases/owners")).data["key_info"]
         (owner_id,) = (one for one, owner in owners.items() if f"app{number} " in owner["name"])
         login = node.core.parts.tokens.lookup(token).lease_id
         segments = (["lookup", "revoke", "revoke-prefix"], ["auth/*", "ssh/*", "+/creds/r/*", "ssh/creds/r/", "x/*"])

@@ -30,7 +30,7 @@ def find_records(node, mount):
 
 async def disable(node, path="secret"):
     mount = node.core.parts.mounts.get(path + "/")
-    await node.ask("delete", f"sys/mounts/{path}")
+    await node.request("delete", f"sys/mounts/{path}")
     node.time += 1
     return mount
 
@@ -38,36 +38,36 @@ async def disable(node, path="secret"):
 async def test_without_a_window_both_removals_are_final():
     async with running_node() as node:
         await put(node, "secret/db", 1, 2)
-        await node.ask("delete", "secret/metadata/db")
+        await node.request("delete", "secret/metadata/db")
         assert list_records(node, "secret/") == []
         await put(node, "secret/db", 1)
         assert find_records(node, await disable(node)) == []
-        assert "undo_window is not set" in (await node.refusal("update", f"{TRASH}/secret")).messages[0]
+        assert "undo_window is not set" in (await node.expect_error("update", f"{TRASH}/secret")).messages[0]
 
 
 async def test_a_disabled_mount_is_restored_with_its_secrets_and_settings(node):
-    await node.ask("update", "sys/mounts/secret/tune", description="team", max_lease_ttl="1h")
-    before = await dump_folder(node, "secret/"), (await node.ask("read", "sys/mounts/secret")).data
+    await node.request("update", "sys/mounts/secret/tune", description="team", max_lease_ttl="1h")
+    before = await dump_folder(node, "secret/"), (await node.request("read", "sys/mounts/secret")).data
     mount = await disable(node)
-    assert isinstance(await node.refusal("read", "secret/data/api"), NotFound)
-    assert (await node.ask("update", "sys/search", text="api")).data["results"] == []
-    (entry,) = (await node.ask("read", TRASH)).data["mounts"]
+    assert isinstance(await node.expect_error("read", "secret/data/api"), NotFound)
+    assert (await node.request("update", "sys/search", text="api")).data["results"] == []
+    (entry,) = (await node.request("read", TRASH)).data["mounts"]
     assert (entry["path"], entry["accessor"]) == ("secret/", mount.accessor)
-    await node.ask("update", f"{TRASH}/secret", dry_run=True)
-    assert "secret/" not in (await node.ask("read", "sys/mounts")).data
+    await node.request("update", f"{TRASH}/secret", dry_run=True)
+    assert "secret/" not in (await node.request("read", "sys/mounts")).data
     node.time += WINDOW_SECONDS - 2
     await node.core.periodic.run_hooks()
-    await node.ask("update", f"{TRASH}/secret")
+    await node.request("update", f"{TRASH}/secret")
     node.time += WINDOW_SECONDS
     await node.core.periodic.run_hooks()
-    assert (await dump_folder(node, "secret/"), (await node.ask("read", "sys/mounts/secret")).data) == before
-    assert (await node.ask("read", TRASH)).data["mounts"] == []
+    assert (await dump_folder(node, "secret/"), (await node.request("read", "sys/mounts/secret")).data) == before
+    assert (await node.request("read", TRASH)).data["mounts"] == []
 
 
 async def test_after_the_window_no_record_of_a_mount_remains(node):
     mount = await disable(node)
     node.time += WINDOW_SECONDS
-    assert isinstance(await node.refusal("update", f"{TRASH}/secret"), NotFound)
+    assert isinstance(await node.expect_error("update", f"{TRASH}/secret"), NotFound)
     assert find_records(node, mount)
     await node.core.periodic.run_hooks()
     assert find_records(node, mount) == []
@@ -75,7 +75,7 @@ async def test_after_the_window_no_record_of_a_mount_remains(node):
 
 async def test_a_mount_can_be_erased_early(node):
     mount = await disable(node)
-    await node.ask("delete", f"{TRASH}/secret")
+    await node.request("delete", f"{TRASH}/secret")
     assert find_records(node, mount) == []
 
 
@@ -83,7 +83,7 @@ async def test_a_mount_can_be_erased_early(node):
 async def test_only_one_of_two_concurrent_requests_takes_a_mount(node, order):
     before = await dump_folder(node, "secret/")
     await disable(node)
-    requests = (node.ask(operation, f"{TRASH}/secret", to=f"new{at}") for at, operation in enumerate(order))
+    requests = (node.request(operation, f"{TRASH}/secret", to=f"new{at}") for at, operation in enumerate(order))
     first, second = await asyncio.gather(*requests, return_exceptions=True)
     assert (isinstance(first, Exception), isinstance(second, (BadRequest, NotFound))) == (False, True)
     assert [await dump_folder(node, path) for path in ("new0/", "new1/")] == [before if first else {}, {}]
@@ -91,16 +91,16 @@ async def test_only_one_of_two_concurrent_requests_takes_a_mount(node, order):
 
 async def test_a_reused_path_needs_another_target_and_several_mounts_need_an_accessor(node):
     first = await disable(node)
-    await node.ask("update", "sys/mounts/secret", type="kv-v2")
+    await node.request("update", "sys/mounts/secret", type="kv-v2")
     assert await get(node, "secret/api") is None
-    assert "already in use" in (await node.refusal("update", f"{TRASH}/secret")).messages[0]
+    assert "already in use" in (await node.expect_error("update", f"{TRASH}/secret")).messages[0]
     await disable(node)
-    assert first.accessor in (await node.refusal("update", f"{TRASH}/secret")).messages[0]
+    assert first.accessor in (await node.expect_error("update", f"{TRASH}/secret")).messages[0]
     for target in ("sys/x", "auth/x", "a/../b"):
         assert isinstance(
-            await node.refusal("update", f"{TRASH}/secret", accessor=first.accessor, to=target), BadRequest
+            await node.expect_error("update", f"{TRASH}/secret", accessor=first.accessor, to=target), BadRequest
         )
-    await node.ask("update", f"{TRASH}/secret", accessor=first.accessor, to="old")
+    await node.request("update", f"{TRASH}/secret", accessor=first.accessor, to="old")
     assert await get(node, "old/api") == "key"
 
 
@@ -108,26 +108,28 @@ async def test_a_restore_needs_sudo_and_the_right_to_mount_at_the_target(node):
     await disable(node)
     rules = {f"{TRASH}/secret": "update sudo", "sys/mounts/secret": "update"}
     without_sudo = await create_token(node, rules | {f"{TRASH}/secret": "update"})
-    assert isinstance(await node.refusal("update", f"{TRASH}/secret", without_sudo), PermissionDenied)
+    assert isinstance(await node.expect_error("update", f"{TRASH}/secret", without_sudo), PermissionDenied)
     token = await create_token(node, rules)
-    assert "sys/mounts/mine" in (await node.refusal("update", f"{TRASH}/secret", token, to="mine")).messages[0]
-    await node.ask("update", f"{TRASH}/secret", token)
+    assert "sys/mounts/mine" in (await node.expect_error("update", f"{TRASH}/secret", token, to="mine")).messages[0]
+    await node.request("update", f"{TRASH}/secret", token)
     assert await get(node, "secret/api") == "key"
 
 
 async def test_leases_are_revoked_at_once_and_tasks_wait_for_a_restore(node):
-    await node.ask("update", "sys/mounts/pki", type="pki")
-    await node.ask("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="100h")
-    await node.ask("update", "pki/roles/web", allow_any_name=True, generate_lease=True, key_type="ec", ttl="1h")
-    issued = await node.ask("update", "pki/issue/web", common_name="web")
+    await node.request("update", "sys/mounts/pki", type="pki")
+    await node.request("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="100h")
+    await node.request("update", "pki/roles/web", allow_any_name=True, generate_lease=True, key_type="ec", ttl="1h")
+    issued = await node.request("update", "pki/issue/web", common_name="web")
     mount = await disable(node, "pki")
-    assert isinstance(await node.refusal("update", "sys/leases/lookup", lease_id=issued.secret.lease_id), BadRequest)
+    assert isinstance(
+        await node.expect_error("update", "sys/leases/lookup", lease_id=issued.secret.lease_id), BadRequest
+    )
     with pytest.raises(SystemUnreachable):
         await node.core.parts.secrets.run_task(mount.accessor, "rotate", "role")
-    await node.ask("update", f"{TRASH}/pki")
-    assert (await node.ask("read", f"pki/cert/{issued.data['serial_number']}")).data["revocation_time"] > 0
+    await node.request("update", f"{TRASH}/pki")
+    assert (await node.request("read", f"pki/cert/{issued.data['serial_number']}")).data["revocation_time"] > 0
     await disable(node, "pki")
-    await node.ask("delete", f"{TRASH}/pki")
+    await node.request("delete", f"{TRASH}/pki")
     assert await node.core.parts.secrets.run_task(mount.accessor, "rotate", "role") is None
 
 
@@ -144,8 +146,8 @@ async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_
 
     parts, paths, tasks = node.core.parts, (Path("role", update=write_role),), (TaskType("rotate", rotate),)
     parts.plugins.register(EngineType("rotating", "", make=Engine, paths=paths, tasks=tasks))
-    await node.ask("update", "sys/mounts/db", type="rotating")
-    await node.ask("update", "db/role")
+    await node.request("update", "sys/mounts/db", type="rotating")
+    await node.request("update", "db/role")
     with monkeypatch.context() as older_node:
         older_node.setattr(parts.barrier, "all_read", lambda number: number < 3)
         mount = await disable(node, "db")
@@ -153,30 +155,30 @@ async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_
         node.time += 30
         await parts.expiration.revoke_all_due()
     assert parts.scope.view("lease/task/").walk() == []
-    await node.ask("update", f"{TRASH}/db")
+    await node.request("update", f"{TRASH}/db")
     await parts.expiration.revoke_all_due()
     assert (rotated, parts.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
 
 
 async def test_a_disabled_auth_method_is_always_final(node):
-    await node.ask("update", "sys/auth/userpass", type="userpass")
+    await node.request("update", "sys/auth/userpass", type="userpass")
     mount = node.core.parts.mounts.get("auth/userpass/")
-    await node.ask("delete", "sys/auth/userpass")
+    await node.request("delete", "sys/auth/userpass")
     assert find_records(node, mount) == []
 
 
 async def test_a_removed_secret_is_unreachable_at_once_and_erased_after_the_window(node):
     before = format_micros(micros(node.time))
     node.time += 1
-    await node.ask("delete", "secret/metadata/team/db")
+    await node.request("delete", "secret/metadata/team/db")
     assert list(await dump_folder(node, "secret/")) == ["api"]
     await put(node, "secret/team/db", "new")
     assert (await get(node, "secret/team/db", version=1), await get(node, "secret/team/db", version=2)) == ("new", None)
     node.time += 10
     for name in ("team/db", "api"):
-        await node.ask("delete", f"secret/metadata/{name}")
+        await node.request("delete", f"secret/metadata/{name}")
     node.time += WINDOW_SECONDS - 10
-    assert isinstance(await node.refusal("update", "sys/undo", path="secret/team/db", to=before), NotFound)
+    assert isinstance(await node.expect_error("update", "sys/undo", path="secret/team/db", to=before), NotFound)
     await node.core.periodic.run_hooks()
     assert len(list_records(node, "secret/")) == 4  # the two later removals, with one version each
     node.time += 10
@@ -192,7 +194,7 @@ async def test_a_restore_at_another_path_needs_the_right_to_remount(node):
         'path "sys/remount" { capabilities = ["update", "sudo"] allowed_parameters = { from = [] to = ["x*"] } }'
     )
     for token in (await create_token(node, rules), await create_token(node, rules, elsewhere)):
-        assert "sys/remount" in (await node.refusal("update", f"{TRASH}/secret", token, to="mine")).messages[0]
+        assert "sys/remount" in (await node.expect_error("update", f"{TRASH}/secret", token, to="mine")).messages[0]
     token = await create_token(node, rules | {"sys/remount": "update sudo"})
-    await node.ask("update", f"{TRASH}/secret", token, to="mine")
+    await node.request("update", f"{TRASH}/secret", token, to="mine")
     assert await get(node, "mine/api") == "key"

@@ -37,7 +37,7 @@ def mark(node):
 
 async def undo(node, to, path="secret/team/", token="root", **options):
     node.time += 1
-    return (await node.ask("update", "sys/undo", token, path=path, to=to, **options)).data
+    return (await node.request("update", "sys/undo", token, path=path, to=to, **options)).data
 
 
 def summarize(data):
@@ -64,8 +64,8 @@ async def mistake(node):
     await put(node, "secret/team/changed", "wrong")
     await put(node, "secret/team/created", "wrong")
     await put(node, "secret/teammate", "after")
-    await node.ask("delete", "secret/data/team/deleted")
-    await node.ask("delete", "secret/metadata/team/removed")
+    await node.request("delete", "secret/data/team/deleted")
+    await node.request("delete", "secret/metadata/team/removed")
     return before
 
 
@@ -132,7 +132,7 @@ async def test_a_plan_does_not_tell_whether_a_written_value_equals_the_old_one(n
 
 
 async def test_a_problem_prevents_all_changes_unless_the_undo_is_partial(node, mistake):
-    await node.ask("update", "secret/destroy/team/same", versions=[2])
+    await node.request("update", "secret/destroy/team/same", versions=[2])
     await put(node, "secret/team/removed", "another secret")
     await put(node, "secret/team/deleted", *range(10))
     message = await reject(node, BadRequest, mistake)
@@ -140,14 +140,14 @@ async def test_a_problem_prevents_all_changes_unless_the_undo_is_partial(node, m
     changes, problems = summarize(await undo(node, mistake, partial=True))
     assert (changes.keys(), await get(node, "secret/team/changed")) == ({"changed", "created"}, "changed")
     assert problems == {"deleted": "trimmed", "removed": "path_reused", "same": "destroyed"}
-    await node.ask("update", "sys/move", to="secret/aside", **{"from": "secret/team/removed"})
+    await node.request("update", "sys/move", to="secret/aside", **{"from": "secret/team/removed"})
     await undo(node, mistake, "secret/team/removed")
     assert await get(node, "secret/team/removed") == "removed"
 
 
 async def test_a_version_that_was_already_destroyed_is_no_problem(node):
     await put(node, "secret/team/db", "leaked")
-    await node.ask("update", "secret/destroy/team/db", versions=[1])
+    await node.request("update", "secret/destroy/team/db", versions=[1])
     assert summarize(await undo(node, mark(node))) == ({}, {})
 
 
@@ -156,9 +156,9 @@ async def test_a_time_before_the_oldest_known_gap_is_reported_instead_of_guessed
     await put(node, "secret/team/db", "value")
     times = []
     for _ in range(3):
-        await node.ask("delete", "secret/data/team/db")
+        await node.request("delete", "secret/data/team/db")
         times.append(mark(node))
-        await node.ask("update", "secret/undelete/team/db", versions=[1])
+        await node.request("update", "secret/undelete/team/db", versions=[1])
     assert summarize(await undo(node, times[0], dry_run=True)) == ({}, {"db": "history_incomplete"})
     assert summarize(await undo(node, times[1], dry_run=True)) == ({"db": (None, "delete")}, {})
 
@@ -175,7 +175,7 @@ async def test_a_time_before_the_oldest_known_gap_is_reported_instead_of_guessed
     ],
 )
 async def test_one_denied_path_stops_the_whole_undo(node, mistake, rules, message):
-    await node.ask("update", "secret/delete/team/changed", versions=[2])
+    await node.request("update", "secret/delete/team/changed", versions=[2])
     assert message in await reject(node, PermissionDenied, mistake, token=await create_token(node, OPERATOR | rules))
 
 
@@ -187,9 +187,9 @@ async def test_a_roll_back_is_denied_under_a_rule_with_constraints(node, mistake
 
 async def test_restoring_a_secret_with_its_own_metadata_needs_the_metadata_path(node):
     await put(node, "secret/team/db", 1)
-    await node.ask("update", "secret/metadata/team/db", max_versions=2)
+    await node.request("update", "secret/metadata/team/db", max_versions=2)
     before = mark(node)
-    await node.ask("delete", "secret/metadata/team/db")
+    await node.request("delete", "secret/metadata/team/db")
     token = await create_token(node, OPERATOR)
     message = await reject(node, PermissionDenied, before, token=token)
     assert message.endswith('secret/team/: the token lacks "update" on the metadata of a removed secret below it')
@@ -240,7 +240,7 @@ async def test_the_result_does_not_depend_on_the_names_or_changes_of_hidden_secr
 )
 async def test_a_caller_who_cannot_restore_a_removed_secret_learns_nothing_of_it(node, mistake, rules, kind):
     token = await create_token(node, OPERATOR | rules)
-    response = await node.ask("update", "sys/undo", token, path="secret/team/", to=mistake, partial=True)
+    response = await node.request("update", "sys/undo", token, path="secret/team/", to=mistake, partial=True)
     assert "team/removed" not in repr(response.data)
     assert response.warnings[0].startswith("removed secrets are skipped where the token lacks")
     assert await get(node, "secret/team/removed") is None
@@ -261,7 +261,7 @@ async def test_a_partial_undo_with_its_cursor_takes_linear_work(node, monkeypatc
     monkeypatch.setattr(scans, "SAVED_ENTRIES_MAX", saved_entries)
     await put(node, "secret/team/05-removed", "restored")
     before = mark(node)
-    await node.ask("delete", "secret/metadata/team/05-removed")
+    await node.request("delete", "secret/metadata/team/05-removed")
     for number in range(39):
         await put(node, f"secret/team/{number:02}", "created")
     planned, trash_scans, plan, iter_trash = [], [], SecretUndoer.plan, undo_module.iter_trash
@@ -297,8 +297,10 @@ async def test_without_a_window_the_response_says_that_removed_secrets_are_missi
     async with running_node() as node:
         await put(node, "secret/team/db", 1)
         before = mark(node)
-        assert "undo_window is not set" in (await node.ask("update", "sys/undo", path="secret", to=before)).warnings[0]
-        await node.ask("delete", "secret/metadata/team/db")
+        assert (
+            "undo_window is not set" in (await node.request("update", "sys/undo", path="secret", to=before)).warnings[0]
+        )
+        await node.request("delete", "secret/metadata/team/db")
         assert "undo_window is not set" in await reject(node, NotFound, before)
 
 
@@ -332,7 +334,7 @@ class History:
         self.current[name] = None if value is None else (value, version, self.incarnations[name])
 
     async def read_metadata(self, name):
-        return (await self.node.ask("read", name.replace("/", "/metadata/", 1))).data
+        return (await self.node.request("read", name.replace("/", "/metadata/", 1))).data
 
     async def change(self, value):
         name = self.random.choice(self.names)
@@ -342,11 +344,11 @@ class History:
         if kind == "put":
             await put(self.node, name, value)
         elif kind in {"latest", "remove"}:
-            await self.node.ask("delete", name.replace("/", "/data/" if kind == "latest" else "/metadata/", 1))
+            await self.node.request("delete", name.replace("/", "/data/" if kind == "latest" else "/metadata/", 1))
             self.incarnations[name] += kind == "remove"
         else:
             versions = self.random.sample(range(1, 13), 2 if kind == "destroy" else 6)
-            await self.node.ask("update", name.replace("/", f"/{kind}/", 1), versions=versions)
+            await self.node.request("update", name.replace("/", f"/{kind}/", 1), versions=versions)
         await self.observe(name)
         self.states.append((mark(self.node), dict(self.current), dict(self.incarnations)))
 
@@ -354,7 +356,7 @@ class History:
 @pytest.mark.integration
 @pytest.mark.parametrize("seed", [1, 2])
 async def test_undo_restores_the_values_of_random_times_after_random_changes(node, seed):
-    await node.ask("update", "secret/config", max_versions=12)
+    await node.request("update", "secret/config", max_versions=12)
     history, reasons, actions = History(node, seed), set(), set()
     restored_count = 0
     for value in range(1000):

@@ -21,12 +21,12 @@ NAMES = ("changed", "destroyed", "removed", "reused", "same", "trimmed")
 @pytest.fixture
 async def node(tmp_path):
     async with running_raft_node(tmp_path / "n0") as node:
-        await node.ask("update", "sys/mounts/secret", type="kv-v2")
+        await node.request("update", "sys/mounts/secret", type="kv-v2")
         for name in NAMES:
             await put(node, f"secret/team/{name}", "older", name)
         await put(node, "secret/team/same2", "before")
         await put(node, "secret/teammate", "before")
-        await node.ask("update", "secret/metadata/team/changed", custom_metadata={"owner": "ops"})
+        await node.request("update", "secret/metadata/team/changed", custom_metadata={"owner": "ops"})
         yield node
         assert not list(node.store.stages.folder.iterdir())
 
@@ -44,10 +44,10 @@ async def undo(node, archive, path="secret/team/", token=None, **query):
 
 async def make_mistakes(node):
     await put(node, "secret/team/changed", "wrong")
-    await node.ask("update", "secret/metadata/team/changed", custom_metadata={"owner": "wrong"})
-    await node.ask("update", "secret/destroy/team/destroyed", versions=[2])
-    await node.ask("delete", "secret/metadata/team/removed")
-    await node.ask("delete", "secret/metadata/team/reused")
+    await node.request("update", "secret/metadata/team/changed", custom_metadata={"owner": "wrong"})
+    await node.request("update", "secret/destroy/team/destroyed", versions=[2])
+    await node.request("delete", "secret/metadata/team/removed")
+    await node.request("delete", "secret/metadata/team/reused")
     await put(node, "secret/team/reused", "wrong")
     await put(node, "secret/team/trimmed", *range(10))
     await put(node, "secret/team/created", "wrong")
@@ -83,8 +83,8 @@ async def test_with_a_time_the_snapshot_supplies_only_what_it_is_known_to_have(n
 
 async def test_a_secret_returns_into_a_new_mount_at_the_same_path(node):
     archive = await save_snapshot(node)
-    await node.ask("delete", "sys/mounts/secret")
-    await node.ask("update", "sys/mounts/secret", type="kv-v2")
+    await node.request("delete", "sys/mounts/secret")
+    await node.request("update", "sys/mounts/secret", type="kv-v2")
     await undo(node, archive, "secret/team/same")
     assert {name: values for name, (_, values) in (await dump_folder(node, "secret/")).items()} == {
         "team/same": ["older", "same"]
@@ -94,7 +94,7 @@ async def test_a_secret_returns_into_a_new_mount_at_the_same_path(node):
 async def test_an_unusable_request_names_its_cause_and_changes_nothing(node, monkeypatch):
     archive = await save_snapshot(node)
     await make_mistakes(node)
-    await node.ask("update", "sys/mounts/newer", type="kv-v2")
+    await node.request("update", "sys/mounts/newer", type="kv-v2")
     before = await dump_folder(node, "secret/")
     monkeypatch.setattr(undo_snapshot, "EXPORT_BYTES_MAX", 1000)
     for body, query, message in (
@@ -122,16 +122,16 @@ async def test_it_needs_sudo_and_the_policies_of_each_secret(node):
 @pytest.mark.parametrize("is_recreated", [False, True])
 async def test_a_root_operator_restores_the_secrets_of_a_tenant(node, is_recreated):
     async def create_tenant():
-        await node.ask("update", "sys/namespaces/a")
-        await node.ask("update", "a/sys/mounts/secret", type="kv-v2")
+        await node.request("update", "sys/namespaces/a")
+        await node.request("update", "a/sys/mounts/secret", type="kv-v2")
 
     await create_tenant()
-    await node.ask("update", "a/secret/data/team/same", data={"value": "tenant"})
+    await node.request("update", "a/secret/data/team/same", data={"value": "tenant"})
     archive, in_root = await save_snapshot(node), await get(node, "secret/team/same")
-    await node.ask("delete", "sys/namespaces/a" if is_recreated else "a/secret/metadata/team/same")
+    await node.request("delete", "sys/namespaces/a" if is_recreated else "a/secret/metadata/team/same")
     if is_recreated:
         await create_tenant()
     result = await undo(node, archive, "a/secret/team/")
     assert [change["path"] for change in result["changes"]] == ["secret/team/same"]
-    assert b"tenant" in msgspec.json.encode((await node.ask("read", "a/secret/data/team/same")).data)
+    assert b"tenant" in msgspec.json.encode((await node.request("read", "a/secret/data/team/same")).data)
     assert await get(node, "secret/team/same") == in_root

@@ -13,7 +13,7 @@ REPORTS = ("callers", "growth", "stale", "denials")
 
 
 async def report(node, name, token="root", **fields):
-    return await node.ask("read", f"sys/usage/{name}", token, **fields)
+    return await node.request("read", f"sys/usage/{name}", token, **fields)
 
 
 async def list_stale(node, token="root", **fields):
@@ -22,7 +22,7 @@ async def list_stale(node, token="root", **fields):
 
 async def write_secrets(node, *names):
     for name in names:
-        await node.ask("update", f"secret/data/{name}", data={"password": "marked"})
+        await node.request("update", f"secret/data/{name}", data={"password": "marked"})
 
 
 async def test_callers_with_their_requests_logins_and_tokens(node):
@@ -30,14 +30,14 @@ async def test_callers_with_their_requests_logins_and_tokens(node):
     web = await log_in(node, "web", "app")
     await send(node, "read", "secret/data/db", web)
     await pass_time(node, 2 * HOUR)
-    await node.ask("update", "auth/token/create", web)
+    await node.request("update", "auth/token/create", web)
     for _ in range(5):
         await send(node, "delete", "secret/data/db", await log_in(node, "batch", "app"))
     callers = {one["name"]: one for one in (await report(node, "callers", since="1h")).data["callers"]}
     fields = ("requests", "denied", "logins", "tokens_created", "live_tokens")
     assert [callers["auth/approle/ role batch"][name] for name in fields] == [5, 5, 5, 0, 5]
     assert [callers["auth/approle/ role web"][name] for name in fields] == [1, 0, 0, 1, 1]
-    assert callers["auth/approle/ role batch"]["id"] in (await node.ask("list", "sys/leases/owners")).data["keys"]
+    assert callers["auth/approle/ role batch"]["id"] in (await node.request("list", "sys/leases/owners")).data["keys"]
 
 
 async def test_growth_since_the_census_with_the_main_owner(node):
@@ -76,15 +76,15 @@ async def test_a_scan_past_its_deadline_says_so(node, monkeypatch):
 async def test_stale_secrets_were_neither_read_nor_written(node):
     await node.policy("nothing", rule("x", "read"))
     await write_secrets(node, "never", "once", "recently", "just-now", "rewritten", "denied", "watched", "browsed")
-    await node.ask("read", "secret/data/once")
+    await node.request("read", "secret/data/once")
     await pass_time(node, 360 * DAY)
-    await node.ask("read", "secret/data/recently")
+    await node.request("read", "secret/data/recently")
     await pass_time(node, 40 * DAY)
     await write_secrets(node, "rewritten")
-    await node.ask("read", "secret/data/just-now")
-    await node.ask("read", "secret/metadata/browsed")
+    await node.request("read", "secret/data/just-now")
+    await node.request("read", "secret/metadata/browsed")
     await send(node, "read", "secret/data/denied", await node.token("nothing"))
-    watch = await node.ask("update", "sys/watch", paths={"secret/data/watched": None})
+    watch = await node.request("update", "sys/watch", paths={"secret/data/watched": None})
     assert [chunk async for chunk in watch.stream.pieces]
     stale = {"secret/never": None, "secret/once": "2023-11-14", "secret/denied": None, "secret/browsed": None}
     assert await list_stale(node, days=365) == stale
@@ -94,12 +94,12 @@ async def test_stale_secrets_were_neither_read_nor_written(node):
 
 
 async def test_stale_pages_show_only_visible_names_and_survive_a_remount(node):
-    await node.ask("update", "sys/mounts/old", type="kv")
+    await node.request("update", "sys/mounts/old", type="kv")
     for name in ("a/1", "a/2", "a/denied", "a/read", "b/1"):
-        await node.ask("update", f"old/{name}", value="marked")
-    await node.ask("read", "old/a/read")
+        await node.request("update", f"old/{name}", value="marked")
+    await node.request("read", "old/a/read")
     await pass_time(node, DAY)
-    await node.ask("update", "sys/remount", **{"from": "old", "to": "new"})
+    await node.request("update", "sys/remount", **{"from": "old", "to": "new"})
     operator = await create_operator(node, rule("new/a/*", "list"), rule("new/a/denied", "deny"))
     first = (await report(node, "stale", operator, limit=1)).data
     assert [one["path"] for one in first["results"]] == ["new/a/1"]
@@ -109,7 +109,7 @@ async def test_stale_pages_show_only_visible_names_and_survive_a_remount(node):
 async def test_stale_warns_if_reads_were_counted_without_their_paths(node, monkeypatch):
     await write_secrets(node, "db")
     monkeypatch.setattr(counting, "COUNTERS_MAX", 0)
-    await node.ask("read", "secret/data/db")
+    await node.request("read", "secret/data/db")
     monkeypatch.undo()
     await pass_time(node, 2 * DAY)
     assert "may have been read" in (await report(node, "stale")).warnings[-1]
@@ -127,9 +127,9 @@ async def test_counting_begins_only_when_every_node_counts(node, monkeypatch):
 
 async def test_erasing_deletes_all_data_and_restarts_the_history(node):
     await write_secrets(node, "db")
-    await node.ask("read", "secret/data/db")
+    await node.request("read", "secret/data/db")
     await pass_time(node, 2 * DAY)
-    await node.ask("delete", "sys/usage/counters")
+    await node.request("delete", "sys/usage/counters")
     assert node.core.parts.barrier.view("counters/").walk() == ["erased"]
     assert (await report(node, "stale")).data["counting_began"].startswith("2023-11-16")
 
@@ -162,19 +162,19 @@ async def test_a_system_path_that_contains_another_path_does_not_reveal_it(node,
 
 async def test_the_mount_lookups_of_the_cli_do_not_confirm_a_hidden_name(node):
     path = "sys/internal/ui/mounts/secret/hr/marked"
-    await node.ask("read", path)
+    await node.request("read", path)
     operator = await create_operator(node, rule("sys/*", "read", "list"), rule("secret/*", "deny"))
-    assert (await node.ask("update", "sys/who", operator, path=path, operation="read")).data["callers"] == []
+    assert (await node.request("update", "sys/who", operator, path=path, operation="read")).data["callers"] == []
 
 
 async def test_a_secret_is_not_stale_before_it_has_had_its_path_for_the_period(node):
     await write_secrets(node, "moved", "copied")
     await pass_time(node, 100 * DAY)
     for name in ("moved", "copied"):
-        await node.ask("read", f"secret/data/{name}")
-        await node.ask("update", "sys/move", **{"from": f"secret/{name}"}, to="secret/new/", copy=name == "copied")
+        await node.request("read", f"secret/data/{name}")
+        await node.request("update", "sys/move", **{"from": f"secret/{name}"}, to="secret/new/", copy=name == "copied")
     history = {"created": 1, "updated": 1, "current": 1, "versions": [{"created": 1, "data": "{}"}]}
-    await node.ask("update", "sys/import/secret/secret/new/imported", history=history)
+    await node.request("update", "sys/import/secret/secret/new/imported", history=history)
     await pass_time(node, 10 * DAY)
     assert await list_stale(node, days=30) == {}
     assert set(await list_stale(node, days=5, path="secret/new/")) == {

@@ -10,7 +10,7 @@ PATH = "secret/data/team/db"
 
 
 async def find_who(node, token="root", path=PATH, **fields):
-    return (await node.ask("update", "sys/who", token, path=path, **fields)).data
+    return (await node.request("update", "sys/who", token, path=path, **fields)).data
 
 
 def index_holders(data):
@@ -36,12 +36,12 @@ async def test_roles_groups_and_entities_with_their_requests(node):
     web, member = await log_in(node, "web", "app"), await log_in(node, "plain")
     await log_in(node, "backup", "app")
     await send(node, "read", PATH, await log_in(node, "blocked", "app", "block"))
-    await node.ask("update", "auth/token/roles/ci", allowed_policies=["block"], allowed_policies_glob=["ap*"])
+    await node.request("update", "auth/token/roles/ci", allowed_policies=["block"], allowed_policies_glob=["ap*"])
     entity_id = node.core.parts.tokens.lookup(member).entity_id
-    inner = (await node.ask("update", "identity/group", name="inner", member_entity_ids=[entity_id])).data["id"]
-    await node.ask("update", "identity/group", name="platform", policies=["app"], member_group_ids=[inner])
+    inner = (await node.request("update", "identity/group", name="inner", member_entity_ids=[entity_id])).data["id"]
+    await node.request("update", "identity/group", name="platform", policies=["app"], member_group_ids=[inner])
     for name in ("team", "hr"):
-        await node.ask("update", "identity/entity", name=name, policies=["own"])
+        await node.request("update", "identity/entity", name=name, policies=["own"])
     for token in (web, web, member, "root"):
         await send(node, "read", PATH, token)
     data = await find_who(node)
@@ -65,11 +65,11 @@ async def test_roles_groups_and_entities_with_their_requests(node):
 async def test_users_and_group_mappings_of_auth_methods(node):
     await node.policy("app", rule(PATH, "read"))
     for kind in ("userpass", "ldap", "github"):
-        await node.ask("update", f"sys/auth/{kind}", type=kind)
-    await node.ask("update", "auth/userpass/users/bob", password="p", token_policies=["app"])
-    await node.ask("update", "auth/ldap/groups/ops", policies=["app"])
-    await node.ask("update", "auth/github/map/teams/dev", value="x,app")
-    login = await node.ask("update", "auth/userpass/login/Bob", "", password="p")
+        await node.request("update", f"sys/auth/{kind}", type=kind)
+    await node.request("update", "auth/userpass/users/bob", password="p", token_policies=["app"])
+    await node.request("update", "auth/ldap/groups/ops", policies=["app"])
+    await node.request("update", "auth/github/map/teams/dev", value="x,app")
+    login = await node.request("update", "auth/userpass/login/Bob", "", password="p")
     await send(node, "read", PATH, login.auth.client_token)
     assert index_holders(await find_who(node)) == {
         "auth/userpass/users/bob": ("allowed", 1),

@@ -172,7 +172,7 @@ async def test_a_tenants_lines_name_its_namespace(log, stream):
     async with running_node() as node:
         (namespace_id,) = await create_namespaces(node, "a")
         for prefix in ("a/", ""):
-            await node.ask("update", f"{prefix}sys/mounts/kv", type="kv")
+            await node.request("update", f"{prefix}sys/mounts/kv", type="kv")
     tenant, root = (line for line in stream.getvalue().splitlines() if "mounted: path=kv/" in line)
     assert f"namespace={namespace_id}" in tenant
     assert "namespace" not in root

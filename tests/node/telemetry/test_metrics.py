@@ -160,8 +160,8 @@ def test_a_request_is_cheap_to_count():
 async def test_the_pipeline_counts_requests_logins_and_tokens():
     async with running_node() as node:
         await node.token("default", ttl="1h")
-        await node.refusal("read", "secret/absent", "wrong")
-        await node.ask("update", "auth/token/renew", token=await node.token("default", ttl="1h"))
+        await node.expect_error("read", "secret/absent", "wrong")
+        await node.request("update", "auth/token/renew", token=await node.token("default", ttl="1h"))
         answer = node.core.parts.metrics.render("prometheus", "")
         text = answer.body.decode()
     assert re.search(r'vault_token_creation\{.*creation_ttl="1h".*mount_point="auth/token/".*\} 2\n', text)

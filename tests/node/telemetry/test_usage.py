@@ -18,7 +18,7 @@ async def test_everything_is_counted():
     async with running_node() as node:
         for _ in range(3):
             await node.token("default", ttl="1h")
-        await node.ask("update", "identity/entity", name="bob")
+        await node.request("update", "identity/entity", name="bob")
         metrics = Metrics(MetricsSettings())
         await UsageCollector(node.core, metrics).count()
         found = {reading.name: reading.value for reading in metrics.usage}

@@ -54,11 +54,11 @@ async def wait_for_line(dog, lines, function):
 async def test_stall_in_a_request_is_logged_with_route_namespace_and_stack(dog, monkeypatch, prefix):
     async with running_node() as node:
         [namespace_id] = await create_namespaces(node, "team")
-        await node.ask("update", f"{prefix}sys/mounts/apps", type="kv", options={"version": "2"})
+        await node.request("update", f"{prefix}sys/mounts/apps", type="kv", options={"version": "2"})
         await asyncio.sleep(2 * watchdog.HEARTBEAT_INTERVAL_SECONDS)
         monkeypatch.setattr(Pipeline, "_resolve_create_or_update", lambda *_: block_until_sampled(dog))
         with capture_logs() as lines:
-            await node.ask("update", f"{prefix}apps/data/hidden-name", data={"key": "hidden-value"})
+            await node.request("update", f"{prefix}apps/data/hidden-name", data={"key": "hidden-value"})
             line = await wait_for_line(dog, lines, "block_until")
     assert (line["operation"], line["route"]) == ("update", "apps/data/{path+}")
     assert (line["namespace"], line["namespace_path"]) == (namespace_id if prefix else "root", prefix)

@@ -106,7 +106,7 @@ def test_a_kill_loses_only_the_counts_since_the_last_flush_and_a_shutdown_none(t
         for is_flushed in (True, False):
             for node in cluster:
                 for _ in range(10):
-                    assert node.ask("GET", PATHS[0], token=token).status == 200
+                    assert node.request("GET", PATHS[0], token=token).status == 200
             if is_flushed:
                 assert count_requests(cluster, "web").total() == 30
         cluster.kill(killed)
@@ -121,10 +121,10 @@ def test_a_kill_loses_only_the_counts_since_the_last_flush_and_a_shutdown_none(t
 
 def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
     token, standby = create_role_token(cluster, "web"), cluster.standbys()[0]
-    standby.ask("POST", PATHS[0], {"data": {"password": MARKED}}, token)
-    standby.ask("POST", PATHS[-1], {"data": {"password": MARKED}}, token)
-    standby.ask("GET", f"{PATHS[0]}?x={MARKED}", token=token)
-    standby.ask("GET", PATHS[1], token=MARKED)
+    standby.request("POST", PATHS[0], {"data": {"password": MARKED}}, token)
+    standby.request("POST", PATHS[-1], {"data": {"password": MARKED}}, token)
+    standby.request("GET", f"{PATHS[0]}?x={MARKED}", token=token)
+    standby.request("GET", PATHS[1], token=MARKED)
     cluster.wait(lambda: count_requests(cluster, "web").total() == 3, "the workers have reported")
 
     def strongroom(*words, caller=cluster.token):

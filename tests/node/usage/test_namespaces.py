@@ -16,16 +16,16 @@ async def node():
         Accounts().install(running)
         running.ids = await create_namespaces(running, "a", "b")
         for name in "ab":
-            await running.ask("update", f"{name}/sys/mounts/kv", type="kv")
-            await running.ask("update", f"{name}/kv/of-{name}", value="x")
+            await running.request("update", f"{name}/sys/mounts/kv", type="kv")
+            await running.request("update", f"{name}/kv/of-{name}", value="x")
         yield running
 
 
 async def collect_reports(node, prefix, token, path):
     names = ("callers", "growth", "stale", "denials")
-    reports = {name: await node.ask("read", f"{prefix}sys/usage/{name}", token) for name in names}
-    reports["who"] = await node.ask("update", f"{prefix}sys/who", token, path=path)
-    reports["try"] = await node.ask("update", f"{prefix}sys/policies/try", token, proposed_policies={"app": ""})
+    reports = {name: await node.request("read", f"{prefix}sys/usage/{name}", token) for name in names}
+    reports["who"] = await node.request("update", f"{prefix}sys/who", token, path=path)
+    reports["try"] = await node.request("update", f"{prefix}sys/policies/try", token, proposed_policies={"app": ""})
     return reports
 
 
@@ -53,11 +53,11 @@ async def test_a_tenant_sees_its_own_requests_and_no_name_of_another_namespace(n
 
 @pytest.mark.parametrize("token_type", ["service", "batch"])
 async def test_the_leases_of_a_guest_do_not_name_it(node, token_type):
-    await node.ask("update", "a/sys/mounts/accounts", type="accounts")
+    await node.request("update", "a/sys/mounts/accounts", type="accounts")
     guest = await create_token(node, "", rule("a/accounts/creds", "read"), "marked", type=token_type)
-    await node.ask("read", "a/accounts/creds", guest)
-    callers = (await node.ask("read", "a/sys/usage/callers")).data["callers"]
-    owners = (await node.ask("list", "a/sys/leases/owners")).data["key_info"].values()
+    await node.request("read", "a/accounts/creds", guest)
+    callers = (await node.request("read", "a/sys/usage/callers")).data["callers"]
+    owners = (await node.request("list", "a/sys/leases/owners")).data["key_info"].values()
     assert [(caller["name"], caller["live_secrets"]) for caller in callers] == [("token of an ancestor namespace", 1)]
     assert [owner["name"] for owner in owners] == ["token of an ancestor namespace"]
 
@@ -66,16 +66,16 @@ async def test_a_change_that_reaches_into_a_child_is_not_reported_as_safe(node):
     text = rule("a/kv/*", "read")
     await send(node, "read", "a/kv/of-a", await create_token(node, "", text, "app"))
     for proposal, effects in ((rule("a/kv/other", "read"), ["unknown"]), (text + rule("secret/*", "read"), [])):
-        data = (await node.ask("update", "sys/policies/try", proposed_policies={"app": proposal})).data
+        data = (await node.request("update", "sys/policies/try", proposed_policies={"app": proposal})).data
         assert [change["effect"] for change in data["changes"]] == effects
 
 
 async def test_deleting_a_namespace_leaves_none_of_its_counters_or_names(node):
-    await node.ask("read", "a/kv/of-a")
+    await node.request("read", "a/kv/of-a")
     await pass_time(node, DAY)
     assert list_keys(node, f"ns/{node.ids[0]}/counters/reads/")
-    await node.ask("read", "a/kv/of-a")  # still in memory at the deletion
-    await node.ask("delete", "sys/namespaces/a")
+    await node.request("read", "a/kv/of-a")  # still in memory at the deletion
+    await node.request("delete", "sys/namespaces/a")
     await run_due_work(node)
     await pass_time(node, DAY)
     assert list_keys(node, f"ns/{node.ids[0]}/") == []
@@ -86,7 +86,7 @@ async def test_counting_opens_no_idle_namespace_and_schedules_no_work_in_a_busy_
     await pass_time(node, 0)
     await run_due_work(node, DAY)
     idle, due = list_keys(node, f"ns/{node.ids[1]}/"), list_keys(node, "namespaces/due/")
-    await node.ask("read", "a/kv/of-a")
+    await node.request("read", "a/kv/of-a")
     opened = node.core.namespaces.opened_count
     await pass_time(node, 40 * DAY)
     assert node.core.namespaces.opened_count == opened

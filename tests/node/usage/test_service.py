@@ -15,7 +15,7 @@ from strongroom_storage.errors import CommitUnknown, LogBusy
 @pytest.fixture
 async def node():
     async with running_node() as running:
-        await running.ask("update", "secret/data/db", data={"password": "marked"})
+        await running.request("update", "secret/data/db", data={"password": "marked"})
         yield running
 
 
@@ -35,22 +35,22 @@ async def test_requests_are_counted_by_path_operation_and_decision(node):
     await node.policy("app", 'path "secret/data/db" { capabilities = ["read"] }')
     token = await node.token("app")
     for _ in range(3):
-        await node.ask("read", "secret/data/db", token)
-        await node.refusal("delete", "secret/data/db", token)
-    await node.refusal("read", "secret/data/missing")
+        await node.request("read", "secret/data/db", token)
+        await node.expect_error("delete", "secret/data/db", token)
+    await node.expect_error("read", "secret/data/missing")
     counts = await count_requests(node)
     assert counts["read", "secret/data/db", True] == counts["delete", "secret/data/db", False] == 3
     assert counts["read", "secret/data/missing", True] == counts["create", "secret/data/db", True] == 1
 
 
 async def test_counters_hold_no_credential_and_no_private_name(node):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    await node.ask("update", "cubbyhole/marked", value="marked")
-    await node.refusal("update", "auth/up/login/marked", "")
-    await node.refusal("read", "auth/token/lookup/marked")
-    await node.refusal("read", "marked/x")
-    await node.refusal("update", "sys/leases/renew/marked")
-    await node.refusal("read", "secret/data/marked", "marked-token")
+    await node.request("update", "sys/auth/up", type="userpass")
+    await node.request("update", "cubbyhole/marked", value="marked")
+    await node.expect_error("update", "auth/up/login/marked", "")
+    await node.expect_error("read", "auth/token/lookup/marked")
+    await node.expect_error("read", "marked/x")
+    await node.expect_error("update", "sys/leases/renew/marked")
+    await node.expect_error("read", "secret/data/marked", "marked-token")
     totals = await load_totals(node)
     assert "marked" not in repr(totals)
     assert {key.path for key in totals if key.caller == ANONYMOUS} == {"auth/up/login/", "secret/data/"}
@@ -59,7 +59,7 @@ async def test_counters_hold_no_credential_and_no_private_name(node):
 async def test_a_full_table_counts_by_mount(node, monkeypatch):
     monkeypatch.setattr(counting, "COUNTERS_MAX", 4)
     for number in range(10):
-        await node.refusal("read", f"secret/data/{number}")
+        await node.expect_error("read", f"secret/data/{number}")
     counts = await count_requests(node)
     assert counts["read", "secret/*", True] == 7
     assert counts.total() == 11
@@ -77,7 +77,7 @@ async def test_an_idle_node_writes_nothing(node):
 
 async def test_nothing_is_counted_or_stored_if_tracking_is_disabled():
     async with running_node(tracks_usage=False) as node:
-        await node.refusal("read", "secret/data/db")
+        await node.expect_error("read", "secret/data/db")
         index = node.core.store.applied_index
         assert await load_totals(node) == {}
         assert node.core.store.applied_index == index
@@ -98,7 +98,7 @@ async def test_only_a_rejected_flush_is_repeated(node, monkeypatch, error, expec
 async def test_merging_preserves_the_totals_and_old_days_expire(node):
     usage, view = node.core.parts.usage, node.core.parts.barrier.view("counters/requests/")
     for _ in range(4 * 10):
-        await node.ask("read", "secret/data/db")
+        await node.request("read", "secret/data/db")
         await node.core.usage.flush()
         node.time += 6 * HOUR
     before = await load_totals(node)
@@ -109,7 +109,7 @@ async def test_merging_preserves_the_totals_and_old_days_expire(node):
     assert len(view.walk()) < 20
     last_read = node.time - 6 * HOUR
     node.time += 32 * DAY
-    await node.ask("read", "sys/mounts")
+    await node.request("read", "sys/mounts")
     await node.core.usage.flush()
     await node.core.usage.maintain_namespaces()
     assert len(view.walk()) == 1
@@ -132,11 +132,11 @@ async def test_an_hour_above_its_size_limit_is_counted_by_mount(node, monkeypatc
 
 async def test_last_reads_exist_only_for_existing_secrets(node):
     view = node.core.parts.barrier.view("counters/reads/")
-    await node.ask("read", "secret/data/db")
-    await node.refusal("read", "secret/data/missing")
+    await node.request("read", "secret/data/db")
+    await node.expect_error("read", "secret/data/missing")
     for expected in (1, 0):
         await node.core.usage.flush()
         node.time += 31 * DAY
         await node.core.usage.maintain_namespaces()
         assert len(view.walk()) == expected
-        await node.ask("delete", "secret/metadata/db")
+        await node.request("delete", "secret/metadata/db")

@@ -264,9 +264,9 @@ def test_the_data_of_tenants_is_checked_and_booted(verify, tmp_path):
     async def create():
         async with running_raft_node(tmp_path / "node", seal=create_static_seal()) as node:
             await create_namespaces(node, "a", "a/c")
-            await node.ask("update", "a/c/sys/mounts/kv", type="kv-v2")
-            await node.ask("update", "a/c/sys/policies/acl/tenant", policy='path "a" { capabilities = ["read"] }')
-            await node.ask("update", "a/c/kv/data/x", data={"password": MARKER})
+            await node.request("update", "a/c/sys/mounts/kv", type="kv-v2")
+            await node.request("update", "a/c/sys/policies/acl/tenant", policy='path "a" { capabilities = ["read"] }')
+            await node.request("update", "a/c/kv/data/x", data={"password": MARKER})
             return SampleSnapshot(await save_snapshot(node), node.store.barrier.keys.root_key())
 
     tenants = asyncio.run(create())

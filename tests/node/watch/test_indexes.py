@@ -19,13 +19,13 @@ NAMES = st.sets(st.text("ab/", min_size=1, max_size=3), max_size=4).map(sorted)
 @pytest.fixture
 async def node():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/v1", type="kv")
-        await node.ask("update", "sys/mounts/v2", type="kv", options={"version": "2"})
+        await node.request("update", "sys/mounts/v1", type="kv")
+        await node.request("update", "sys/mounts/v2", type="kv", options={"version": "2"})
         yield node
 
 
 async def watch(node, token="root", wait="0s", **body):
-    response = await node.ask("update", "sys/watch", token, wait=wait, **body)
+    response = await node.request("update", "sys/watch", token, wait=wait, **body)
     try:
         return msgspec.json.decode(b"".join([chunk async for chunk in response.stream.pieces]))["data"]
     finally:
@@ -65,16 +65,16 @@ def test_only_equal_listings_have_equal_fingerprints(first, second):
 )
 async def test_a_listing_changes_with_its_names_and_not_with_their_values(node, listing, writes, deletes):
     task = await start_watch(node, paths={listing: 0})
-    await node.ask("update", writes + "a", data={"x": "1"})
+    await node.request("update", writes + "a", data={"x": "1"})
     first = (await task)["changed"][listing]
-    await node.ask("update", writes + "a", data={"x": "2"})
+    await node.request("update", writes + "a", data={"x": "2"})
     assert await get_index(node, listing) == first
-    await node.ask("update", writes + "sub/b", data={"x": "1"})
+    await node.request("update", writes + "sub/b", data={"x": "1"})
     second = await get_index(node, listing)
-    await node.ask("update", writes + "sub/c", data={"x": "1"})
+    await node.request("update", writes + "sub/c", data={"x": "1"})
     assert await get_index(node, listing) == second != first
     task = await start_watch(node, paths={listing: second})
-    await node.ask("delete", deletes + "a")
+    await node.request("delete", deletes + "a")
     assert (await task)["changed"][listing] not in {0, first, second}
 
 
@@ -88,10 +88,10 @@ async def test_a_listing_changes_with_its_names_and_not_with_their_values(node, 
     ],
 )
 async def test_a_listing_can_be_watched_exactly_if_it_can_be_listed(node, rule, capability, is_allowed):
-    await node.ask("update", "v2/data/team/a", data={"x": "1"})
+    await node.request("update", "v2/data/team/a", data={"x": "1"})
     await node.policy("app", f'path "{rule}" {{ capabilities = ["{capability}"] }}')
     token = await node.token("app")
-    (listed,) = await asyncio.gather(node.ask("list", "v2/metadata/team/", token), return_exceptions=True)
+    (listed,) = await asyncio.gather(node.request("list", "v2/metadata/team/", token), return_exceptions=True)
     is_denied = await get_index(node, "v2/metadata/team/", token) == "permission denied"
     assert is_denied == isinstance(listed, Exception) == (not is_allowed)
 
@@ -100,14 +100,14 @@ async def test_large_listings_are_left_to_polling(node, monkeypatch):
     monkeypatch.setattr(indexes, "LISTING_NAMES_MAX", 2)
     monkeypatch.setattr(endpoint, "KEYS_MAX", 4)
     for path in ("a/1", "a/2", "a/3", "b/1", "b/2", "c/1"):
-        await node.ask("update", f"v1/{path}", x="1")
+        await node.request("update", f"v1/{path}", x="1")
     result = await watch(node, paths=dict.fromkeys(("v1/a/", "v1/b/", "v1/c/")))
     assert list(result["changed"]) == ["v1/b/"]
     assert result["refused"] == dict.fromkeys(("v1/a/", "v1/c/"), "cannot be watched")
 
 
 async def test_an_impossible_name_rejects_only_its_path(node):
-    await node.ask("update", "sys/mounts/db", type="database")
+    await node.request("update", "sys/mounts/db", type="database")
     paths = ("v1/" + "a" * 600, "v1/" + "a" * 600 + "/", "db/static-creds/a b", "db/creds/app")
     result = await watch(node, paths=dict.fromkeys((*paths, "v1/a")))
     assert result == {"changed": {"v1/a": 0}, "refused": dict.fromkeys(paths, "cannot be watched")}
@@ -116,14 +116,14 @@ async def test_an_impossible_name_rejects_only_its_path(node):
 @pytest.mark.parametrize("token_type", ["service", "batch"])
 @pytest.mark.parametrize("sync", [True, False])
 async def test_a_token_watches_its_own_leases_until_they_are_revoked(node, token_type, sync):
-    await node.ask("update", "sys/mounts/ssh", type="ssh")
-    await node.ask("update", "ssh/roles/app", key_type="otp", default_user="app", cidr_list="127.0.0.0/8")
+    await node.request("update", "sys/mounts/ssh", type="ssh")
+    await node.request("update", "ssh/roles/app", key_type="otp", default_user="app", cidr_list="127.0.0.0/8")
     await node.policy("app", 'path "ssh/creds/app" { capabilities = ["update"] }')
     owner, other = await node.token("app", type=token_type, ttl="1h"), await node.token("app")
-    lease_id = (await node.ask("update", "ssh/creds/app", owner, ip="127.0.0.1")).secret.lease_id
+    lease_id = (await node.request("update", "ssh/creds/app", owner, ip="127.0.0.1")).secret.lease_id
     assert (await watch(node, other, leases={lease_id: None}))["refused"] == {lease_id: "permission denied"}
     task = await start_watch(node, owner, leases=(await watch(node, owner, leases={lease_id: None}))["changed"])
-    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=sync)
+    await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=sync)
     assert await task == {"changed": {lease_id: 0}, "refused": {}}
 
 
@@ -137,12 +137,12 @@ async def test_a_policy_can_be_watched(node, path):
     task = await start_watch(node, paths={path: 0})
     await node.policy("app", 'path "a" { capabilities = ["read"] }')
     task = await start_watch(node, paths=(await task)["changed"])
-    await node.ask("delete", "sys/policies/acl/app")
+    await node.request("delete", "sys/policies/acl/app")
     assert (await task)["changed"] == {path: 0}
 
 
 async def test_any_token_sees_each_change_of_a_ca(node):
-    await node.ask("update", "sys/mounts/pki", type="pki")
+    await node.request("update", "sys/mounts/pki", type="pki")
     token, seen = await node.token("default"), []
 
     async def record_index():
@@ -151,7 +151,7 @@ async def test_any_token_sees_each_change_of_a_ca(node):
 
     await record_index()
     for name in "ab":
-        await node.ask("update", "pki/root/generate/internal", common_name=name, issuer_name=name, key_type="ec")
+        await node.request("update", "pki/root/generate/internal", common_name=name, issuer_name=name, key_type="ec")
         await record_index()
     for operation, path, data in (
         ("update", "config/issuers", {"default": "b"}),
@@ -159,7 +159,7 @@ async def test_any_token_sees_each_change_of_a_ca(node):
         ("delete", "issuer/a", {}),
         ("delete", "root", {}),
     ):
-        await node.ask(operation, f"pki/{path}", **data)
+        await node.request(operation, f"pki/{path}", **data)
         await record_index()
     assert seen[0] == 0
     assert all(before != after for before, after in itertools.pairwise(seen))
@@ -167,7 +167,7 @@ async def test_any_token_sees_each_change_of_a_ca(node):
 
 
 async def test_an_ssh_ca_can_be_watched(node):
-    await node.ask("update", "sys/mounts/ssh", type="ssh")
+    await node.request("update", "sys/mounts/ssh", type="ssh")
     task = await start_watch(node, await node.token("default"), paths={"ssh/public_key": 0})
-    await node.ask("update", "ssh/config/ca", generate_signing_key=True, key_type="ed25519")
+    await node.request("update", "ssh/config/ca", generate_signing_key=True, key_type="ed25519")
     assert (await task)["changed"]["ssh/public_key"] > 0

@@ -21,9 +21,9 @@ READER = 'path "secret/data/*" { capabilities = ["read"] }'
 @pytest.fixture
 async def node():
     async with running_node() as node:
-        if "secret/" not in (await node.ask("read", "sys/mounts")).data:
-            await node.ask("update", "sys/mounts/secret", type="kv", options={"version": "2"})
-        await node.ask("update", "secret/data/app", data={"a": "1"})
+        if "secret/" not in (await node.request("read", "sys/mounts")).data:
+            await node.request("update", "sys/mounts/secret", type="kv", options={"version": "2"})
+        await node.request("update", "secret/data/app", data={"a": "1"})
         await node.policy("reader", READER)
         yield node
 
@@ -31,7 +31,7 @@ async def node():
 async def watch(node, token="root", /, wait="30s", **paths):
     """Send a watch, and return the data of its response."""
     indexes = {path.replace("__", "/"): index for path, index in paths.items()}
-    response = await node.ask("update", "sys/watch", token, paths=indexes, wait=wait)
+    response = await node.request("update", "sys/watch", token, paths=indexes, wait=wait)
     try:
         body = b"".join([chunk async for chunk in response.stream.pieces])
     finally:
@@ -56,24 +56,24 @@ async def get_index(node, path):
 async def test_writes_and_deletions_are_seen(node):
     index = await get_index(node, "secret/data/app")
     task = await start_watch(node, **{"secret/data/app": index, "secret/data/other": 0})
-    await node.ask("update", "secret/data/unwatched", data={"a": "1"})
-    await node.ask("update", "secret/data/app", data={"a": "2"})
+    await node.request("update", "secret/data/unwatched", data={"a": "1"})
+    await node.request("update", "secret/data/app", data={"a": "2"})
     newer = (await task)["changed"]["secret/data/app"]
     assert newer > index
     task = await start_watch(node, **{"secret/data/app": newer})
-    await node.ask("delete", "secret/data/app")
+    await node.request("delete", "secret/data/app")
     deleted = (await task)["changed"]["secret/data/app"]
     assert deleted > newer
     task = await start_watch(node, **{"secret/metadata/app": deleted})
-    await node.ask("delete", "secret/metadata/app")
+    await node.request("delete", "secret/metadata/app")
     assert await task == {"changed": {"secret/metadata/app": 0}, "refused": {}}
     assert not len(node.core.parts.watchers)
 
 
 async def test_a_store_without_versions(node):
-    await node.ask("update", "sys/mounts/plain", type="kv")
+    await node.request("update", "sys/mounts/plain", type="kv")
     task = await start_watch(node, **{"plain/app": 0})
-    await node.ask("update", "plain/app", a="1")
+    await node.request("update", "plain/app", a="1")
     assert (await task)["changed"]["plain/app"] > 0
 
 
@@ -88,7 +88,7 @@ async def test_long_policies_that_change_end_the_watch(node):
     await node.policy("reader", long + " ")
     assert await task == {"changed": {}, "refused": {}, "ended": "the policies of this token have changed; retry"}
     task = await start_watch(node, token, **{"secret/data/app": index})
-    await node.ask("update", "secret/data/app", data={"a": "2"})
+    await node.request("update", "secret/data/app", data={"a": "2"})
     assert (await task)["changed"]["secret/data/app"] > index
 
 
@@ -101,7 +101,7 @@ async def test_a_lost_permission_ends_the_watch(node):
     assert await task == denied
     await node.policy("reader", READER)
     task = await start_watch(node, token, **{"secret/data/app": index})
-    await node.ask("update", "auth/token/revoke", token=token)
+    await node.request("update", "auth/token/revoke", token=token)
     assert await task == denied
 
 
@@ -124,10 +124,10 @@ async def test_invalid_watches_are_rejected(node):
         {"paths": {"a": 0}, "wait": "11m"},
         {"paths": {"a": 0}, "leases": {"a": 0}},
     ):
-        assert isinstance(await node.refusal("update", "sys/watch", **data), BadRequest)
+        assert isinstance(await node.expect_error("update", "sys/watch", **data), BadRequest)
     limited = await node.token("reader", num_uses=5)
-    assert isinstance(await node.refusal("update", "sys/watch", limited, paths={"a": 0}), BadRequest)
-    assert isinstance(await node.refusal("update", "sys/watch", "hvs.none", paths={"a": 0}), PermissionDenied)
+    assert isinstance(await node.expect_error("update", "sys/watch", limited, paths={"a": 0}), BadRequest)
+    assert isinstance(await node.expect_error("update", "sys/watch", "hvs.none", paths={"a": 0}), PermissionDenied)
 
 
 async def test_a_token_has_limited_watches_and_each_slot_is_released(node):
@@ -181,7 +181,7 @@ async def test_a_waiting_watch_does_not_retain_its_request(node):
 
     padding = Padding()
     reference = weakref.ref(padding)
-    response = await node.ask("update", "sys/watch", paths={"secret/data/none": 0}, padding=padding)
+    response = await node.request("update", "sys/watch", paths={"secret/data/none": 0}, padding=padding)
     del padding
     assert reference() is None
     response.stream.pieces.close()
@@ -201,8 +201,8 @@ async def test_the_paths_of_all_watches_have_one_budget(node, monkeypatch):
     task = await start_watch(node, secret__data__none=0)
     with pytest.raises(TooManyRequests, match="size limit"):
         await watch(node, secret__data__more=0)
-    await node.ask("update", "secret/data/none", data={"a": "1"})
+    await node.request("update", "secret/data/none", data={"a": "1"})
     await task
     task = await start_watch(node, secret__data__more=0)
-    await node.ask("update", "secret/data/more", data={"a": "1"})
+    await node.request("update", "secret/data/more", data={"a": "1"})
     assert (await task)["changed"]

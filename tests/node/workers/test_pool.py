@@ -77,14 +77,15 @@ def test_workers_answer_what_the_node_does(node: KVNode) -> None:
         assert node.get("a") == {"x": "1"}
         assert node.get("b") is None
         assert node.cluster.health(node) == 200
-        assert node.ask("GET", "sys/seal-status").body["sealed"] is False
-        assert node.ask("GET", "sys/leader").body["is_self"] is True
+        assert node.request("GET", "sys/seal-status").body["sealed"] is False
+        assert node.request("GET", "sys/leader").body["is_self"] is True
         for path in ("sys/storage/raft/configuration", "sys/config/state/sanitized", "sys/key-status", "sys/host-info"):
-            assert node.ask("GET", path).status == 200, path
-        assert node.ask("PUT", "sys/wrapping/lookup", {"token": "none"}).status == 400
-        assert node.ask("GET", "kv/data/a", headers={"X-Vault-No-Request-Forwarding": "true"}).status == 200
+            assert node.request("GET", path).status == 200, path
+        assert node.request("PUT", "sys/wrapping/lookup", {"token": "none"}).status == 400
+        assert node.request("GET", "kv/data/a", headers={"X-Vault-No-Request-Forwarding": "true"}).status == 200
         assert (
-            node.ask("PUT", "kv/data/c", {"data": {}}, headers={"X-Vault-No-Request-Forwarding": "true"}).status == 200
+            node.request("PUT", "kv/data/c", {"data": {}}, headers={"X-Vault-No-Request-Forwarding": "true"}).status
+            == 200
         )
 
 
@@ -93,11 +94,11 @@ def test_a_snapshot_passes_through_and_replaces_what_they_read(
 ) -> None:
     node.put("kept", x="1")
     pair = make_pair(nodes.token)
-    saved = node.ask("GET", "sys/storage/raft/snapshot")
+    saved = node.request("GET", "sys/storage/raft/snapshot")
     assert (saved.status, saved.raw[:2]) == (200, b"\x1f\x8b"), saved
     node.put("later", x="2")
     assert [client.get("kv/data/later") for client in pair] == [200, 200]
-    restored = node.ask("POST", "sys/storage/raft/snapshot", saved.raw)
+    restored = node.request("POST", "sys/storage/raft/snapshot", saved.raw)
     assert restored.status == 204, restored
     assert [client.get("kv/data/later") for client in pair] == [404, 404]
     assert [client.get("kv/data/kept") for client in pair] == [200, 200]
@@ -110,12 +111,12 @@ def test_the_log_passes_through(node: KVNode, make_pair: MakePair, nodes: KVClus
     connection.request("GET", "/v1/sys/monitor?log_level=debug&log_format=json", headers=token)
     answer = connection.getresponse()
     assert answer.status == 200
-    assert node.ask("POST", "sys/mounts/followed", {"type": "kv"}).status == 204
+    assert node.request("POST", "sys/mounts/followed", {"type": "kv"}).status == 204
     while json.loads(answer.readline())["@message"] != "mounted":
         pass
     connection.close()
-    assert node.ask("GET", "sys/monitor?log_level=loud").status == 400
-    assert node.ask("GET", "sys/pprof/goroutine?debug=1").raw.startswith(b"count/count\n")
+    assert node.request("GET", "sys/monitor?log_level=loud").status == 400
+    assert node.request("GET", "sys/pprof/goroutine?debug=1").raw.startswith(b"count/count\n")
 
 
 def test_who_hangs_up_leaves_a_place_to_watch(node: KVNode, nodes: KVCluster) -> None:
@@ -142,21 +143,21 @@ def test_who_hangs_up_leaves_a_place_to_watch(node: KVNode, nodes: KVCluster) ->
 def test_changes_count_everywhere_once_they_are_acknowledged(node: KVNode, make_pair: MakePair) -> None:
     may, may_not = ({"policy": f'path "kv/data/a" {{ capabilities = ["{what}"] }}'} for what in ("read", "list"))
     for number in range(20):
-        assert node.ask("PUT", f"sys/policies/acl/p{number}", may).status == 204
-        token = node.ask("POST", "auth/token/create", {"policies": [f"p{number}"]}).body["auth"]["client_token"]
+        assert node.request("PUT", f"sys/policies/acl/p{number}", may).status == 204
+        token = node.request("POST", "auth/token/create", {"policies": [f"p{number}"]}).body["auth"]["client_token"]
         pair = make_pair(token)
         assert [client.get("kv/data/a") for client in pair] == [200, 200]
         if number % 2:
-            assert node.ask("PUT", f"sys/policies/acl/p{number}", may_not).status == 204
+            assert node.request("PUT", f"sys/policies/acl/p{number}", may_not).status == 204
         else:
-            assert node.ask("POST", "auth/token/revoke", {"token": token}).status == 204
+            assert node.request("POST", "auth/token/revoke", {"token": token}).status == 204
         assert [client.get("kv/data/a") for client in pair] == [403, 403]
 
 
 def test_workers_follow_a_rekey_and_go_on(nodes: KVCluster, node: KVNode, make_pair: MakePair) -> None:
     pair, before = make_pair(nodes.token), workers(node)
-    begun = node.ask("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
-    done = node.ask("PUT", "sys/rekey/update", {"key": nodes.shares[0], "nonce": begun["nonce"]}).body
+    begun = node.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
+    done = node.request("PUT", "sys/rekey/update", {"key": nodes.shares[0], "nonce": begun["nonce"]}).body
     nodes.shares[0] = done["keys_base64"][0]
     node.put("rekeyed", x="1")
     for _ in range(3):
@@ -167,32 +168,32 @@ def test_workers_follow_a_rekey_and_go_on(nodes: KVCluster, node: KVNode, make_p
 @pytest.mark.parametrize("path", ["kv/data/a", "sys/policies/acl/default"])
 def test_a_rate_limit_is_the_node_s(path: str, node: KVNode, make_pair: MakePair, nodes: KVCluster) -> None:
     """Also where a worker counts a request first, and then finds that it has to pass it on."""
-    assert node.ask("POST", "sys/quotas/rate-limit/few", {"path": path, "rate": 5, "interval": "1h"}).status == 204
+    assert node.request("POST", "sys/quotas/rate-limit/few", {"path": path, "rate": 5, "interval": "1h"}).status == 204
     first, second = make_pair(nodes.token)
     answers = [client.get(path) for client in (first, second) * 4]
     assert sorted(answers) == [200] * 5 + [429] * 3
-    assert node.ask("DELETE", "sys/quotas/rate-limit/few").status == 204
+    assert node.request("DELETE", "sys/quotas/rate-limit/few").status == 204
 
 
 def test_metrics_are_the_node_s(node: KVNode, make_pair: MakePair, nodes: KVCluster) -> None:
-    assert node.ask("POST", "sys/mounts/counted", {"type": "kv"}).status == 204
+    assert node.request("POST", "sys/mounts/counted", {"type": "kv"}).status == 204
 
     def handled(operation: str) -> int:
-        text = node.ask("GET", "sys/metrics?format=prometheus").raw.decode()
+        text = node.request("GET", "sys/metrics?format=prometheus").raw.decode()
         found = re.search(rf"^vault_route_{operation}_counted__count (\d+)", text, re.MULTILINE)
         return 0 if found is None else int(found[1])
 
     for client in make_pair(nodes.token):
         for _ in range(5):
             assert client.get("counted/a") == 404
-    assert node.ask("PUT", "counted/a", {"x": "1"}).status == 204
+    assert node.request("PUT", "counted/a", {"x": "1"}).status == 204
     nodes.eventually(lambda: handled("read") >= 10, "all reads are counted")
     assert (handled("read"), handled("create")) == (10, 1)
 
 
 def test_stall_of_a_worker_or_the_core_process_is_logged_and_counted(node: KVNode, nodes: KVCluster) -> None:
     def read_stalled_milliseconds() -> float:
-        text = node.ask("GET", "sys/metrics?format=prometheus").raw.decode()
+        text = node.request("GET", "sys/metrics?format=prometheus").raw.decode()
         return float(re.findall(r"^vault_runtime_loop_stall_sum (\S+)", text, re.MULTILINE)[0])
 
     worker = workers(node)[0]
@@ -211,7 +212,7 @@ def test_what_they_answer_is_in_the_node_s_audit_log(node: KVNode, make_pair: Ma
     pair = make_pair(nodes.token)
     assert [client.get("kv/data/a") for client in pair] == [200, 200]
     device = {"type": "file", "options": {"file_path": str(file)}}
-    assert node.ask("PUT", "sys/audit/file", device).status == 204
+    assert node.request("PUT", "sys/audit/file", device).status == 204
     assert [client.get(path) for path in ("kv/data/a", "sys/policies/acl/default") for client in pair] == [200] * 4
 
     def told() -> Counter[tuple[str, str, str]]:
@@ -223,7 +224,7 @@ def test_what_they_answer_is_in_the_node_s_audit_log(node: KVNode, make_pair: Ma
     assert found == {
         (kind, path, ""): 2 for kind in ("request", "response") for path in ("kv/data/a", "sys/policies/acl/default")
     }
-    assert node.ask("DELETE", "sys/audit/file").status == 204
+    assert node.request("DELETE", "sys/audit/file").status == 204
 
 
 def test_a_killed_worker_is_replaced(nodes: KVCluster, node: KVNode) -> None:
@@ -263,7 +264,7 @@ def test_nothing_acknowledged_is_lost_with_a_worker(nodes: KVCluster, node: KVNo
         finally:
             is_over.set()
         assert [done.result() for done in writing] == [None] * 4
-    found = node.ask("LIST", "kv/metadata/load").data["keys"]
+    found = node.request("LIST", "kv/metadata/load").data["keys"]
     assert acknowledged <= set(found)
 
 
@@ -271,7 +272,7 @@ def test_sealing_ends_them_and_every_connection(nodes: KVCluster, node: KVNode, 
     before = workers(node)
     pair = make_pair(nodes.token)
     assert [client.get("kv/data/a") for client in pair] == [200, 200]
-    assert node.ask("PUT", "sys/seal").status == 204  # which a worker passes on
+    assert node.request("PUT", "sys/seal").status == 204  # which a worker passes on
     for client in pair:
         with contextlib.suppress(http.client.HTTPException, OSError):
             assert client.get("kv/data/a") == 503  # it came before its worker could hang up

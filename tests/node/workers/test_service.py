@@ -101,8 +101,8 @@ def test_a_unix_socket(nodes: KVCluster) -> None:
 
 def test_who_is_behind_a_proxy(nodes: KVCluster, ports: dict[str, int]) -> None:
     leader = nodes.leader()
-    assert leader.ask("POST", "auth/token/roles/bound", {"token_bound_cidrs": ["9.8.7.6/32"]}).status == 204
-    made = leader.ask("POST", "auth/token/create/bound", {"policies": ["default"]})
+    assert leader.request("POST", "auth/token/roles/bound", {"token_bound_cidrs": ["9.8.7.6/32"]}).status == 204
+    made = leader.request("POST", "auth/token/create/bound", {"policies": ["default"]})
     for source, status in (("9.8.7.6", 200), ("9.8.7.7", 403)):
         connection = http.client.HTTPConnection("127.0.0.1", ports["proxied"])
         connection.connect()
@@ -118,5 +118,5 @@ def test_nodes_whose_workers_answer_agree(nodes: KVCluster) -> None:
                 writer.put("shared", turn=turn, number=number, writer=writer.name)
                 assert reader.get("shared") == {"turn": turn, "number": number, "writer": writer.name}
         before = nodes.leader()
-        assert before.ask("PUT", "sys/step-down").status == 204
+        assert before.request("PUT", "sys/step-down").status == 204
         nodes.eventually(lambda old=before: nodes.leader() is not old, "the other node leads")

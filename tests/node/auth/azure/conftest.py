@@ -14,7 +14,7 @@ def application(azure):
 async def node(azure, application):
     async with running_node() as node:
         azure.clock.attach(node)
-        await node.ask("update", "sys/auth/azure", type="azure")
+        await node.request("update", "sys/auth/azure", type="azure")
         credentials = {"client_id": application.client_id, "client_secret": application.client_secret}
-        await node.ask("update", "auth/azure/config", tenant_id=TENANT, resource=ARM, **credentials)
+        await node.request("update", "auth/azure/config", tenant_id=TENANT, resource=ARM, **credentials)
         yield node

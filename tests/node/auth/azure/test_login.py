@@ -29,14 +29,14 @@ def vm(azure):
 
 
 async def write_role(node, **bindings):
-    await node.ask(
+    await node.request(
         "update", "auth/azure/role/App", **{"bound_service_principal_ids": "*", "policies": "app", **bindings}
     )
 
 
 async def log_in(node, token, group="web", **fields):
     fields = {"subscription_id": SUBSCRIPTION, "resource_group_name": group, **fields}
-    return (await node.ask("update", "auth/azure/login", "", role="app", jwt=token, **fields)).auth
+    return (await node.request("update", "auth/azure/login", "", role="app", jwt=token, **fields)).auth
 
 
 async def test_a_virtual_machine_logs_in_and_renews(node, azure, vm, permit):
@@ -47,12 +47,12 @@ async def test_a_virtual_machine_logs_in_and_renews(node, azure, vm, permit):
     assert auth.policies == ["app", "default"]
     metadata = {"subscription_id": SUBSCRIPTION, "resource_group_name": "web", "vm_name": "web", "app_id": vm.client_id}
     assert auth.metadata == {**metadata, "role": "app"}
-    (alias,) = (await node.ask("read", f"identity/entity/id/{auth.entity_id}")).data["aliases"]
+    (alias,) = (await node.request("read", f"identity/entity/id/{auth.entity_id}")).data["aliases"]
     assert (alias["name"], alias["metadata"]) == (vm.principal_id, metadata)
-    await node.ask("update", "auth/azure/role/app", token_ttl=60)
-    assert (await node.ask("update", "auth/token/renew-self", auth.client_token)).auth.lease_duration == 60
-    await node.ask("delete", "auth/azure/role/app")
-    assert "role no longer exists" in str(await node.refusal("update", "auth/token/renew-self", auth.client_token))
+    await node.request("update", "auth/azure/role/app", token_ttl=60)
+    assert (await node.request("update", "auth/token/renew-self", auth.client_token)).auth.lease_duration == 60
+    await node.request("delete", "auth/azure/role/app")
+    assert "role no longer exists" in str(await node.expect_error("update", "auth/token/renew-self", auth.client_token))
 
 
 @pytest.mark.parametrize(
@@ -93,9 +93,11 @@ async def test_keys_are_cached_and_follow_a_rotation(node, azure, vm):
 
 
 async def test_principals_and_groups_are_bound(node, azure, vm):
-    accessor = (await node.ask("read", "sys/auth")).data["azure/"]["accessor"]
-    group = await node.ask("update", "identity/group", name="ops", type="external", policies="ops")
-    await node.ask("update", "identity/group-alias", name="g2", mount_accessor=accessor, canonical_id=group.data["id"])
+    accessor = (await node.request("read", "sys/auth")).data["azure/"]["accessor"]
+    group = await node.request("update", "identity/group", name="ops", type="external", policies="ops")
+    await node.request(
+        "update", "identity/group-alias", name="g2", mount_accessor=accessor, canonical_id=group.data["id"]
+    )
     await write_role(node, bound_group_ids="G1")
     assert (await log_in(node, azure.issue_token(vm, groups=["g1", "g2"]))).identity_policies == ["ops"]
     with pytest.raises(BadRequest, match="groups not authorized"):
@@ -111,15 +113,15 @@ async def test_principals_and_groups_are_bound(node, azure, vm):
 @pytest.mark.parametrize("both", ["", "*"])
 async def test_a_role_for_the_whole_tenant_admits_no_login(node, azure, vm, both):
     bindings = {"bound_service_principal_ids": both, "bound_group_ids": both, "bound_resource_groups": "web"}
-    assert "every login will fail" in (await node.ask("update", "auth/azure/role/app", **bindings)).warnings[0]
+    assert "every login will fail" in (await node.request("update", "auth/azure/role/app", **bindings)).warnings[0]
     with pytest.raises(BadRequest, match="both cannot be empty"):
         await log_in(node, azure.issue_token(vm), vm_name="web")
 
 
 @pytest.mark.parametrize("field", ["bound_service_principal_ids", "bound_group_ids"])
 async def test_a_wildcard_without_another_binding_is_warned_about(node, field):
-    assert "guests" in (await node.ask("update", "auth/azure/role/app", **{field: "*"})).warnings[0]
-    assert await node.ask("update", "auth/azure/role/app", bound_resource_groups="web") is None
+    assert "guests" in (await node.request("update", "auth/azure/role/app", **{field: "*"})).warnings[0]
+    assert await node.request("update", "auth/azure/role/app", bound_resource_groups="web") is None
 
 
 async def test_a_login_reads_no_resource_outside_the_bound_resource_groups(node, azure, vm, permit):
@@ -240,24 +242,24 @@ async def test_failures_of_azure_name_their_cause(node, azure, vm, permit):
         await log_in(node, token, vm_name="web")
     azure.throttle_every, azure.clock.sleeps = 0, []
     azure.inject("virtualMachines", status=429, times=math.inf)
-    await node.ask("update", "auth/azure/config", max_retries=4, retry_delay=1, max_retry_delay=5)
-    config = (await node.ask("read", "auth/azure/config")).data
+    await node.request("update", "auth/azure/config", max_retries=4, retry_delay=1, max_retry_delay=5)
+    config = (await node.request("read", "auth/azure/config")).data
     assert config["max_retry_delay"] == 5_000_000_000
-    await node.ask("update", "auth/azure/config", **config)
+    await node.request("update", "auth/azure/config", **config)
     with pytest.raises(SystemUnreachable, match="throttled"):
         await log_in(node, token, vm_name="web")
     assert azure.clock.sleeps == [1, 2, 4, 5]
 
 
 async def test_variables_supply_missing_settings(node, azure, vm, monkeypatch):
-    await node.ask("delete", "auth/azure/config")
+    await node.request("delete", "auth/azure/config")
     await write_role(node)
     with pytest.raises(BadRequest, match="tenant_id is required"):
         await log_in(node, azure.issue_token(vm))
     monkeypatch.setenv("AZURE_TENANT_ID", TENANT)
     monkeypatch.setenv("AZURE_AD_RESOURCE", "api://from-variable")
     await log_in(node, azure.issue_token(vm, "api://from-variable"))
-    await node.ask("update", "auth/azure/config", resource="api://configured")
+    await node.request("update", "auth/azure/config", resource="api://configured")
     await log_in(node, azure.issue_token(vm, "api://configured"))
 
 
@@ -274,4 +276,4 @@ async def test_variables_supply_missing_settings(node, azure, vm, monkeypatch):
 )
 async def test_invalid_settings_are_rejected(node, path, fields, message):
     with pytest.raises(BadRequest, match=message):
-        await node.ask("update", f"auth/azure/{path}", **fields)
+        await node.request("update", f"auth/azure/{path}", **fields)

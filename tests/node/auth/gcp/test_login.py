@@ -34,8 +34,8 @@ def instance(gcp, web):
 @pytest.fixture
 async def node(gcp, root_account):
     async with running_gcp_node(gcp) as node:
-        await node.ask("update", "sys/auth/gcp", type="gcp")
-        await node.ask("update", "auth/gcp/config", credentials=gcp.iam.add_key(root_account).file)
+        await node.request("update", "sys/auth/gcp", type="gcp")
+        await node.request("update", "auth/gcp/config", credentials=gcp.iam.add_key(root_account).file)
         yield node
 
 
@@ -49,25 +49,25 @@ def sign(node, account, **changes):
 
 
 async def write_role(node, **fields):
-    await node.ask("update", "auth/gcp/role/web", **{"token_policies": "web", "token_ttl": "1h", **fields})
+    await node.request("update", "auth/gcp/role/web", **{"token_policies": "web", "token_ttl": "1h", **fields})
 
 
 async def log_in(node, token):
-    return (await node.ask("update", "auth/gcp/login", "", role="web", jwt=token)).auth
+    return (await node.request("update", "auth/gcp/login", "", role="web", jwt=token)).auth
 
 
 async def explain_rejection(node, token, kind=BadRequest):
-    error = await node.refusal("update", "auth/gcp/login", "", role="web", jwt=token)
+    error = await node.expect_error("update", "auth/gcp/login", "", role="web", jwt=token)
     assert isinstance(error, kind), error
     return error.messages[0]
 
 
 async def explain_failed_renewal(node, auth):
-    return str(await node.refusal("update", "auth/token/renew-self", auth.client_token))
+    return str(await node.expect_error("update", "auth/token/renew-self", auth.client_token))
 
 
 async def read_alias(node, auth):
-    return (await node.ask("read", f"identity/entity/id/{auth.entity_id}")).data["aliases"][0]["name"]
+    return (await node.request("read", f"identity/entity/id/{auth.entity_id}")).data["aliases"][0]["name"]
 
 
 async def test_a_service_account_logs_in_by_email_or_id_with_any_of_its_keys(node, gcp, web):
@@ -76,9 +76,9 @@ async def test_a_service_account_logs_in_by_email_or_id_with_any_of_its_keys(nod
     assert auth.policies == ["default", "web"]
     account = {"service_account_email": web.email, "service_account_id": web.unique_id}
     assert auth.metadata == {"role": "web", "project_id": PROJECT, **account}
-    assert await read_alias(node, auth) == (await node.ask("read", "auth/gcp/role/web")).data["role_id"]
+    assert await read_alias(node, auth) == (await node.request("read", "auth/gcp/role/web")).data["role_id"]
 
-    await node.ask("update", "auth/gcp/config", iam_alias="unique_id", iam_metadata="role")
+    await node.request("update", "auth/gcp/config", iam_alias="unique_id", iam_metadata="role")
     token = gcp.iam.add_key(web).sign(build_claims(node, web, sub=web.unique_id, aud=["vault/web"]))
     auth = await log_in(node, token)
     assert (await read_alias(node, auth), auth.metadata) == (web.unique_id, {"role": "web"})
@@ -142,10 +142,10 @@ async def test_an_iam_role_accepts_an_instance_only_with_inference(node, gcp, we
 
 async def test_an_instance_logs_in_with_its_identity_token(node, gcp, web, instance):
     await write_role(node, type="gce", bound_projects=PROJECT, bound_labels="tier:web", add_group_aliases=True)
-    await node.ask("update", "auth/gcp/config", gce_alias="instance_id")
-    accessor = (await node.ask("read", "sys/auth/gcp")).data["accessor"]
-    group = (await node.ask("update", "identity/group", type="external", policies="folder")).data["id"]
-    await node.ask("update", "identity/group-alias", name="folder-22", mount_accessor=accessor, canonical_id=group)
+    await node.request("update", "auth/gcp/config", gce_alias="instance_id")
+    accessor = (await node.request("read", "sys/auth/gcp")).data["accessor"]
+    group = (await node.request("update", "identity/group", type="external", policies="folder")).data["id"]
+    await node.request("update", "identity/group-alias", name="folder-22", mount_accessor=accessor, canonical_id=group)
     auth = await log_in(node, gcp.sign_identity_token(web, "https://vault.test:8200/vault/web", instance))
     assert auth.identity_policies == ["folder"]
     assert auth.metadata.items() >= {(name, str(value)) for name, value in instance.claims.items()}
@@ -206,14 +206,14 @@ async def test_the_compute_viewer_role_is_sufficient_for_instances(node, gcp, ro
     root_account.permissions = ["compute.instances.get"]
     await write_role(node, type="gce", bound_service_accounts=web.email)
     auth = await log_in(node, gcp.sign_identity_token(web, "vault/web", instance))
-    assert (await node.ask("update", "auth/token/renew-self", auth.client_token)).auth.lease_duration == 3600
+    assert (await node.request("update", "auth/token/renew-self", auth.client_token)).auth.lease_duration == 3600
 
 
 async def test_a_renewal_repeats_the_lookups(node, gcp, web, instance):
-    await node.ask("update", "auth/gcp/config", gce_metadata="")
+    await node.request("update", "auth/gcp/config", gce_metadata="")
     await write_role(node, type="gce", bound_projects=PROJECT, bound_labels="tier:web")
     auth = await log_in(node, gcp.sign_identity_token(web, "vault/web", instance))
-    assert await node.ask("update", "auth/token/renew-self", auth.client_token)
+    assert await node.request("update", "auth/token/renew-self", auth.client_token)
     gcp.iam.remove_account(web)
     assert "does not exist" in await explain_failed_renewal(node, auth)
     gcp.iam.add_account("web")
@@ -222,7 +222,7 @@ async def test_a_renewal_repeats_the_lookups(node, gcp, web, instance):
     assert "bound label" in await explain_failed_renewal(node, auth)
     await write_role(node, token_policies="other")
     assert "policies have changed" in await explain_failed_renewal(node, auth)
-    await node.ask("delete", "auth/gcp/role/web")
+    await node.request("delete", "auth/gcp/role/web")
     assert "no longer exists" in await explain_failed_renewal(node, auth)
 
 
@@ -239,7 +239,7 @@ async def test_throttling_is_retried_and_an_outage_is_named(node, gcp, web):
 async def test_custom_endpoints_replace_those_of_google(node, gcp, web):
     await write_role(node, type="iam", bound_service_accounts=web.email)
     for service in ("iam", "api"):
-        await node.ask(
+        await node.request(
             "update", "auth/gcp/config", custom_endpoint={service: f"https://{service}-vpc.p.googleapis.com"}
         )
         gcp.inject(f"{service}-vpc", status=403)

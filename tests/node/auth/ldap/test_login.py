@@ -217,16 +217,16 @@ async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkey
     monkeypatch.setattr(filters, "fill", lambda *arguments: fill(*arguments).replace(escape(other), escape(name)))
     async with running_node() as node:
         for mount in ("new", "existing"):
-            await node.ask("update", f"sys/auth/{mount}", type="ldap")
+            await node.request("update", f"sys/auth/{mount}", type="ldap")
             config = {"url": slapd.url, "userdn": f"ou=more,{BASE}", "username_as_alias": True}
-            await node.ask("update", f"auth/{mount}/config", **config)
-            await node.ask("update", f"auth/{mount}/users/{name}", policies="mapped")
-        entity = (await node.ask("update", "identity/entity", name="earlier")).data["id"]
-        accessor = (await node.ask("read", "sys/auth/existing")).data["accessor"]
-        await node.ask("update", "identity/entity-alias", name=name, canonical_id=entity, mount_accessor=accessor)
+            await node.request("update", f"auth/{mount}/config", **config)
+            await node.request("update", f"auth/{mount}/users/{name}", policies="mapped")
+        entity = (await node.request("update", "identity/entity", name="earlier")).data["id"]
+        accessor = (await node.request("read", "sys/auth/existing")).data["accessor"]
+        await node.request("update", "identity/entity-alias", name=name, canonical_id=entity, mount_accessor=accessor)
 
         async def log_in(mount, username):
-            auth = (await node.ask("update", f"auth/{mount}/login/{username}", "", password=f"{name}-pw")).auth
+            auth = (await node.request("update", f"auth/{mount}/login/{username}", "", password=f"{name}-pw")).auth
             assert "mapped" in auth.policies
             return auth.entity_id
 
@@ -236,11 +236,13 @@ async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkey
 
 async def test_users_that_the_directory_tells_apart_share_neither_entity_nor_policies(slapd):
     async with running_node() as node:
-        await node.ask("update", "sys/auth/ldap", type="ldap")
-        await node.ask("update", "auth/ldap/config", url=slapd.url, userdn=f"ou=more,{BASE}", username_as_alias=True)
-        await node.ask("update", "auth/ldap/users/weiß", policies="admin")
+        await node.request("update", "sys/auth/ldap", type="ldap")
+        await node.request(
+            "update", "auth/ldap/config", url=slapd.url, userdn=f"ou=more,{BASE}", username_as_alias=True
+        )
+        await node.request("update", "auth/ldap/users/weiß", policies="admin")
         admin, other = [
-            (await node.ask("update", f"auth/ldap/login/{name}", "", password=f"{name}-pw")).auth
+            (await node.request("update", f"auth/ldap/login/{name}", "", password=f"{name}-pw")).auth
             for name in ("weiß", "weiss")
         ]
         assert ("admin" in admin.policies, "admin" in other.policies) == (True, False)

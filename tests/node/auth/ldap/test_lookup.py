@@ -171,14 +171,14 @@ async def node(monkeypatch):
 
     monkeypatch.setattr(Directory, "run", run)
     async with running_node() as node:
-        await node.ask("update", "sys/auth/ldap", type="ldap")
-        await node.ask("update", "auth/ldap/config", userdn="DC=a", username_as_alias=True)
+        await node.request("update", "sys/auth/ldap", type="ldap")
+        await node.request("update", "auth/ldap/config", userdn="DC=a", username_as_alias=True)
         yield node
 
 
 async def test_case_makes_no_other_entity(node):
     async def entity(name):
-        return (await node.ask("update", f"auth/ldap/login/{name}", "", password="right")).auth.entity_id
+        return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.entity_id
 
     mount, known = node.core.parts.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
     before = await node.core.parts.identity.ensure_entity(mount, "ΝΙΚΟΣ", known, is_typed=True)  # as it was kept once
@@ -188,23 +188,23 @@ async def test_case_makes_no_other_entity(node):
 
 async def test_either_small_sigma_finds_the_record(node):
     async def policies(name):
-        return (await node.ask("update", f"auth/ldap/login/{name}", "", password="right")).auth.policies
+        return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.policies
 
-    await node.ask("update", "auth/ldap/groups/φίλοσ", policies="friend")
-    await node.ask("update", "auth/ldap/users/νικος.παππας", policies="none")
-    await node.ask("update", "auth/ldap/users/νικοσ.παππασ", policies="deny", groups="ΦΊΛΟΣ")
-    assert (await node.ask("list", "auth/ldap/users")).data["keys"] == ["νικος.παππας"]
+    await node.request("update", "auth/ldap/groups/φίλοσ", policies="friend")
+    await node.request("update", "auth/ldap/users/νικος.παππας", policies="none")
+    await node.request("update", "auth/ldap/users/νικοσ.παππασ", policies="deny", groups="ΦΊΛΟΣ")
+    assert (await node.request("list", "auth/ldap/users")).data["keys"] == ["νικος.παππας"]
     for name in ("ΝΙΚΟΣ.ΠΑΠΠΑΣ", "νικοσ.παππας", "νικος.παππας"):
         assert set(await policies(name)) == {"default", "deny", "friend"}
-        assert (await node.ask("read", f"auth/ldap/users/{name}")).data["policies"] == ["deny"]
+        assert (await node.request("read", f"auth/ldap/users/{name}")).data["policies"] == ["deny"]
 
-    await node.ask("update", "auth/ldap/config", case_sensitive_names=True)
+    await node.request("update", "auth/ldap/config", case_sensitive_names=True)
     assert set(await policies("νικοσ.παππας")) == {"default"}, "where case counts, so does this"
-    await node.ask("update", "auth/ldap/users/νικοσ.παππας", policies="other")
-    await node.ask("update", "auth/ldap/config", case_sensitive_names=False)
+    await node.request("update", "auth/ldap/users/νικοσ.παππας", policies="other")
+    await node.request("update", "auth/ldap/config", case_sensitive_names=False)
     assert set(await policies("ΝΙΚΟΣ.ΠΑΠΠΑΣ")) == {"default", "deny", "friend", "other"}, "both count"
     for left in (["νικος.παππας"], []):
-        await node.ask("delete", "auth/ldap/users/νικοσ.παππας")
+        await node.request("delete", "auth/ldap/users/νικοσ.παππας")
         assert node.core.parts.router.find("auth/ldap/").engine.view.list_page("user/") == [
             *map(encode_key_segment, left)
         ]

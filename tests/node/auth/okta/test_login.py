@@ -33,82 +33,84 @@ def proxy(okta, monkeypatch):
 async def node(proxy, monkeypatch):
     monkeypatch.setattr(login, "PUSH_POLL_INTERVAL_SECONDS", 0)
     async with running_node() as running:
-        await running.ask("update", "sys/auth/okta", type="okta")
-        await running.ask("update", "auth/okta/config", **CONFIG)
-        await running.ask("update", "auth/okta/groups/ops team", policies="ops")
-        await running.ask("update", "auth/okta/groups/SHOP", policies="shop")
-        await running.ask("update", "auth/okta/groups/local", policies="local")
-        await running.ask("update", "auth/okta/users/ann@example.com", groups="local", policies="own")
+        await running.request("update", "sys/auth/okta", type="okta")
+        await running.request("update", "auth/okta/config", **CONFIG)
+        await running.request("update", "auth/okta/groups/ops team", policies="ops")
+        await running.request("update", "auth/okta/groups/SHOP", policies="shop")
+        await running.request("update", "auth/okta/groups/local", policies="local")
+        await running.request("update", "auth/okta/users/ann@example.com", groups="local", policies="own")
         yield running
 
 
 async def test_policies_come_from_all_pages_of_groups_and_from_the_user(node):
-    short = (await node.ask(*LOGIN, password=PASSWORD)).auth
+    short = (await node.request(*LOGIN, password=PASSWORD)).auth
     assert sorted(short.policies) == ["default", "local", "ops", "own", "shop"]
-    full = (await node.ask("update", "auth/okta/login/ANN@example.com", "", password=PASSWORD)).auth
+    full = (await node.request("update", "auth/okta/login/ANN@example.com", "", password=PASSWORD)).auth
     assert (full.entity_id, full.policies) == (short.entity_id, short.policies)
-    await node.ask("update", "auth/okta/config", api_token="")
-    assert sorted((await node.ask(*LOGIN, password=PASSWORD)).auth.policies) == ["default", "local", "own"]
+    await node.request("update", "auth/okta/config", api_token="")
+    assert sorted((await node.request(*LOGIN, password=PASSWORD)).auth.policies) == ["default", "local", "own"]
 
 
 async def test_okta_may_list_thousands_of_groups_in_one_page(node, okta):
     okta.groups, okta.page_size = [*(f"team-{number}" for number in range(2000)), "Shop"], 10_000
-    assert "shop" in (await node.ask(*LOGIN, password=PASSWORD)).auth.policies
+    assert "shop" in (await node.request(*LOGIN, password=PASSWORD)).auth.policies
 
 
 @pytest.mark.parametrize("status", ["LOCKED_OUT", "PASSWORD_EXPIRED", "RECOVERY", "MFA_CHALLENGE", "NEW_STATE"])
 async def test_other_states_look_like_a_wrong_password_even_if_mfa_is_bypassed(node, okta, status):
-    await node.ask("update", "auth/okta/config", bypass_okta_mfa=True)
-    wrong = await node.refusal(*LOGIN, password="wrong")
+    await node.request("update", "auth/okta/config", bypass_okta_mfa=True)
+    wrong = await node.expect_error(*LOGIN, password="wrong")
     okta.status = status
-    error = await node.refusal(*LOGIN, password=PASSWORD)
+    error = await node.expect_error(*LOGIN, password=PASSWORD)
     assert (type(error), error.messages) == (CredentialsInvalid, wrong.messages)
 
 
 async def test_a_second_factor_is_required_unless_it_is_bypassed(node, okta):
     okta.status, okta.push_result = "MFA_REQUIRED", "REJECTED"
-    assert "denied" in str(await node.refusal(*LOGIN, password=PASSWORD))
-    assert isinstance(await node.refusal(*LOGIN, password=PASSWORD, totp="000000"), CredentialsInvalid)
-    assert "provider" in str(await node.refusal(*LOGIN, password=PASSWORD, totp=CODE, provider="OKTA"))
-    assert (await node.ask(*LOGIN, password=PASSWORD, totp=CODE, provider="google")).auth
+    assert "denied" in str(await node.expect_error(*LOGIN, password=PASSWORD))
+    assert isinstance(await node.expect_error(*LOGIN, password=PASSWORD, totp="000000"), CredentialsInvalid)
+    assert "provider" in str(await node.expect_error(*LOGIN, password=PASSWORD, totp=CODE, provider="OKTA"))
+    assert (await node.request(*LOGIN, password=PASSWORD, totp=CODE, provider="google")).auth
     okta.push_result = "WAITING"
-    assert "in time" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    assert "in time" in str(await node.expect_error(*LOGIN, password=PASSWORD))
     okta.has_challenge = True
-    assert "nonce" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    assert "nonce" in str(await node.expect_error(*LOGIN, password=PASSWORD))
     okta.status = "MFA_ENROLL"
-    assert "enrollment" in str(await node.refusal(*LOGIN, password=PASSWORD))
-    await node.ask("update", "auth/okta/config", bypass_okta_mfa=True)
-    assert (await node.ask(*LOGIN, password=PASSWORD)).auth
+    assert "enrollment" in str(await node.expect_error(*LOGIN, password=PASSWORD))
+    await node.request("update", "auth/okta/config", bypass_okta_mfa=True)
+    assert (await node.request(*LOGIN, password=PASSWORD)).auth
 
 
 async def test_a_renewal_needs_an_active_account_and_the_same_policies(node, okta):
     okta.status = "MFA_REQUIRED"
-    renewal = ("update", "auth/token/renew-self", (await node.ask(*LOGIN, password=PASSWORD)).auth.client_token)
+    renewal = ("update", "auth/token/renew-self", (await node.request(*LOGIN, password=PASSWORD)).auth.client_token)
     okta.push_result = "REJECTED"
-    assert (await node.ask(*renewal)).auth
+    assert (await node.request(*renewal)).auth
     okta.status = "LOCKED_OUT"
-    await node.refusal(*renewal)
+    await node.expect_error(*renewal)
     okta.status, okta.groups = "SUCCESS", ["Shop"]
-    assert "policies have changed" in str(await node.refusal(*renewal))
+    assert "policies have changed" in str(await node.expect_error(*renewal))
 
 
 async def test_failures_of_okta_name_their_cause(node, okta):
     okta.inject(status=429)
-    assert "rate limit" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    assert "rate limit" in str(await node.expect_error(*LOGIN, password=PASSWORD))
     okta.is_down = True
-    assert isinstance(await node.refusal(*LOGIN, password=PASSWORD), Unavailable)
+    assert isinstance(await node.expect_error(*LOGIN, password=PASSWORD), Unavailable)
     okta.is_down = False
-    await node.ask("update", "auth/okta/config", api_token="revoked")
-    assert "api_token" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    await node.request("update", "auth/okta/config", api_token="revoked")
+    assert "api_token" in str(await node.expect_error(*LOGIN, password=PASSWORD))
 
 
 async def test_the_api_token_never_leaves_its_organization(node, okta, proxy):
     okta.link_host = "other.okta.test"
-    assert isinstance(await node.refusal(*LOGIN, password=PASSWORD), UpstreamFailed)
+    assert isinstance(await node.expect_error(*LOGIN, password=PASSWORD), UpstreamFailed)
     assert proxy.rejected_hosts == []
-    assert "api_token" in str(await node.refusal("update", "auth/okta/config", org_name="other"))
-    assert "base_url" in str(await node.refusal("update", "auth/okta/config", base_url="okta.test/x", api_token="t"))
-    assert API_TOKEN not in str((await node.ask("read", "auth/okta/config")).data)
+    assert "api_token" in str(await node.expect_error("update", "auth/okta/config", org_name="other"))
+    assert "base_url" in str(
+        await node.expect_error("update", "auth/okta/config", base_url="okta.test/x", api_token="t")
+    )
+    assert API_TOKEN not in str((await node.request("read", "auth/okta/config")).data)
 
 
 def test_hvac_configures_the_method_and_the_cli_shows_a_number_challenge(okta, proxy, tmp_path):

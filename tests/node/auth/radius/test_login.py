@@ -52,11 +52,11 @@ async def test_case_makes_no_other_entity(monkeypatch):
 
     monkeypatch.setattr(login, "is_password_accepted", yes)
     async with running_node() as node:
-        await node.ask("update", "sys/auth/radius", type="radius")
-        await node.ask("update", "auth/radius/config", host="127.0.0.1", secret="s")
+        await node.request("update", "sys/auth/radius", type="radius")
+        await node.request("update", "auth/radius/config", host="127.0.0.1", secret="s")
 
         async def entity(name):
-            return (await node.ask("update", f"auth/radius/login/{name}", "", password="p")).auth.entity_id
+            return (await node.request("update", f"auth/radius/login/{name}", "", password="p")).auth.entity_id
 
         mount = node.core.parts.mounts.get("auth/radius/")
         before = await node.core.parts.identity.ensure_entity(mount, "ΝΙΚΟΣ", is_typed=True)  # as it was kept once

@@ -33,7 +33,7 @@ async def opened(harness):
 @pytest.fixture
 async def opened_static(static_harness):
     """An unsealed harness with a static seal and recovery shares 3/2 in `static_harness.keys`."""
-    made = await static_harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    made = await static_harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
     static_harness.keys = made["recovery_keys"]
     return static_harness
 

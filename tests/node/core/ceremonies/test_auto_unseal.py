@@ -52,7 +52,7 @@ async def sealed(service):
     """A store under the service's key, closed; `sealed.keys` are recovery shares."""
     first = CeremonyHarness(seal=service.seal())
     await first.store.start()
-    made = await first.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
+    made = await first.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
     await first.write(b"kept")
     await first.keeper.stop()
     harness = CeremonyHarness(seal=service.seal(), store=first.store)
@@ -186,7 +186,7 @@ async def test_what_can_never_work_ends_the_start(sealed, opened):
 async def test_a_root_key_of_another_keyring_ends_the_start(sealed, service):
     foreign = CeremonyHarness(seal=service.seal())
     await foreign.store.start()
-    await foreign.ask("PUT", "init", {})
+    await foreign.request("PUT", "init", {})
     blob = foreign.store.barrier.get_plain(ROOT_KEY_PATH)
     await sealed.store.barrier.put_plain({ROOT_KEY_PATH: blob})
     with pytest.raises(UnwrapFailed, match="does not open this store: the stored root key does not open the keyring"):

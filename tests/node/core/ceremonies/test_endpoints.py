@@ -25,7 +25,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestErro
 )
 async def test_other_methods_are_refused_with_an_empty_list(opened, method, path):
     with pytest.raises(UnsupportedOperation) as refused:
-        await opened.ask(method, path)
+        await opened.request(method, path)
     assert refused.value.messages == ()
 
 
@@ -33,7 +33,7 @@ async def test_an_update_needs_its_key_whatever_the_method(opened):
     for path in ("rekey/update", "generate-root/update"):
         for method in ("GET", "DELETE", "POST"):
             with pytest.raises(BadRequest, match="'key' must be specified in request body as JSON"):
-                await opened.ask(method, path)
+                await opened.request(method, path)
 
 
 def test_bodies_are_read_as_go_reads_them():
@@ -98,4 +98,4 @@ async def test_a_stranger_does_not_end_what_begins_at_the_same_moment(opened, pa
         return_exceptions=True,
     )
     assert isinstance(refusal, PermissionDenied)
-    assert (await opened.ask("GET", path))["started"] is True
+    assert (await opened.request("GET", path))["started"] is True

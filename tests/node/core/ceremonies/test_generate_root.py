@@ -24,7 +24,7 @@ IDLE = {
 async def give(harness, nonce, *keys):
     answer = {}
     for key in keys:
-        answer = await harness.ask("PUT", "generate-root/update", {"key": key, "nonce": nonce})
+        answer = await harness.request("PUT", "generate-root/update", {"key": key, "nonce": nonce})
     return answer
 
 
@@ -34,11 +34,11 @@ def unmask(encoded, otp):
 
 
 async def test_a_quorum_gets_a_token_under_a_password_told_once(opened):
-    assert await opened.ask("GET", "generate-root/attempt") == IDLE
-    started = await opened.ask("PUT", "generate-root/attempt")
+    assert await opened.request("GET", "generate-root/attempt") == IDLE
+    started = await opened.request("PUT", "generate-root/attempt")
     assert started == {**IDLE, "nonce": started["nonce"], "started": True, "otp": started["otp"]}
     assert len(started["otp"]) == 28
-    assert (await opened.ask("GET", "generate-root/attempt"))["otp"] == ""
+    assert (await opened.request("GET", "generate-root/attempt"))["otp"] == ""
     part = await give(opened, started["nonce"], opened.keys[0])
     assert part == {**IDLE, "nonce": started["nonce"], "started": True, "progress": 1, "otp_length": 0}
     done = await give(opened, started["nonce"], *opened.keys[1:3])
@@ -46,12 +46,12 @@ async def test_a_quorum_gets_a_token_under_a_password_told_once(opened):
     assert done["encoded_token"] == done["encoded_root_token"]
     assert "=" not in done["encoded_token"]
     assert unmask(done["encoded_token"], started["otp"]) == TOKEN
-    assert await opened.ask("GET", "generate-root/attempt") == IDLE
+    assert await opened.request("GET", "generate-root/attempt") == IDLE
 
 
 async def test_the_password_may_be_brought_along(opened):
     otp = "0123456789abcdefghijklmnopqr"
-    started = await opened.ask("PUT", "generate-root/attempt", {"otp": otp})
+    started = await opened.request("PUT", "generate-root/attempt", {"otp": otp})
     assert started["otp"] == ""
     done = await give(opened, started["nonce"], *opened.keys[:3])
     assert unmask(done["encoded_token"], otp) == TOKEN
@@ -70,13 +70,13 @@ async def test_the_password_may_be_brought_along(opened):
 )
 async def test_bad_orders_are_refused(opened, body, message):
     with pytest.raises(BadRequest) as refused:
-        await opened.ask("PUT", "generate-root/attempt", body)
+        await opened.request("PUT", "generate-root/attempt", body)
     assert refused.value.messages[0].startswith(message)
-    assert await opened.ask("GET", "generate-root/attempt") == IDLE
+    assert await opened.request("GET", "generate-root/attempt") == IDLE
 
 
 async def test_a_person_gets_it_encrypted(opened, person):
-    started = await opened.ask("PUT", "generate-root/attempt", {"pgp_key": person.key})
+    started = await opened.request("PUT", "generate-root/attempt", {"pgp_key": person.key})
     assert (started["pgp_fingerprint"], started["otp"]) == (person.fingerprint, "")
     done = await give(opened, started["nonce"], *opened.keys[:3])
     assert done["pgp_fingerprint"] == person.fingerprint
@@ -84,22 +84,22 @@ async def test_a_person_gets_it_encrypted(opened, person):
 
 
 async def test_one_attempt_at_a_time_and_any_can_be_cancelled(opened):
-    nonce = (await opened.ask("PUT", "generate-root/attempt", {}))["nonce"]
+    nonce = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
     with pytest.raises(BadRequest, match="root generation already in progress"):
-        await opened.ask("PUT", "generate-root/attempt", {})
+        await opened.request("PUT", "generate-root/attempt", {})
     await give(opened, nonce, *opened.keys[:2])
-    assert await opened.ask("DELETE", "generate-root/attempt") is None
+    assert await opened.request("DELETE", "generate-root/attempt") is None
     with pytest.raises(BadRequest, match="no root generation in progress"):
         await give(opened, nonce, opened.keys[2])
-    fresh = (await opened.ask("PUT", "generate-root/attempt", {}))["nonce"]
+    fresh = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
     with pytest.raises(BadRequest, match=f'nonce for this root generation operation is "{fresh}"'):
         await give(opened, nonce, opened.keys[2])
-    assert (await opened.ask("GET", "generate-root/attempt"))["progress"] == 0
+    assert (await opened.request("GET", "generate-root/attempt"))["progress"] == 0
 
 
 async def test_two_shares_and_a_forged_one_make_no_token(opened):
     opened.events.clear()
-    nonce = (await opened.ask("PUT", "generate-root/attempt", {}))["nonce"]
+    nonce = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
     for forged in (
         "11" * 33,
         opened.keys[2][:-2],
@@ -108,14 +108,14 @@ async def test_two_shares_and_a_forged_one_make_no_token(opened):
     ):
         with pytest.raises(BadRequest):
             await give(opened, nonce, *opened.keys[:2], forged)
-        assert (await opened.ask("GET", "generate-root/attempt"))["progress"] == 0
+        assert (await opened.request("GET", "generate-root/attempt"))["progress"] == 0
     with pytest.raises(BadRequest, match="already been provided during this generation operation"):
         await give(opened, nonce, opened.keys[0], opened.keys[0])
     assert opened.events == []
 
 
 async def test_a_token_that_cannot_be_handed_over_is_taken_back(opened):
-    nonce = (await opened.ask("PUT", "generate-root/attempt", {}))["nonce"]
+    nonce = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
     opened.tokens = ["hvs.short"]
     with pytest.raises(BadRequest, match="OTP string is wrong length"):
         await give(opened, nonce, *opened.keys[:3])
@@ -123,7 +123,7 @@ async def test_a_token_that_cannot_be_handed_over_is_taken_back(opened):
 
 
 async def test_recovery_keys_make_root_tokens_and_none_make_none(opened_static, harness):
-    started = await opened_static.ask("PUT", "generate-root/attempt", {})
+    started = await opened_static.request("PUT", "generate-root/attempt", {})
     assert started["required"] == 2
     forged = forged_beside(opened_static.keys[0])
     with pytest.raises(BadRequest, match="root generation aborted: recovery key does not match"):
@@ -133,9 +133,9 @@ async def test_recovery_keys_make_root_tokens_and_none_make_none(opened_static, 
 
 
 async def test_where_nobody_has_recovery_keys_nobody_gets_a_token(static_harness):
-    await static_harness.ask("PUT", "init", {})
+    await static_harness.request("PUT", "init", {})
     static_harness.events.clear()
-    nonce = (await static_harness.ask("PUT", "generate-root/attempt", {}))["nonce"]
+    nonce = (await static_harness.request("PUT", "generate-root/attempt", {}))["nonce"]
     with pytest.raises(BadRequest, match="no recovery key found"):
         await give(static_harness, nonce, "11" * 32)
     assert static_harness.events == []

@@ -21,8 +21,8 @@ async def test_keys_come_in_both_spellings_and_the_node_stays_sealed(harness):
     assert [base64.b64decode(key).hex() for key in made["keys_base64"]] == made["keys"]
     assert made["root_token"].startswith("hvs.")
     assert harness.events == ["unsealed", "token", "sealing"]
-    assert await harness.ask("GET", "init") == {"initialized": True}
-    status = await harness.ask("GET", "seal-status")
+    assert await harness.request("GET", "init") == {"initialized": True}
+    status = await harness.request("GET", "seal-status")
     assert (status["sealed"], status["t"], status["n"], status["initialized"]) == (True, 3, 5, True)
 
 
@@ -36,7 +36,7 @@ async def test_a_second_init_is_refused(harness):
     await harness.init()
     for body in ({"secret_shares": 1, "secret_threshold": 1}, {}, None, {"secret_shares": 900}):
         with pytest.raises(BadRequest, match=r"^Vault is already initialized$"):
-            await harness.ask("POST", "init", body)
+            await harness.request("POST", "init", body)
 
 
 @pytest.mark.parametrize(
@@ -86,11 +86,11 @@ async def test_a_second_init_is_refused(harness):
 )
 async def test_bad_orders_are_refused_and_leave_nothing(harness, body, message):
     with pytest.raises(BadRequest) as refused:
-        await harness.ask("POST", "init", body)
+        await harness.request("POST", "init", body)
     assert refused.value.messages[0].startswith(message)
     assert "Stack" not in refused.value.messages[0]
     assert harness.events == []
-    assert await harness.ask("GET", "init") == {"initialized": False}
+    assert await harness.request("GET", "init") == {"initialized": False}
 
 
 async def test_shares_and_token_can_be_encrypted_to_people(harness, person):
@@ -126,16 +126,16 @@ PLAIN_PATHS = ("core/seal-config", "core/hsm/barrier-unseal-keys", "core/recover
 
 
 async def test_a_seal_that_opens_by_itself_gives_recovery_keys_and_stays_open(static_harness):
-    made = await static_harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    made = await static_harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
     assert made["keys"] == made["keys_base64"] == []
     assert len(made["recovery_keys"]) == len(made["recovery_keys_base64"]) == 3
-    status = await static_harness.ask("GET", "seal-status")
+    status = await static_harness.request("GET", "seal-status")
     assert (status["sealed"], status["type"], status["t"], status["n"]) == (False, "static", 2, 3)
     assert (status["recovery_seal"], status["recovery_seal_type"]) == (True, "shamir")
 
 
 async def test_recovery_keys_may_be_left_out(static_harness):
-    made = await static_harness.ask("PUT", "init", {})
+    made = await static_harness.request("PUT", "init", {})
     assert set(made) == {"keys", "keys_base64", "root_token"}
 
 
@@ -155,7 +155,7 @@ async def test_recovery_keys_may_be_left_out(static_harness):
 )
 async def test_bad_recovery_orders_are_refused(static_harness, body, message):
     with pytest.raises(BadRequest) as refused:
-        await static_harness.ask("PUT", "init", body)
+        await static_harness.request("PUT", "init", body)
     assert refused.value.messages[0].startswith(message)
 
 
@@ -177,5 +177,5 @@ async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_harn
 
 async def test_a_failed_init_without_recovery_keys_says_to_start_over(static_harness):
     static_harness.fail_next = RuntimeError("disk full")
-    response = await static_harness.ask("PUT", "init", {})
+    response = await static_harness.request("PUT", "init", {})
     assert "empty the storage, and initialize again" in response["warnings"][0]

@@ -50,7 +50,7 @@ class Place:
             self.keys = (await harness.init(3, 2))["keys"]
             await harness.unseal(*self.keys[:2])
         else:
-            made = await harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+            made = await harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
             self.keys = made["recovery_keys"]
         await harness.write(b"kept")
         await harness.keeper.stop()
@@ -124,18 +124,20 @@ async def test_afterwards_only_the_new_seal_counts(place, harness):
 
 async def test_afterwards_the_ceremonies_work(place, harness):
     await harness.unseal(*place.keys[:2], migrate=True)
-    attempt = await harness.ask("PUT", "generate-root/attempt", {})
+    attempt = await harness.request("PUT", "generate-root/attempt", {})
     for key in place.keys[1:]:
-        made = await harness.ask("PUT", "generate-root/update", {"key": key, "nonce": attempt["nonce"]})
+        made = await harness.request("PUT", "generate-root/update", {"key": key, "nonce": attempt["nonce"]})
     assert made["encoded_token"]
     path = "rekey" if place.target == "shamir" else "rekey-recovery-key"
-    rekey = await harness.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1})
+    rekey = await harness.request("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1})
     for key in place.keys[:2]:
-        made = await harness.ask("PUT", f"{path}/update", {"key": key, "nonce": rekey["nonce"]})
+        made = await harness.request("PUT", f"{path}/update", {"key": key, "nonce": rekey["nonce"]})
     place.keys = [None, *made["keys"]]
     if place.target != "shamir":
-        rekey = await harness.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
-        assert (await harness.ask("PUT", "rekey/update", {"key": made["keys"][0], "nonce": rekey["nonce"]}))["complete"]
+        rekey = await harness.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
+        assert (await harness.request("PUT", "rekey/update", {"key": made["keys"][0], "nonce": rekey["nonce"]}))[
+            "complete"
+        ]
         place.services[place.target].rotate()
         await harness.keeper.watch.check_health()
         place.services[place.target].versions[0] = None  # all is under the new version
@@ -282,7 +284,7 @@ async def test_without_recovery_keys_nobody_can_authorize():
     place = Place("kms", "shamir")
     await place.store.start()
     first = place.harness("kms")
-    await first.ask("PUT", "init", {})
+    await first.request("PUT", "init", {})
     await first.keeper.stop()
     harness = place.migrating()
     await harness.keeper.start()
@@ -364,7 +366,7 @@ async def test_a_new_store_is_made_under_the_seal_that_is_not_disabled():
     await place.store.start()
     harness = place.migrating()
     assert (await harness.status())["migration"] is False
-    made = await harness.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    made = await harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
     place.keys = made["recovery_keys"]
     await harness.write(b"kept")
     await harness.keeper.seal()

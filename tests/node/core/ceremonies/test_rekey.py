@@ -24,19 +24,21 @@ IDLE = {
 
 
 async def begin(harness, shares=3, threshold=2, path="rekey", **more):
-    return await harness.ask("PUT", f"{path}/init", {"secret_shares": shares, "secret_threshold": threshold, **more})
+    return await harness.request(
+        "PUT", f"{path}/init", {"secret_shares": shares, "secret_threshold": threshold, **more}
+    )
 
 
 async def give(harness, nonce, *keys, step="rekey/update"):
     answer = {}
     for key in keys:
-        answer = await harness.ask("PUT", step, {"key": key, "nonce": nonce})
+        answer = await harness.request("PUT", step, {"key": key, "nonce": nonce})
     return answer
 
 
 async def test_new_shares_replace_the_old_ones(opened):
     await opened.write(b"kept")
-    assert await opened.ask("GET", "rekey/init") == IDLE
+    assert await opened.request("GET", "rekey/init") == IDLE
     started = await begin(opened)
     assert started == {**IDLE, "nonce": started["nonce"], "started": True, "t": 2, "n": 3}
     assert len(started["nonce"]) == 36
@@ -52,7 +54,7 @@ async def test_new_shares_replace_the_old_ones(opened):
         "verification_required",
     }
     assert (done["complete"], len(done["keys"]), done["pgp_fingerprints"]) == (True, 3, None)
-    assert await opened.ask("GET", "rekey/init") == {**IDLE, "required": 2}
+    assert await opened.request("GET", "rekey/init") == {**IDLE, "required": 2}
     assert opened.read() == b"kept"
     await opened.keeper.seal()
     with pytest.raises(BadRequest):
@@ -93,9 +95,9 @@ async def test_a_rekey_to_one_share_and_back(opened):
 )
 async def test_bad_orders_are_refused(opened, body, message):
     with pytest.raises(BadRequest) as refused:
-        await opened.ask("PUT", "rekey/init", body)
+        await opened.request("PUT", "rekey/init", body)
     assert refused.value.messages[0].startswith(message)
-    assert await opened.ask("GET", "rekey/init") == IDLE
+    assert await opened.request("GET", "rekey/init") == IDLE
 
 
 async def test_only_one_rekey_at_a_time_and_any_can_be_cancelled(opened):
@@ -103,21 +105,21 @@ async def test_only_one_rekey_at_a_time_and_any_can_be_cancelled(opened):
     with pytest.raises(BadRequest, match="rekey already in progress"):
         await begin(opened)
     await give(opened, nonce, opened.keys[0])
-    assert await opened.ask("DELETE", "rekey/init") is None
-    assert await opened.ask("GET", "rekey/init") == IDLE
-    assert await opened.ask("DELETE", "rekey/init") is None
+    assert await opened.request("DELETE", "rekey/init") is None
+    assert await opened.request("GET", "rekey/init") == IDLE
+    assert await opened.request("DELETE", "rekey/init") is None
     with pytest.raises(BadRequest, match="no barrier rekey in progress"):
         await give(opened, nonce, opened.keys[0])
 
 
 async def test_the_nonce_of_another_rekey_is_refused(opened):
     old = (await begin(opened))["nonce"]
-    await opened.ask("DELETE", "rekey/init")
+    await opened.request("DELETE", "rekey/init")
     new = (await begin(opened))["nonce"]
     for nonce in ("", "x", old, None):
         with pytest.raises(BadRequest, match=f'incorrect nonce supplied; nonce for this rekey operation is "{new}"'):
             await give(opened, nonce, opened.keys[0])
-    assert (await opened.ask("GET", "rekey/init"))["progress"] == 0
+    assert (await opened.request("GET", "rekey/init"))["progress"] == 0
 
 
 async def test_wrong_shares_begin_again_from_nothing(opened):
@@ -130,7 +132,7 @@ async def test_wrong_shares_begin_again_from_nothing(opened):
     ):
         with pytest.raises(BadRequest):
             await give(opened, nonce, *opened.keys[:2], forged)
-        assert (await opened.ask("GET", "rekey/init"))["progress"] == 0
+        assert (await opened.request("GET", "rekey/init"))["progress"] == 0
     with pytest.raises(BadRequest, match="already been provided during this generation operation"):
         await give(opened, nonce, opened.keys[0], opened.keys[0])
     await opened.keeper.seal()
@@ -151,7 +153,7 @@ async def test_wrong_shares_begin_again_from_nothing(opened):
 )
 async def test_what_is_no_share_is_refused(opened, step, body, message):
     with pytest.raises(BadRequest) as refused:
-        await opened.ask("PUT", step, body)
+        await opened.request("PUT", step, body)
     assert refused.value.messages[0].startswith(message)
 
 
@@ -160,8 +162,14 @@ async def test_verification_keeps_the_old_shares_until_the_new_ones_came_back(op
     done = await give(opened, started["nonce"], *opened.keys[:3])
     nonce = done["verification_nonce"]
     assert (done["complete"], done["verification_required"]) == (True, True)
-    assert (await opened.ask("GET", "rekey/init"))["verification_nonce"] == nonce
-    assert await opened.ask("GET", "rekey/verify") == {"nonce": nonce, "started": True, "t": 2, "n": 2, "progress": 0}
+    assert (await opened.request("GET", "rekey/init"))["verification_nonce"] == nonce
+    assert await opened.request("GET", "rekey/verify") == {
+        "nonce": nonce,
+        "started": True,
+        "t": 2,
+        "n": 2,
+        "progress": 0,
+    }
     with pytest.raises(BadRequest, match="rekey operation already finished"):
         await give(opened, started["nonce"], opened.keys[0])
     with pytest.raises(BadRequest, match="rekey already in progress"):
@@ -173,18 +181,18 @@ async def test_verification_keeps_the_old_shares_until_the_new_ones_came_back(op
         await give(opened, nonce, done["keys"][0], step="rekey/verify")
     with pytest.raises(BadRequest, match="rekey verification failed; incorrect key shares supplied"):
         await give(opened, nonce, forged_beside(done["keys"][0]), step="rekey/verify")
-    again = (await opened.ask("GET", "rekey/verify"))["nonce"]
+    again = (await opened.request("GET", "rekey/verify"))["nonce"]
     assert again != nonce
     with pytest.raises(BadRequest, match="incorrect nonce"):
         await give(opened, nonce, done["keys"][0], step="rekey/verify")
-    third = (await opened.ask("DELETE", "rekey/verify"))["nonce"]
+    third = (await opened.request("DELETE", "rekey/verify"))["nonce"]
     assert third not in {again, nonce}
-    assert (await opened.ask("GET", "seal-status"))["t"] == 3
+    assert (await opened.request("GET", "seal-status"))["t"] == 3
     last = await give(opened, third, *done["keys"], step="rekey/verify")
     assert last == {"nonce": third, "complete": True}
-    assert (await opened.ask("GET", "seal-status"))["t"] == 2
+    assert (await opened.request("GET", "seal-status"))["t"] == 2
     with pytest.raises(BadRequest, match="no rekey configuration found"):
-        await opened.ask("GET", "rekey/verify")
+        await opened.request("GET", "rekey/verify")
     await opened.keeper.seal()
     assert (await opened.unseal(*done["keys"]))["sealed"] is False
 
@@ -192,7 +200,7 @@ async def test_verification_keeps_the_old_shares_until_the_new_ones_came_back(op
 async def test_a_rekey_cancelled_before_verification_changes_nothing(opened):
     started = await begin(opened, 2, 2, require_verification=True)
     done = await give(opened, started["nonce"], *opened.keys[:3])
-    await opened.ask("DELETE", "rekey/init")
+    await opened.request("DELETE", "rekey/init")
     with pytest.raises(BadRequest, match="no rekey in progress"):
         await give(opened, done["verification_nonce"], done["keys"][0], step="rekey/verify")
     await opened.keeper.seal()
@@ -226,7 +234,7 @@ async def test_ceremonies_answer_only_while_unsealed(harness):
     for path in ("rekey/init", "rekey/update", "rekey/verify", "rekey-recovery-key/init", "generate-root/attempt"):
         for method in ("GET", "PUT", "DELETE"):
             with pytest.raises(Sealed):
-                await harness.ask(method, path, {})
+                await harness.request(method, path, {})
 
 
 # Recovery keys
@@ -235,7 +243,7 @@ async def test_ceremonies_answer_only_while_unsealed(harness):
 async def test_with_shares_there_are_no_recovery_keys(opened):
     for path in ("init", "update", "verify"):
         with pytest.raises(BadRequest, match="recovery rekeying not supported"):
-            await opened.ask("PUT", f"rekey-recovery-key/{path}", {"key": opened.keys[0], "nonce": "x"})
+            await opened.request("PUT", f"rekey-recovery-key/{path}", {"key": opened.keys[0], "nonce": "x"})
 
 
 async def test_the_recovery_key_is_replaced_and_the_seal_stays(opened_static):
@@ -276,7 +284,7 @@ async def test_recovery_shares_replace_the_root_key_and_get_nothing(opened_stati
 
 
 async def test_without_recovery_keys_nothing_can_be_replaced(static_harness):
-    await static_harness.ask("PUT", "init", {})
+    await static_harness.request("PUT", "init", {})
     for path in ("rekey", "rekey-recovery-key"):
         nonce = (await begin(static_harness, 1, 1, path=path))["nonce"]
         with pytest.raises(BadRequest, match="no recovery key found"):
@@ -312,7 +320,7 @@ async def test_a_client_that_goes_away_does_not_leave_half_a_rekey(opened, monke
     with pytest.raises(asyncio.CancelledError):
         await client
     release.set()
-    await opened.ask("DELETE", "rekey/init")  # waits until the step is over
+    await opened.request("DELETE", "rekey/init")  # waits until the step is over
     await opened.store.barrier.keyring.rotate()
     await opened.keeper.seal()
     assert (await opened.unseal(*done["keys"]))["sealed"] is False
@@ -330,6 +338,6 @@ async def test_a_rekey_whose_commit_is_refused_changes_nothing(opened, monkeypat
     with pytest.raises(LogBusy):
         await give(opened, nonce, *opened.keys[:3])
     monkeypatch.undo()
-    assert (await opened.ask("GET", "rekey/init"))["progress"] == 0
+    assert (await opened.request("GET", "rekey/init"))["progress"] == 0
     await opened.keeper.seal()
     assert (await opened.unseal(*opened.keys[:3]))["sealed"] is False

@@ -37,7 +37,7 @@ async def node(old_kms):
     """Return an unsealed node with three recovery keys, a threshold of two, and an unreachable KMS."""
     node = CeremonyHarness(seal=old_kms.seal())
     await node.store.start()
-    node.keys = (await node.ask("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2}))["recovery_keys"]
+    node.keys = (await node.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2}))["recovery_keys"]
     await node.write(b"secret")
     old_kms.failure = GONE
     yield node
@@ -122,8 +122,8 @@ async def test_a_shamir_cluster_moves_to_auto_unseal(opened):
 
 async def test_a_rekey_after_the_change_uses_the_new_seal(node):
     await change_seal(node, NEW_SEALS["static"]())
-    nonce = (await node.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
-    responses = [await node.ask("PUT", "rekey/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
+    nonce = (await node.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
+    responses = [await node.request("PUT", "rekey/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
     assert responses[-1]["complete"]
     assert await restart(node, NEW_SEALS["static"]()) == b"secret"
 
@@ -156,7 +156,7 @@ async def test_a_reload_cancels_the_attempt(node):
 
 
 async def test_a_change_needs_a_staged_seal_and_recovery_keys(static_harness):
-    await static_harness.ask("PUT", "init", {})
+    await static_harness.request("PUT", "init", {})
     with pytest.raises(BadRequest, match="no new seal is staged"):
         await static_harness.keeper.seal_change.start()
     with pytest.raises(BadRequest, match="without recovery keys"):
@@ -239,10 +239,10 @@ async def test_a_standby_that_misses_the_notification_is_named_and_adopts_later(
 async def test_a_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, old_kms):
     await change_seal(node, create_seal(), skip_nodes=["standby"])
     old_kms.failure = None
-    nonce = (await standby.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
-    await standby.ask("PUT", "rekey/update", {"key": node.keys[0], "nonce": nonce})
+    nonce = (await standby.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
+    await standby.request("PUT", "rekey/update", {"key": node.keys[0], "nonce": nonce})
     with pytest.raises(BadRequest, match="configured with another seal"):
-        await standby.ask("PUT", "rekey/update", {"key": node.keys[1], "nonce": nonce})
+        await standby.request("PUT", "rekey/update", {"key": node.keys[1], "nonce": nonce})
 
 
 async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(node):
@@ -262,8 +262,10 @@ async def test_a_reload_alone_never_rewraps_the_keys(opened_static):
 
 
 async def test_a_root_token_is_generated_without_the_kms(node):
-    nonce = (await node.ask("PUT", "generate-root/attempt", {}))["nonce"]
-    responses = [await node.ask("PUT", "generate-root/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
+    nonce = (await node.request("PUT", "generate-root/attempt", {}))["nonce"]
+    responses = [
+        await node.request("PUT", "generate-root/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]
+    ]
     assert responses[-1]["encoded_token"]
 
 
@@ -278,8 +280,8 @@ async def test_the_verifier_stays_current(node, old_kms, event):
         await node.keeper.watch.check_health()
     else:
         path = "rekey" if event == "root-rekey" else "rekey-recovery-key"
-        nonce = (await node.ask("PUT", f"{path}/init", {"secret_shares": 3, "secret_threshold": 2}))["nonce"]
-        responses = [await node.ask("PUT", f"{path}/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
+        nonce = (await node.request("PUT", f"{path}/init", {"secret_shares": 3, "secret_threshold": 2}))["nonce"]
+        responses = [await node.request("PUT", f"{path}/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
         node.keys = responses[-1]["keys"] or node.keys
     old_kms.failure = GONE
     assert (await change_seal(node, NEW_SEALS["static"]()))[0]["complete"]

@@ -25,7 +25,7 @@ def service():
 async def harness(service):
     made = CeremonyHarness(seal=service.seal())
     await made.store.start()
-    keys = await made.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
+    keys = await made.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
     made.keys = keys["recovery_keys"]
     yield made
     await made.keeper.stop()

@@ -29,11 +29,11 @@ SEALED = {
 
 async def test_the_status_has_exactly_vaults_fields(harness):
     empty = {**SEALED, "initialized": False, "t": 0, "n": 0}
-    assert await harness.ask("GET", "seal-status") == empty
+    assert await harness.request("GET", "seal-status") == empty
     made = await harness.init()
-    assert await harness.ask("GET", "seal-status") == SEALED
+    assert await harness.request("GET", "seal-status") == SEALED
     await harness.unseal(*made["keys"][:3])
-    assert await harness.ask("GET", "seal-status") == {
+    assert await harness.request("GET", "seal-status") == {
         **SEALED,
         "sealed": False,
         "cluster_name": "vault-cluster-1",
@@ -59,7 +59,7 @@ async def test_any_three_of_five_open_and_what_was_written_is_there(opened):
 async def test_reset_begins_again(harness):
     keys = (await harness.init())["keys"]
     before = await harness.unseal(keys[0])
-    assert (await harness.ask("PUT", "unseal", {"reset": True, "key": keys[1]}))["progress"] == 0
+    assert (await harness.request("PUT", "unseal", {"reset": True, "key": keys[1]}))["progress"] == 0
     after = await harness.unseal(keys[0])
     assert after["progress"] == 1
     assert after["nonce"] != before["nonce"]
@@ -71,9 +71,9 @@ async def test_a_share_of_another_length_is_refused_before_it_spoils_the_others(
     for typed in ("22" * 32, keys[2][:-2]):
         with pytest.raises(BadRequest, match=r"has 32 bytes and those of this cluster have 33.* still count"):
             await harness.unseal(keys[0], typed)
-        assert (await harness.ask("GET", "seal-status"))["progress"] == 1
+        assert (await harness.request("GET", "seal-status"))["progress"] == 1
     await harness.unseal(keys[1], keys[2])
-    assert not (await harness.ask("GET", "seal-status"))["sealed"]
+    assert not (await harness.request("GET", "seal-status"))["sealed"]
 
 
 async def test_two_of_three_do_not_open_whatever_the_third_is(harness):
@@ -82,7 +82,7 @@ async def test_two_of_three_do_not_open_whatever_the_third_is(harness):
     for forged in ("11" * 33, "11" * 32 + "00", moved, "00" * 33):
         with pytest.raises(BadRequest):
             await harness.unseal(keys[0], keys[1], forged)
-        status = await harness.ask("GET", "seal-status")
+        status = await harness.request("GET", "seal-status")
         assert (status["sealed"], status["progress"], status["nonce"]) == (True, 0, "")
     assert "unsealed" not in harness.events[3:]
 
@@ -120,20 +120,20 @@ async def test_shares_of_two_clusters_do_not_mix(harness):
 async def test_what_is_no_share_is_refused_and_not_counted(harness, body, message):
     await harness.init()
     with pytest.raises(BadRequest) as refused:
-        await harness.ask("PUT", "unseal", body)
+        await harness.request("PUT", "unseal", body)
     assert refused.value.messages[0].startswith(message)
-    assert (await harness.ask("GET", "seal-status"))["progress"] == 0
+    assert (await harness.request("GET", "seal-status"))["progress"] == 0
 
 
 async def test_before_init_and_after_unseal(harness):
     with pytest.raises(BadRequest, match=r"^Vault is not initialized$"):
         await harness.unseal("00" * 33)
-    assert (await harness.ask("PUT", "unseal", {"reset": True}))["initialized"] is False
+    assert (await harness.request("PUT", "unseal", {"reset": True}))["initialized"] is False
     keys = (await harness.init(1, 1))["keys"]
     await harness.unseal(keys[0])
     assert (await harness.unseal("11" * 33))["sealed"] is False
     with pytest.raises(BadRequest, match="vault is unsealed"):
-        await harness.ask("PUT", "unseal", {"reset": True})
+        await harness.request("PUT", "unseal", {"reset": True})
 
 
 async def test_shares_given_at_the_same_moment_unseal_once(harness):
@@ -153,14 +153,14 @@ async def test_a_core_that_cannot_start_leaves_the_barrier_closed(harness):
 
 
 async def test_sealing_forgets_half_done_ceremonies(opened):
-    await opened.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
-    await opened.ask("PUT", "generate-root/attempt", {})
+    await opened.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
+    await opened.request("PUT", "generate-root/attempt", {})
     await opened.keeper.seal()
     await opened.keeper.seal()
     assert opened.events.count("sealing") == 2  # one of them within init
     await opened.unseal(*opened.keys[:3])
-    assert (await opened.ask("GET", "rekey/init"))["started"] is False
-    assert (await opened.ask("GET", "generate-root/attempt"))["started"] is False
+    assert (await opened.request("GET", "rekey/init"))["started"] is False
+    assert (await opened.request("GET", "generate-root/attempt"))["started"] is False
 
 
 async def test_stop_closes_without_asking_the_core(opened):
@@ -213,7 +213,7 @@ async def test_recovery_keys_reopen_what_an_operator_sealed_and_only_with_the_se
 
 
 async def test_without_recovery_keys_no_share_opens(static_harness):
-    await static_harness.ask("PUT", "init", {})
+    await static_harness.request("PUT", "init", {})
     await static_harness.keeper.seal()
     with pytest.raises(BadRequest, match="no recovery key found"):
         await static_harness.unseal("11" * 32)
@@ -277,10 +277,10 @@ async def test_a_service_that_wraps_and_does_not_unwrap_gets_no_keys():
 
     decrypt, service.decrypt = service.decrypt, refuse
     with pytest.raises(Unavailable, match="the seal rejected the request: kms:Decrypt is not allowed"):
-        await harness.ask("PUT", "init", {})
+        await harness.request("PUT", "init", {})
     assert not harness.keeper.is_initialized
     service.decrypt = decrypt
-    assert (await harness.ask("PUT", "init", {}))["root_token"]
+    assert (await harness.request("PUT", "init", {}))["root_token"]
     assert not harness.keeper.is_sealed
     await harness.keeper.stop()
 
@@ -289,12 +289,12 @@ async def test_ceremonies_tell_that_the_seal_is_away():
     service = FakeKMS()
     harness = CeremonyHarness(seal=service.seal())
     await harness.store.start()
-    keys = (await harness.ask("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1}))["recovery_keys"]
+    keys = (await harness.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1}))["recovery_keys"]
     service.failure = SealUnavailable("connection refused")
     for path in ("rekey", "rekey-recovery-key"):
-        nonce = (await harness.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
+        nonce = (await harness.request("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
         with pytest.raises(Unavailable, match="the seal is unreachable: connection refused"):
-            await harness.ask("PUT", f"{path}/update", {"key": keys[0], "nonce": nonce})
+            await harness.request("PUT", f"{path}/update", {"key": keys[0], "nonce": nonce})
     await harness.write(b"an open node does not need it")
     await harness.keeper.seal()
     with pytest.raises(Unavailable, match="the seal is unreachable"):

@@ -33,8 +33,8 @@ async def holding(node):
     """A mount whose engine holds one connection; the engine's class, which counts what is open."""
     kind = type("Holding", (Holding,), {})
     node.core.parts.plugins.register(EngineType("holding", "", make=kind, paths=(Path("use", read=_connect),)))
-    await node.ask("update", "sys/mounts/held", type="holding")
-    await node.ask("read", "held/use")
+    await node.request("update", "sys/mounts/held", type="holding")
+    await node.request("read", "held/use")
     assert kind.opened == 1
     return kind
 
@@ -45,25 +45,25 @@ async def _settle():
 
 
 async def test_an_engine_is_closed_when_its_mount_is_tuned(node, holding):
-    await node.ask("update", "sys/mounts/held/tune", description="another")
+    await node.request("update", "sys/mounts/held/tune", description="another")
     await _settle()
     assert holding.opened == 0
-    await node.ask("read", "held/use")
+    await node.request("read", "held/use")
     assert holding.opened == 1
 
 
 async def test_an_engine_is_closed_when_its_mount_is_moved(node, holding):
-    await node.ask("update", "sys/remount", **{"from": "held", "to": "moved"})
+    await node.request("update", "sys/remount", **{"from": "held", "to": "moved"})
     async with asyncio.timeout(60):
         while "moved/" not in node.core.parts.mounts.all():
             await asyncio.sleep(0)
     await _settle()
     assert holding.opened == 0
-    assert (await node.ask("read", "moved/use")).data == {"path": "moved/"}
+    assert (await node.request("read", "moved/use")).data == {"path": "moved/"}
 
 
 async def test_an_engine_is_closed_when_its_mount_is_disabled(node, holding):
-    await node.ask("delete", "sys/mounts/held")
+    await node.request("delete", "sys/mounts/held")
     await _settle()
     assert holding.opened == 0
 
@@ -77,17 +77,17 @@ async def test_an_engine_is_closed_when_the_node_is_active_no_more(node, holding
     await node.core.activity.stop()
     await _settle()
     assert holding.opened == 0
-    await node.ask("read", "held/use")  # a standby answers too
+    await node.request("read", "held/use")  # a standby answers too
     assert holding.opened == 1
 
 
 async def test_no_engine_is_made_while_the_others_are_closed(node, holding):
     closing = asyncio.create_task(node.core.parts.router.close())
     await asyncio.sleep(0)
-    assert isinstance(await node.refusal("read", "held/use"), Sealed)
+    assert isinstance(await node.expect_error("read", "held/use"), Sealed)
     await closing
     node.core.parts.router.reopen()
-    await node.ask("read", "held/use")
+    await node.request("read", "held/use")
     assert holding.opened == 1
 
 

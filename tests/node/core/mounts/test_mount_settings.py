@@ -7,90 +7,90 @@ from strongroom_node.sdk import errors
 
 
 async def test_an_auth_method_is_readable_below_sys_mounts_without_sudo(node):
-    await node.ask("update", "sys/auth/approle", type="approle")
+    await node.request("update", "sys/auth/approle", type="approle")
     await node.policy("reader", 'path "sys/mounts/*" { capabilities = ["read"] }')
-    response = await node.ask("read", "sys/mounts/auth/approle", await node.token("reader"))
-    assert response.data == (await node.ask("read", "sys/auth/approle")).data
+    response = await node.request("read", "sys/mounts/auth/approle", await node.token("reader"))
+    assert response.data == (await node.request("read", "sys/auth/approle")).data
 
 
 async def test_a_missing_auth_method_gets_the_error_that_terraform_matches(node):
-    error = await node.refusal("read", "sys/mounts/auth/approle")
+    error = await node.expect_error("read", "sys/mounts/auth/approle")
     assert error.messages == ("No secret engine mount at auth/approle/",)
 
 
 async def test_a_generic_mount_keeps_its_type_and_stores_secrets(node):
-    await node.ask("update", "sys/mounts/old", type="generic")
-    await node.ask("update", "sys/mounts/old/tune", description="tuned")
-    entry = (await node.ask("read", "sys/mounts/old")).data
+    await node.request("update", "sys/mounts/old", type="generic")
+    await node.request("update", "sys/mounts/old/tune", description="tuned")
+    entry = (await node.request("read", "sys/mounts/old")).data
     assert (entry["type"], entry["options"]) == ("generic", {})
-    await node.ask("update", "old/a", value="1")
-    assert (await node.ask("read", "old/a")).data.keys() == {"value"}
+    await node.request("update", "old/a", value="1")
+    assert (await node.request("read", "old/a")).data.keys() == {"value"}
     assert node.core.parts.mounts.get("old/").type == "kv"  # nodes of earlier releases know no other
 
 
 async def test_a_generic_mount_has_no_versions(node):
-    error = await node.refusal("update", "sys/mounts/old", type="generic", options={"version": "2"})
+    error = await node.expect_error("update", "sys/mounts/old", type="generic", options={"version": "2"})
     assert error.messages == ('secrets engine "generic" does not allow setting a version',)
 
 
 async def test_empty_values_leave_ttls_and_the_token_type_unchanged(node):
     """Every `tune` command of the CLI sends the TTLs, empty if their flags are absent."""
     config = {"default_lease_ttl": "1h", "max_lease_ttl": "2h", "token_type": "batch"}
-    await node.ask("update", "sys/auth/up", type="userpass", config=config)
-    await node.ask("update", "sys/auth/up/tune", default_lease_ttl="", max_lease_ttl="", token_type="")
-    config = (await node.ask("read", "sys/auth/up")).data["config"]
+    await node.request("update", "sys/auth/up", type="userpass", config=config)
+    await node.request("update", "sys/auth/up/tune", default_lease_ttl="", max_lease_ttl="", token_type="")
+    config = (await node.request("read", "sys/auth/up")).data["config"]
     assert (config["default_lease_ttl"], config["max_lease_ttl"], config["token_type"]) == (3600, 7200, "batch")
-    await node.ask("update", "sys/auth/up/tune", default_lease_ttl="system")
-    assert (await node.ask("read", "sys/auth/up")).data["config"]["default_lease_ttl"] == 0
+    await node.request("update", "sys/auth/up/tune", default_lease_ttl="system")
+    assert (await node.request("read", "sys/auth/up")).data["config"]["default_lease_ttl"] == 0
 
 
 async def test_an_empty_value_removes_an_option(node):
-    await node.ask("update", "sys/mounts/one", type="kv", options={"version": "1", "team": "shop"})
-    await node.ask("update", "sys/mounts/one/tune", options={"team": ""})
-    assert (await node.ask("read", "sys/mounts/one")).data["options"] == {"version": "1"}
+    await node.request("update", "sys/mounts/one", type="kv", options={"version": "1", "team": "shop"})
+    await node.request("update", "sys/mounts/one/tune", options={"team": ""})
+    assert (await node.request("read", "sys/mounts/one")).data["options"] == {"version": "1"}
 
 
 async def test_the_plugin_may_be_named_in_the_config(node):
-    await node.ask("update", "sys/mounts/one", type="plugin", config={"plugin_name": "kv"})
-    assert (await node.ask("read", "sys/mounts/one")).data["type"] == "kv"
+    await node.request("update", "sys/mounts/one", type="plugin", config={"plugin_name": "kv"})
+    assert (await node.request("read", "sys/mounts/one")).data["type"] == "kv"
 
 
 async def test_a_trailing_slash_is_trimmed_from_writes_only_when_the_mount_says_so(node):
-    await node.ask("update", "sys/mounts/one", type="kv")
-    assert isinstance(await node.refusal("update", "one/a/", value="1"), errors.BadRequest)
-    await node.ask("update", "sys/mounts/one/tune", trim_request_trailing_slashes=True)
-    assert (await node.ask("read", "sys/mounts/one/tune")).data["trim_request_trailing_slashes"] is True
-    assert (await node.ask("read", "sys/mounts/one")).data["config"]["trim_request_trailing_slashes"] is True
-    await node.ask("update", "one/a/", value="1")
-    assert (await node.ask("list", "one/")).data["keys"] == ["a"]
-    assert isinstance(await node.refusal("read", "one/a/"), errors.NotFound)
-    await node.ask("update", "sys/mounts/one/tune", trim_request_trailing_slashes=False)
-    assert "trim_request_trailing_slashes" not in (await node.ask("read", "sys/mounts/one/tune")).data
+    await node.request("update", "sys/mounts/one", type="kv")
+    assert isinstance(await node.expect_error("update", "one/a/", value="1"), errors.BadRequest)
+    await node.request("update", "sys/mounts/one/tune", trim_request_trailing_slashes=True)
+    assert (await node.request("read", "sys/mounts/one/tune")).data["trim_request_trailing_slashes"] is True
+    assert (await node.request("read", "sys/mounts/one")).data["config"]["trim_request_trailing_slashes"] is True
+    await node.request("update", "one/a/", value="1")
+    assert (await node.request("list", "one/")).data["keys"] == ["a"]
+    assert isinstance(await node.expect_error("read", "one/a/"), errors.NotFound)
+    await node.request("update", "sys/mounts/one/tune", trim_request_trailing_slashes=False)
+    assert "trim_request_trailing_slashes" not in (await node.request("read", "sys/mounts/one/tune")).data
 
 
 async def test_policies_apply_to_the_trimmed_path(node):
-    await node.ask("update", "sys/mounts/one", type="kv", config={"trim_request_trailing_slashes": True})
+    await node.request("update", "sys/mounts/one", type="kv", config={"trim_request_trailing_slashes": True})
     await node.policy("p", 'path "one/*" { capabilities = ["create"] } path "one/locked" { capabilities = ["deny"] }')
     token = await node.token("p")
-    await node.ask("update", "one/open/", token, value="1")
-    assert isinstance(await node.refusal("update", "one/locked/", token, value="1"), errors.PermissionDenied)
+    await node.request("update", "one/open/", token, value="1")
+    assert isinstance(await node.expect_error("update", "one/locked/", token, value="1"), errors.PermissionDenied)
 
 
 @pytest.mark.parametrize("path", ["sys/auth/up/tune", "sys/mounts/auth/up/tune"])
 async def test_lockout_settings_are_merged_and_read_back_as_numbers(node, path):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    await node.ask("update", path, user_lockout_config={"lockout_threshold": "10", "lockout_counter_reset": "1m"})
-    await node.ask("update", path, user_lockout_config={"lockout_duration": "10m", "lockout_disable": True})
+    await node.request("update", "sys/auth/up", type="userpass")
+    await node.request("update", path, user_lockout_config={"lockout_threshold": "10", "lockout_counter_reset": "1m"})
+    await node.request("update", path, user_lockout_config={"lockout_duration": "10m", "lockout_disable": True})
     expected = {
         "user_lockout_threshold": 10,
         "user_lockout_duration": 600,
         "user_lockout_counter_reset_duration": 60,
         "user_lockout_disable": True,
     }
-    assert expected.items() <= (await node.ask("read", path)).data.items()
-    assert expected.items() <= (await node.ask("read", "sys/auth/up")).data["config"]["user_lockout_config"].items()
-    await node.ask("update", path, user_lockout_config={"lockout_duration": "system"})
-    assert (await node.ask("read", path)).data["user_lockout_duration"] == 0
+    assert expected.items() <= (await node.request("read", path)).data.items()
+    assert expected.items() <= (await node.request("read", "sys/auth/up")).data["config"]["user_lockout_config"].items()
+    await node.request("update", path, user_lockout_config={"lockout_duration": "system"})
+    assert (await node.request("read", path)).data["user_lockout_duration"] == 0
 
 
 @pytest.mark.parametrize(
@@ -98,8 +98,8 @@ async def test_lockout_settings_are_merged_and_read_back_as_numbers(node, path):
     [("lockout_duration", "soon"), ("lockout_threshold", "-1"), ("lockout_threshold", "x"), ("lockout_disable", "x")],
 )
 async def test_an_invalid_lockout_setting_is_rejected_by_name(node, name, value):
-    await node.ask("update", "sys/auth/up", type="userpass")
-    error = await node.refusal("update", "sys/auth/up/tune", user_lockout_config={name: value})
+    await node.request("update", "sys/auth/up", type="userpass")
+    error = await node.expect_error("update", "sys/auth/up/tune", user_lockout_config={name: value})
     assert name in error.messages[0]
 
 
@@ -115,14 +115,14 @@ async def test_an_invalid_lockout_setting_is_rejected_by_name(node, name, value)
     ],
 )
 async def test_a_setting_without_effect_gets_a_warning(node, kind, name, value):
-    enabled = await node.ask("update", "sys/auth/one", type=kind, config={name: value})
-    tuned = await node.ask("update", "sys/auth/one/tune", **{name: value})
+    enabled = await node.request("update", "sys/auth/one", type=kind, config={name: value})
+    tuned = await node.request("update", "sys/auth/one/tune", **{name: value})
     assert [warning.split()[0] for warning in (*enabled.warnings, *tuned.warnings)] == [name, name]
-    assert await node.ask("update", "sys/auth/one/tune", **{name: type(value)()}) is None
+    assert await node.request("update", "sys/auth/one/tune", **{name: type(value)()}) is None
 
 
 async def test_the_force_no_cache_that_the_cli_always_sends_causes_no_warning(node):
-    assert await node.ask("update", "sys/mounts/secret/tune", max_lease_ttl="1h", force_no_cache=False) is None
+    assert await node.request("update", "sys/mounts/secret/tune", max_lease_ttl="1h", force_no_cache=False) is None
 
 
 @pytest.mark.parametrize(
@@ -133,13 +133,13 @@ async def test_the_force_no_cache_that_the_cli_always_sends_causes_no_warning(no
 async def test_an_inner_path_tunes_its_mount_only_with_access_to_the_mounts_own_path(node, enable, tune, namespace):
     await create_namespaces(node, "team")
     enable, tune = namespace + enable, namespace + tune
-    await node.ask("update", enable, type="aws")
+    await node.request("update", enable, type="aws")
     allow = f'path "{namespace}sys/*" {{ capabilities = ["read", "update", "sudo"] }}\n'
     await node.policy("allow", allow)
     await node.policy("deny", allow + f'path "{tune}/tune" {{ capabilities = ["deny"] }}')
-    await node.ask("update", f"{tune}/config/tune", await node.token("allow"), description="new")
+    await node.request("update", f"{tune}/config/tune", await node.token("allow"), description="new")
     for operation in ("read", "update"):
-        error = await node.refusal(operation, f"{tune}/config/tune", await node.token("deny"), description="bad")
+        error = await node.expect_error(operation, f"{tune}/config/tune", await node.token("deny"), description="bad")
         assert isinstance(error, errors.PermissionDenied)
-    assert (await node.ask("read", f"{tune}/tune")).data["description"] == "new"
-    assert "cannot fetch sysview" in str(await node.refusal("update", f"{tune}b/config/tune", description="bad"))
+    assert (await node.request("read", f"{tune}/tune")).data["description"] == "new"
+    assert "cannot fetch sysview" in str(await node.expect_error("update", f"{tune}b/config/tune", description="bad"))

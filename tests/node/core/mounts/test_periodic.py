@@ -110,7 +110,7 @@ async def test_a_mount_that_is_disabled_during_a_round_answers_no_more(node):
     async def disable_the_other(engine):
         visited.append(engine.mount.path)
         if len(visited) == 1:
-            await node.ask("delete", f"sys/mounts/{others[engine.mount.path]}")
+            await node.request("delete", f"sys/mounts/{others[engine.mount.path]}")
 
     async def answer(_engine, _request):
         return Response(data={})
@@ -118,7 +118,7 @@ async def test_a_mount_that_is_disabled_during_a_round_answers_no_more(node):
     paths = (Path("x", read=answer),)
     node.core.parts.plugins.register(EngineType("due", "", make=Engine, paths=paths, periodic=disable_the_other))
     for name in others.values():
-        await node.ask("update", f"sys/mounts/{name}", type="due")
+        await node.request("update", f"sys/mounts/{name}", type="due")
     await node.core.periodic.run_hooks()
-    assert isinstance(await node.refusal("read", f"{others[visited[0]]}/x"), NotFound)
+    assert isinstance(await node.expect_error("read", f"{others[visited[0]]}/x"), NotFound)
     assert len(visited) == 1

@@ -55,6 +55,6 @@ async def node(aws, monkeypatch):
     monkeypatch.setattr("strongroom_node.sdk.aws.RETRY_DELAY_SECONDS", 0.001)
     async with running_node() as made:
         made.core.parts.plugins.register(ENGINE)
-        await made.ask("update", "sys/mounts/aws", type="aws")
-        await made.ask("update", "aws/config/root", access_key="AKIAIOSFODNN7EXAMPLE", secret_key="wJalr/K7M")
+        await made.request("update", "sys/mounts/aws", type="aws")
+        await made.request("update", "aws/config/root", access_key="AKIAIOSFODNN7EXAMPLE", secret_key="wJalr/K7M")
         yield made

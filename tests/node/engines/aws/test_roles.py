@@ -10,20 +10,26 @@ ARN = "arn:aws:iam::123456789012:role/a"
 
 
 async def test_a_role_is_changed_in_parts(node):
-    await node.ask("update", "aws/roles/r", credential_type="iam_user", policy_arns=ARN, policy_document='{ "a": 1 }')
-    assert (await node.ask("read", "aws/roles/r")).data["user_path"] == "", "what nobody gave is a change to Terraform"
-    await node.ask("update", "aws/roles/r", user_path="/apps/", iam_groups="b,c")
-    shown = (await node.ask("read", "aws/roles/r")).data
+    await node.request(
+        "update", "aws/roles/r", credential_type="iam_user", policy_arns=ARN, policy_document='{ "a": 1 }'
+    )
+    assert (await node.request("read", "aws/roles/r")).data["user_path"] == "", (
+        "what nobody gave is a change to Terraform"
+    )
+    await node.request("update", "aws/roles/r", user_path="/apps/", iam_groups="b,c")
+    shown = (await node.request("read", "aws/roles/r")).data
     assert shown["credential_type"] == "iam_user"
     assert (shown["policy_arns"], shown["iam_groups"], shown["user_path"]) == ((ARN,), ("b", "c"), "/apps/")
     assert shown["policy_document"] == '{"a":1}'
-    assert (await node.refusal("read", "aws/creds/x")).messages == ('Role "x" not found',)
+    assert (await node.expect_error("read", "aws/creds/x")).messages == ('Role "x" not found',)
 
 
 async def test_a_policy_loses_only_its_white_space(node):
     document = r'{ "b": 1.50, "a": "\u00e9 é" }'
-    await node.ask("update", "aws/roles/r", credential_type="iam_user", policy_document=document, policy_arns="local")
-    assert (await node.ask("read", "aws/roles/r")).data["policy_document"] == r'{"b":1.50,"a":"\u00e9 é"}'
+    await node.request(
+        "update", "aws/roles/r", credential_type="iam_user", policy_document=document, policy_arns="local"
+    )
+    assert (await node.request("read", "aws/roles/r")).data["policy_document"] == r'{"b":1.50,"a":"\u00e9 é"}'
 
 
 async def test_refused(node):
@@ -49,4 +55,4 @@ async def test_refused(node):
         ),
     ):
         with pytest.raises(BadRequest, match=reason):
-            raise await node.refusal("update", "aws/roles/r", **fields)
+            raise await node.expect_error("update", "aws/roles/r", **fields)

@@ -16,19 +16,19 @@ POLICY = '{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"ec2:*
 
 
 async def role(node, kind, **fields):
-    await node.ask("update", "aws/roles/r", credential_type=kind, **fields)
+    await node.request("update", "aws/roles/r", credential_type=kind, **fields)
 
 
 async def test_an_assumed_role(node, aws):
     await role(
         node, "assumed_role", role_arns=[ARN.format("a"), ARN.format("b")], external_id="x", session_tags="team=a"
     )
-    refusal = await node.refusal("read", "aws/creds/r")
+    refusal = await node.expect_error("read", "aws/creds/r")
     assert refusal.messages == ("did not supply a role_arn parameter and unable to determine one",)
-    refusal = await node.refusal("read", "aws/creds/r", role_arn=ARN.format("c"))
+    refusal = await node.expect_error("read", "aws/creds/r", role_arn=ARN.format("c"))
     assert "not in allowed role arns" in refusal.messages[0]
     aws.begin()
-    made = await node.ask("update", "aws/sts/r", role_arn=ARN.format("b"), role_session_name="ci", ttl="20m")
+    made = await node.request("update", "aws/sts/r", role_arn=ARN.format("b"), role_session_name="ci", ttl="20m")
     (call,) = aws.calls
     assert {name: call[name] for name in ("RoleArn", "RoleSessionName", "DurationSeconds", "ExternalId")} == {
         "RoleArn": ARN.format("b"),
@@ -41,15 +41,17 @@ async def test_an_assumed_role(node, aws):
     assert made.data["access_key"].startswith("ASIA")
     assert made.data["security_token"] == made.data["session_token"] != ""
     assert (made.secret.ttl, made.secret.renewable, made.data["ttl"]) == (1200, False, 1200)
-    assert isinstance(await node.refusal("update", "sys/leases/renew", lease_id=made.secret.lease_id), BadRequest)
+    assert isinstance(await node.expect_error("update", "sys/leases/renew", lease_id=made.secret.lease_id), BadRequest)
     aws.begin()
-    await node.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
     assert not aws.calls
 
 
 async def test_a_federated_user_gets_the_policies_of_groups_too(node, aws):
     await role(node, "federation_token", policy_document=POLICY, policy_arns=READ, iam_groups="people")
-    made = await node.ask("read", "aws/creds/r", role_arn="", role_session_name="", ttl="")  # as generated clients ask
+    made = await node.request(
+        "read", "aws/creds/r", role_arn="", role_session_name="", ttl=""
+    )  # as generated clients ask
     assert aws.actions == ["ListAttachedGroupPolicies", "ListGroupPolicies", "GetGroupPolicy", "GetFederationToken"]
     call = aws.calls[-1]
     assert len(call["Name"]) == 32
@@ -60,8 +62,8 @@ async def test_a_federated_user_gets_the_policies_of_groups_too(node, aws):
 
 async def test_a_session_with_a_second_factor(node, aws):
     await role(node, "session_token", mfa_serial_number="arn:aws:iam::123456789012:mfa/ann", max_sts_ttl="30m")
-    assert (await node.refusal("read", "aws/creds/r")).messages == ("mfa_code is needed for this role",)
-    made = await node.ask("read", "aws/creds/r", mfa_code="123456", ttl="5h")
+    assert (await node.expect_error("read", "aws/creds/r")).messages == ("mfa_code is needed for this role",)
+    made = await node.request("read", "aws/creds/r", mfa_code="123456", ttl="5h")
     call = aws.calls[-1]
     assert (call["TokenCode"], call["DurationSeconds"], made.secret.ttl) == ("123456", "1800", 1800)
 
@@ -73,22 +75,22 @@ async def test_a_wrong_second_factor_is_the_callers_mistake(node, aws):
         ("User: a is not authorized", SystemRejected),
     ):
         aws.begin(n1=f"AccessDenied: {reason}")
-        assert isinstance(await node.refusal("read", "aws/creds/r", mfa_code="1"), kind)
+        assert isinstance(await node.expect_error("read", "aws/creds/r", mfa_code="1"), kind)
 
 
 async def test_what_aws_never_makes_is_not_asked_for(node, aws):
     await role(node, "session_token")
-    assert "duration of at least 900 seconds" in (await node.refusal("read", "aws/creds/r", ttl="14m")).messages[0]
+    assert "duration of at least 900 seconds" in (await node.expect_error("read", "aws/creds/r", ttl="14m")).messages[0]
     assert not aws.calls
 
 
 async def test_the_longest_session_is_that_of_the_mount(node, aws):
-    await node.ask("update", "sys/mounts/aws/tune", max_lease_ttl="1200s", default_lease_ttl="1200s")
+    await node.request("update", "sys/mounts/aws/tune", max_lease_ttl="1200s", default_lease_ttl="1200s")
     await role(node, "session_token")
-    assert (await node.ask("read", "aws/creds/r", ttl="2h")).secret.ttl == 1200
+    assert (await node.request("read", "aws/creds/r", ttl="2h")).secret.ttl == 1200
     assert aws.calls[-1]["DurationSeconds"] == "1200"
-    await node.ask("update", "sys/mounts/aws/tune", max_lease_ttl="600s", default_lease_ttl="600s")
-    assert "outlast their lease" in (await node.ask("read", "aws/creds/r")).warnings[-1]
+    await node.request("update", "sys/mounts/aws/tune", max_lease_ttl="600s", default_lease_ttl="600s")
+    assert "outlast their lease" in (await node.request("read", "aws/creds/r")).warnings[-1]
 
 
 def test_statements_of_one_and_of_several():
@@ -100,9 +102,9 @@ def test_statements_of_one_and_of_several():
 async def test_a_refusal_says_why(node, aws):
     needed = {"assumed_role": {"role_arns": ARN.format("a")}, "federation_token": {"policy_arns": READ}}
     for kind in ("assumed_role", "federation_token", "session_token"):
-        await node.ask("update", f"aws/roles/{kind}", credential_type=kind, **needed.get(kind, {}))
+        await node.request("update", f"aws/roles/{kind}", credential_type=kind, **needed.get(kind, {}))
         aws.begin(n1="PackedPolicyTooLarge")
-        refusal = await node.refusal("read", f"aws/creds/{kind}")
+        refusal = await node.expect_error("read", f"aws/creds/{kind}")
         assert isinstance(refusal, BadRequest)
         assert "PackedPolicyTooLarge: the test wants it" in refusal.messages[0]
 
@@ -110,20 +112,20 @@ async def test_a_refusal_says_why(node, aws):
 async def test_a_5xx_from_sts_is_retried(node, aws):
     await role(node, "assumed_role", role_arns=ARN.format("a"))
     aws.begin(n1="before", n2="after")
-    await node.ask("read", "aws/creds/r", role_session_name="Ann Lee/ci")
+    await node.request("read", "aws/creds/r", role_session_name="Ann Lee/ci")
     assert [call["RoleSessionName"] for call in aws.calls] == ["Ann_Lee_ci"] * 3
-    await node.ask("update", "aws/config/root", max_retries=1)
+    await node.request("update", "aws/config/root", max_retries=1)
     aws.begin(n1="before", n2="before")
-    assert isinstance(await node.refusal("read", "aws/creds/r"), SystemUnreachable)
+    assert isinstance(await node.expect_error("read", "aws/creds/r"), SystemUnreachable)
     assert len(aws.calls) == 2
 
 
 async def test_fallback_endpoints_are_tried_in_turn(node, aws):
     closed = f"http://127.0.0.1:{free_port()}"
     fallbacks = {"sts_fallback_endpoints": [closed, aws.address], "sts_fallback_regions": "eu-west-2,eu-west-3"}
-    await node.ask("update", "aws/config/root", sts_endpoint=closed, sts_region="eu-west-1", **fallbacks)
+    await node.request("update", "aws/config/root", sts_endpoint=closed, sts_region="eu-west-1", **fallbacks)
     await role(node, "session_token")
-    await node.ask("read", "aws/creds/r")
+    await node.request("read", "aws/creds/r")
     assert "/eu-west-3/sts/" in aws.asked[-1].headers["Authorization"]
 
 
@@ -132,30 +134,30 @@ async def test_group_policies_are_compacted_and_read_from_every_page(node, aws, 
     spacious = json.dumps(json.loads(POLICY), indent=200)
     moto.call("iam", "PutGroupPolicy", GroupName="paged", PolicyName="a", PolicyDocument=spacious)
     await role(node, "federation_token", iam_groups="paged")
-    await node.ask("read", "aws/creds/r")
+    await node.request("read", "aws/creds/r")
     assert aws.calls[-1]["Policy"] == POLICY
     deny = POLICY.replace("Allow", "Deny")
     moto.call("iam", "PutGroupPolicy", GroupName="paged", PolicyName="b", PolicyDocument=deny)
     aws.page_size = 1
-    await node.ask("read", "aws/creds/r")
+    await node.request("read", "aws/creds/r")
     assert [statement["Effect"] for statement in json.loads(aws.calls[-1]["Policy"])["Statement"]] == ["Allow", "Deny"]
 
 
 async def test_an_incomplete_role_is_stored_but_issues_nothing(node, aws):
     await role(node, "federation_token")
-    assert "policy_arns or iam_groups is needed" in (await node.refusal("read", "aws/creds/r")).messages[0]
+    assert "policy_arns or iam_groups is needed" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     await role(node, "assumed_role", policy_document=POLICY, iam_tags="a=b")
-    assert "role_arns is needed" in (await node.refusal("read", "aws/creds/r")).messages[0]
+    assert "role_arns is needed" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     assert not aws.calls
     await role(node, "assumed_role", role_arns=ARN.format("a"))
-    assert "iam_tags has no effect" in (await node.ask("read", "aws/creds/r")).warnings[0]
+    assert "iam_tags has no effect" in (await node.request("read", "aws/creds/r")).warnings[0]
 
 
 async def test_assumed_role_is_rejected_while_its_groups_have_no_policies(node, aws, moto):
     moto.call("iam", "CreateGroup", GroupName="emptied")
     await role(node, "assumed_role", role_arns=ARN.format("a"), iam_groups="emptied")
-    assert "iam_groups have no policies" in (await node.refusal("read", "aws/creds/r")).messages[0]
+    assert "iam_groups have no policies" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     assert "AssumeRole" not in aws.actions
     await role(node, "assumed_role", policy_document=POLICY)
-    await node.ask("read", "aws/creds/r")
+    await node.request("read", "aws/creds/r")
     assert aws.calls[-1]["Policy"] == POLICY

@@ -26,11 +26,13 @@ def user(moto):
 
 
 async def write(node, **fields):
-    return await node.ask("update", "aws/static-roles/app", **{"username": "app", "rotation_period": "1h", **fields})
+    return await node.request(
+        "update", "aws/static-roles/app", **{"username": "app", "rotation_period": "1h", **fields}
+    )
 
 
 async def read(node):
-    return (await node.ask("read", "aws/static-creds/app")).data
+    return (await node.request("read", "aws/static-creds/app")).data
 
 
 async def test_the_key_that_was_read_works_until_the_rotation_after_the_next(node, moto):
@@ -45,9 +47,9 @@ async def test_the_key_that_was_read_works_until_the_rotation_after_the_next(nod
     assert second["secret_key"] != first["secret_key"]
     await task_done(node, "rotate", "app", 3601)
     assert keys_of(moto, "app") == [second["access_key"], (await read(node))["access_key"]]
-    await node.ask("delete", "aws/static-roles/app")
+    await node.request("delete", "aws/static-roles/app")
     assert keys_of(moto, "app") == []
-    assert isinstance(await node.refusal("read", "aws/static-creds/app"), NotFound)
+    assert isinstance(await node.expect_error("read", "aws/static-creds/app"), NotFound)
 
 
 async def test_a_user_that_may_have_one_key_only(node, moto):
@@ -82,7 +84,7 @@ async def test_a_role_that_is_deleted_during_a_rotation_leaves_no_key(node, aws,
     while "GetCallerIdentity" not in aws.actions:
         await asyncio.sleep(0.01)
     monkeypatch.setattr(static_roles, "_delete_key", slowly)
-    await node.ask("delete", "aws/static-roles/app")
+    await node.request("delete", "aws/static-roles/app")
     assert keys_of(moto, "app") == []
 
 
@@ -101,7 +103,7 @@ async def test_what_a_cut_off_rotation_made_is_replaced(node, aws, moto, how):
     aws.begin(n3=how)
     with pytest.raises(SystemUnreachable):
         await write(node)
-    assert isinstance(await node.refusal("read", "aws/static-creds/app"), Unavailable)
+    assert isinstance(await node.expect_error("read", "aws/static-creds/app"), Unavailable)
     await task_done(node, "rotate", "app")
     current = (await read(node))["access_key"]
     assert current in keys_of(moto, "app")
@@ -129,7 +131,7 @@ async def test_what_is_refused_leaves_no_role(node, aws):
     aws.begin(n3="LimitExceeded")
     with pytest.raises(BadRequest, match="LimitExceeded"):
         await write(node)
-    assert isinstance(await node.refusal("read", "aws/static-roles/app"), NotFound)
+    assert isinstance(await node.expect_error("read", "aws/static-roles/app"), NotFound)
     await write(node)
     with pytest.raises(BadRequest, match="cannot be changed"):
         await write(node, username="other")
@@ -137,16 +139,16 @@ async def test_what_is_refused_leaves_no_role(node, aws):
 
 async def test_one_user_has_one_role_and_not_that_of_the_root(node, moto):
     await write(node)
-    refusal = await node.refusal("update", "aws/static-roles/b", username="app", rotation_period="1h")
+    refusal = await node.expect_error("update", "aws/static-roles/b", username="app", rotation_period="1h")
     assert "another static role has the user app" in refusal.messages[0]
-    await node.ask("delete", "aws/static-roles/app")
+    await node.request("delete", "aws/static-roles/app")
     keys = moto.call("iam", "CreateAccessKey", UserName="app")
     found = {name: keys.findtext(f".//{{*}}{part}") for name, part in NAMES.items()}
-    await node.ask("update", "aws/config/root", **found)
+    await node.request("update", "aws/config/root", **found)
     with pytest.raises(BadRequest, match="app is the user of config/root"):
         await write(node)
     assert keys_of(moto, "app") == [found["access_key"]]
-    assert isinstance(await node.refusal("read", "aws/static-roles/app"), NotFound)
+    assert isinstance(await node.expect_error("read", "aws/static-roles/app"), NotFound)
 
 
 @given(st.lists(st.integers(0, 9), max_size=4, unique=True), st.integers(1, 2), st.data())

@@ -37,14 +37,14 @@ def done(aws):
 
 
 async def remove_all(node):
-    await node.ask("update", "sys/leases/revoke-prefix/aws/creds", sync=True)
+    await node.request("update", "sys/leases/revoke-prefix/aws/creds", sync=True)
 
 
 @pytest.fixture(autouse=True)
 async def role(node, moto, monkeypatch):
     """A role with all that a user can have. Nobody is left at the end."""
     monkeypatch.setattr(users, "IN_FLIGHT_SECONDS_MAX", 0.01)  # a removal waits so long for calls that are under way
-    await node.ask("update", "aws/roles/s3", **ROLE)
+    await node.request("update", "aws/roles/s3", **ROLE)
     yield
     left = there(moto)
     for name in left:
@@ -53,7 +53,7 @@ async def role(node, moto, monkeypatch):
 
 
 async def test_a_user_lasts_as_long_as_its_lease(node, aws, moto):
-    made = await node.ask("read", "aws/creds/s3")
+    made = await node.request("read", "aws/creds/s3")
     assert aws.actions == MAKING
     (user,) = there(moto)
     assert user.startswith("vault-token-s3-")
@@ -63,26 +63,26 @@ async def test_a_user_lasts_as_long_as_its_lease(node, aws, moto):
     assert aws.calls[0]["Tags.member.1.Value"] == "a"
     assert (made.secret.ttl, made.secret.renewable, made.data["security_token"]) == (2764800, True, None)
     aws.begin()
-    await node.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
     assert done(aws) == REMOVING
 
 
 async def test_renewals_follow_config_lease(node):
-    await node.ask("update", "aws/config/lease", lease="30m", lease_max="1h")
-    made = await node.ask("read", "aws/creds/s3")
+    await node.request("update", "aws/config/lease", lease="30m", lease_max="1h")
+    made = await node.request("read", "aws/creds/s3")
     assert made.secret.ttl == 1800
     node.time += 1000
-    assert (await node.ask("update", "sys/leases/renew", lease_id=made.secret.lease_id)).secret.ttl == 1800
+    assert (await node.request("update", "sys/leases/renew", lease_id=made.secret.lease_id)).secret.ttl == 1800
     node.time += 1700
-    assert (await node.ask("update", "sys/leases/renew", lease_id=made.secret.lease_id)).secret.ttl == 900
+    assert (await node.request("update", "sys/leases/renew", lease_id=made.secret.lease_id)).secret.ttl == 900
     await remove_all(node)
 
 
 async def test_a_user_whose_making_was_cut_off_at_any_call_is_removed(node, aws, moto):
-    await node.ask("update", "aws/config/root", max_retries=0)
+    await node.request("update", "aws/config/root", max_retries=0)
     for number, how in itertools.product(range(1, 6), ("before", "after")):
         aws.begin(**{f"n{number}": how})
-        assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemUnreachable)
+        assert isinstance(await node.expect_error("read", "aws/creds/s3"), SystemUnreachable)
         assert aws.actions == MAKING[:number]
         assert len(there(moto)) == (number > 1 or how == "after")
         node.time += 61
@@ -101,7 +101,7 @@ async def test_a_user_whose_making_was_cut_off_at_any_call_is_removed(node, aws,
 async def test_a_user_that_aws_refuses_is_removed_at_once(node, aws, moto):
     for number, action in enumerate(MAKING, 1):
         aws.begin(**{f"n{number}": "LimitExceeded"})
-        refusal = await node.refusal("read", "aws/creds/s3")
+        refusal = await node.expect_error("read", "aws/creds/s3")
         assert isinstance(refusal, BadRequest)
         assert refusal.messages[0].startswith(f"AWS rejected {action}: LimitExceeded: the test wants it")
         assert not there(moto)
@@ -114,8 +114,8 @@ async def test_a_user_that_was_there_before_is_spared(node, aws, moto):
     user = f"vault-{int(node.time)}"
     moto.call("iam", "CreateUser", UserName=user)
     keys = {"access_key": "AKIA", "secret_key": "s"}
-    await node.ask("update", "aws/config/root", username_template="vault-{{ unix_time }}", **keys)
-    assert "EntityAlreadyExists" in (await node.refusal("read", "aws/creds/s3")).messages[0]
+    await node.request("update", "aws/config/root", username_template="vault-{{ unix_time }}", **keys)
+    assert "EntityAlreadyExists" in (await node.expect_error("read", "aws/creds/s3")).messages[0]
     node.time += 61
     await remove_all(node)
     assert there(moto) == [user]
@@ -123,11 +123,11 @@ async def test_a_user_that_was_there_before_is_spared(node, aws, moto):
 
 
 async def test_a_lease_that_ends_before_aws_shows_its_user(node, aws, moto):
-    made = await node.ask("read", "aws/creds/s3")
+    made = await node.request("read", "aws/creds/s3")
     (user,) = there(moto)
     missing = {f"n{number}": "NoSuchEntity" for number in range(1, 6)}
     aws.begin(**missing)
-    refusal = await node.refusal("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    refusal = await node.expect_error("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
     assert "may not have propagated" in refusal.messages[0]
     assert there(moto) == [user]
     node.time += 61
@@ -138,25 +138,25 @@ async def test_the_making_goes_on_when_aws_finds_the_new_user(node, aws, monkeyp
     monkeypatch.setattr(users, "PROPAGATION_BACKOFF", Backoff(0))
     monkeypatch.setattr(users, "PROPAGATION_RETRIES_MAX", 2)
     aws.begin(n2="NoSuchEntity", n4="NoSuchEntity", n5="NoSuchEntity")
-    await node.ask("read", "aws/creds/s3")
+    await node.request("read", "aws/creds/s3")
     assert aws.actions == [MAKING[0], *[MAKING[1]] * 2, *[MAKING[2]] * 3, *MAKING[3:]]
     await remove_all(node)
 
 
 async def test_a_console_password_is_deleted_or_named(node, aws, moto):
-    lease_id = (await node.ask("read", "aws/creds/s3")).secret.lease_id
+    lease_id = (await node.request("read", "aws/creds/s3")).secret.lease_id
     (user,) = there(moto)
     moto.call("iam", "CreateLoginProfile", UserName=user, Password="its-own")
     aws.denied = {"DeleteLoginProfile", "ListMFADevices"}
-    refusal = await node.refusal("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    refusal = await node.expect_error("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert "DeleteConflict: Cannot delete entity, must delete login profile first." in refusal.messages[0]
     aws.denied = {"ListMFADevices"}
-    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert not there(moto)
 
 
 async def test_revocation_reads_every_page(node, aws, moto):
-    await node.ask("read", "aws/creds/s3")
+    await node.request("read", "aws/creds/s3")
     moto.call("iam", "CreateAccessKey", UserName=there(moto)[0])
     aws.page_size = 1
     await remove_all(node)
@@ -165,33 +165,35 @@ async def test_revocation_reads_every_page(node, aws, moto):
 
 async def test_a_5xx_is_retried_unless_the_call_creates_something(node, aws):
     aws.begin(n2="after", n4="before")
-    await node.ask("read", "aws/creds/s3")
+    await node.request("read", "aws/creds/s3")
     assert aws.actions == ["CreateUser", *["AttachUserPolicy"] * 2, *["PutUserPolicy"] * 2, *MAKING[3:]]
     aws.begin(n5="after")
-    assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemUnreachable)
+    assert isinstance(await node.expect_error("read", "aws/creds/s3"), SystemUnreachable)
     assert aws.actions == MAKING
     node.time += 61
     await remove_all(node)
 
 
 async def test_a_constant_name_serves_sessions_but_not_users(node, aws):
-    await node.ask("update", "aws/config/root", username_template="{{ .DisplayName }}-{{ .PolicyName }}")
-    await node.ask("update", "aws/roles/ci", credential_type="assumed_role", role_arns=READ.replace("policy", "role"))
-    await node.ask("read", "aws/creds/ci")
+    await node.request("update", "aws/config/root", username_template="{{ .DisplayName }}-{{ .PolicyName }}")
+    await node.request(
+        "update", "aws/roles/ci", credential_type="assumed_role", role_arns=READ.replace("policy", "role")
+    )
+    await node.request("read", "aws/creds/ci")
     assert aws.calls[-1]["RoleSessionName"] == "token-ci"
-    assert "the same name each time" in (await node.refusal("read", "aws/creds/s3")).messages[0]
-    await node.ask("update", "aws/config/root", username_template="{{ random 65 }}")
-    assert "AWS accepts 1 to 64 characters" in (await node.refusal("read", "aws/creds/s3")).messages[0]
+    assert "the same name each time" in (await node.expect_error("read", "aws/creds/s3")).messages[0]
+    await node.request("update", "aws/config/root", username_template="{{ random 65 }}")
+    assert "AWS accepts 1 to 64 characters" in (await node.expect_error("read", "aws/creds/s3")).messages[0]
     assert aws.actions == ["AssumeRole"]
 
 
 async def test_throttled_questions_are_asked_again(node, aws):
     aws.begin(n1="Throttling", n2="Throttling", n5="Throttling")
-    await node.ask("read", "aws/creds/s3")
+    await node.request("read", "aws/creds/s3")
     assert aws.actions == ["CreateUser"] * 3 + ["AttachUserPolicy"] + ["PutUserPolicy"] * 2 + MAKING[3:]
-    await node.ask("update", "aws/config/root", access_key="AKIA", secret_key="s", max_retries=0)
+    await node.request("update", "aws/config/root", access_key="AKIA", secret_key="s", max_retries=0)
     aws.begin(n1="Throttling")
-    assert isinstance(await node.refusal("read", "aws/creds/s3"), SystemUnreachable)
+    assert isinstance(await node.expect_error("read", "aws/creds/s3"), SystemUnreachable)
     node.time += 61
     await remove_all(node)
     node.time += 601
@@ -200,8 +202,8 @@ async def test_throttled_questions_are_asked_again(node, aws):
 
 async def test_what_the_operator_has_to_mend_is_said_so(node, aws):
     aws.begin(n1="AccessDenied")
-    refusal = await node.refusal("read", "aws/creds/s3")
+    refusal = await node.expect_error("read", "aws/creds/s3")
     assert isinstance(refusal, SystemRejected)
     assert refusal.messages[0].startswith("AWS rejected CreateUser: AccessDenied: the test wants it")
-    (shown,) = (await node.ask("read", "sys/connections")).data["connections"]
+    (shown,) = (await node.request("read", "sys/connections")).data["connections"]
     assert shown["state"] == "refused"

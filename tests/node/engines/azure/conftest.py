@@ -40,27 +40,27 @@ class Mount:
 
     async def configure(self):
         credentials = {"client_id": self.root.client_id, "client_secret": self.root.client_secret}
-        await self.node.ask("update", "azure/config", subscription_id=SUBSCRIPTION, tenant_id=TENANT, **credentials)
+        await self.node.request("update", "azure/config", subscription_id=SUBSCRIPTION, tenant_id=TENANT, **credentials)
 
     async def write_role(self, roles=None, groups=None, **fields):
         if roles is not None:
             fields["azure_roles"] = json.dumps([{"role_name": name, "scope": self.scope} for name in roles])
         if groups is not None:
             fields["azure_groups"] = json.dumps([{"group_name": name} for name in groups])
-        return await self.node.ask("update", "azure/roles/App", **fields)
+        return await self.node.request("update", "azure/roles/App", **fields)
 
     async def issue(self):
-        return await self.node.ask("read", "azure/creds/app")
+        return await self.node.request("read", "azure/creds/app")
 
     async def revoke(self, lease):
-        await self.node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+        await self.node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
 
     async def assert_nothing_remains(self):
         """Let all intents, second passes and retries run, and compare Azure and the store with their initial state."""
         await advance(self.node, *[310] * 8)
         assert self.describe_cloud() == self.initial_state
         assert not self.node.core.parts.router.find("azure/").engine.view.list_page("application/")
-        assert isinstance(await self.node.refusal("list", "sys/leases/lookup/azure/creds/app"), NotFound)
+        assert isinstance(await self.node.expect_error("list", "sys/leases/lookup/azure/creds/app"), NotFound)
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ async def mount(azure, monkeypatch):
     monkeypatch.setattr(credentials, "IN_FLIGHT_SECONDS_MAX", 0.001)
     async with running_node() as node:
         azure.clock.attach(node)
-        await node.ask("update", "sys/mounts/azure", type="azure")
+        await node.request("update", "sys/mounts/azure", type="azure")
         mount = Mount(node, azure)
         await mount.configure()
         yield mount

@@ -30,14 +30,14 @@ def test_the_next_leader_deletes_what_its_predecessor_created(azure, tmp_path):
         }.items():
             cluster.root(standby, "PUT", path, body)
         login = {"role": "web", "jwt": azure.issue_token(identity), "subscription_id": SUBSCRIPTION}
-        response = standby.ask("PUT", "auth/azure/login", login | {"resource_group_name": "web", "vm_name": "web"})
+        response = standby.request("PUT", "auth/azure/login", login | {"resource_group_name": "web", "vm_name": "web"})
         assert response.body["auth"]["metadata"]["vm_name"] == "web"
         credentials = cluster.root(standby, "GET", "azure/creds/app").data
         assert azure.graph.find_login(credentials["client_id"], credentials["client_secret"])
 
         azure.inject("addPassword", is_after=True)
         azure.inject("addPassword", status=403)  # ends the retries
-        assert standby.ask("GET", "azure/creds/app", token=cluster.token).status == 503
+        assert standby.request("GET", "azure/creds/app", token=cluster.token).status == 503
         cluster.kill(leader)
         assert len(azure.graph.find("applications")) == 2
         cluster.root(cluster.leader(), "PUT", "sys/leases/revoke-prefix/azure/creds", {"sync": False})

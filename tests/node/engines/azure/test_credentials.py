@@ -38,7 +38,7 @@ async def test_a_service_principal_has_its_roles_access_until_its_lease_expires(
     assert (lease.secret.ttl, application.passwords[0].expires_at) == (1800, mount.node.time + 2760)
     await mount.write_role(max_ttl="10h")
     await advance(mount.node, 1000)
-    renewed = await mount.node.ask("update", "sys/leases/renew", lease_id=lease.secret.lease_id)
+    renewed = await mount.node.request("update", "sys/leases/renew", lease_id=lease.secret.lease_id)
     assert renewed.secret.ttl == 1700, "a renewal cannot outlast the password"
     await advance(mount.node, 1701)
     assert mount.describe_cloud() == mount.initial_state
@@ -53,14 +53,14 @@ async def test_passwords_of_an_existing_application_are_independent(mount, azure
     azure.graph.concurrency_violations = 2
     await mount.revoke(first)
     assert [mount.can_log_in(lease) for lease in (first, *others)] == [False, True, True]
-    await mount.node.ask("delete", "sys/mounts/azure")
+    await mount.node.request("delete", "sys/mounts/azure")
     assert mount.describe_cloud() == mount.initial_state
 
 
 async def test_disabling_the_mount_purges_its_service_principals(mount, azure):
     await write_role_of_kind(mount, "principal")
     await mount.issue()
-    await mount.node.ask("delete", "sys/mounts/azure")
+    await mount.node.request("delete", "sys/mounts/azure")
     assert (mount.describe_cloud(), azure.graph.deleted) == (mount.initial_state, {})
 
 
@@ -74,7 +74,7 @@ async def test_credentials_are_issued_despite_lag_and_throttling(mount, azure, k
     await advance(mount.node, 60)
     assert mount.can_log_in(lease)
     await mount.revoke(lease)
-    await mount.node.ask("delete", "azure/roles/app")
+    await mount.node.request("delete", "azure/roles/app")
     await mount.assert_nothing_remains()
     assert not azure.graph.deleted
 
@@ -155,7 +155,7 @@ async def test_a_member_that_was_removed_by_hand_counts_as_removed(mount):
     await mount.write_role(groups=["ops", "dev"], persist_app=True)
     mount.groups["ops"].members.clear()
     assert await mount.write_role(groups=["dev"]) is None
-    await mount.node.ask("delete", "azure/roles/app")
+    await mount.node.request("delete", "azure/roles/app")
     await mount.assert_nothing_remains()
 
 
@@ -175,7 +175,7 @@ async def test_disabling_the_mount_names_an_application_whose_deletion_is_unconf
     await mount.write_role(["Reader"], persist_app=True)
     azure.lag_seconds = 60
     with capture_logs() as logs:
-        await mount.node.ask("delete", "sys/mounts/azure")
+        await mount.node.request("delete", "sys/mounts/azure")
     (error,) = (line["error"] for line in logs if line["event"] == "external objects of a disabled mount remain")
     assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 
@@ -226,7 +226,7 @@ async def test_another_tenant_does_not_count_as_revoked(mount, azure):
     lease = await mount.issue()
     await advance(mount.node, 700)
     azure.tenants.add("other.example")
-    await mount.node.ask("update", "azure/config", tenant_id="other.example")
+    await mount.node.request("update", "azure/config", tenant_id="other.example")
     azure.inject("GET graph", status=404)
     with pytest.raises(RequestError, match=f"created in the tenant {TENANT}"):
         await mount.revoke(lease)
@@ -245,7 +245,7 @@ async def test_rejections_name_their_cause_and_leave_nothing(mount, azure):
     azure.graph.passwords_max = 1
     with pytest.raises(BadRequest, match="maximum number of Application passwords reached"):
         await mount.issue()
-    await mount.node.ask("update", "azure/config", client_secret="expired")
+    await mount.node.request("update", "azure/config", client_secret="expired")
     with pytest.raises(SystemRejected, match="Invalid client secret"):
         await mount.issue()
     await mount.configure()
@@ -271,7 +271,7 @@ async def test_variables_take_precedence_and_the_nodes_identity_is_the_default(m
     azure.graph.permissions[identity.principal_id] = azure.graph.permissions.pop(mount.root.principal_id)
     azure.arm.assign(identity, "User Access Administrator")
     monkeypatch.setenv("AZURE_CLIENT_ID", identity.client_id)
-    response = await mount.node.ask("update", "azure/config", client_secret="")
+    response = await mount.node.request("update", "azure/config", client_secret="")
     assert response.warnings == ["client_id has no effect, because AZURE_CLIENT_ID is set in the server's environment"]
     assert mount.can_log_in(await mount.issue())
 

@@ -16,7 +16,7 @@ READER = {"role_name": "Reader", "scope": "/subscriptions/a"}
 
 
 async def read_role(mount):
-    return (await mount.node.ask("read", "azure/roles/app")).data
+    return (await mount.node.request("read", "azure/roles/app")).data
 
 
 async def test_names_and_ids_are_resolved_and_a_read_can_be_written_back(mount, azure):
@@ -37,7 +37,7 @@ async def test_names_and_ids_are_resolved_and_a_read_can_be_written_back(mount, 
     ]
     assert await mount.write_role(**json.loads(json.dumps(role))) is None
     assert await read_role(mount) == role
-    assert (await mount.node.ask("list", "azure/roles")).data["keys"] == ["app"]
+    assert (await mount.node.request("list", "azure/roles")).data["keys"] == ["app"]
 
 
 @pytest.mark.integration
@@ -92,7 +92,7 @@ async def test_a_persistent_application_follows_its_role(mount, azure):
     with pytest.raises(BadRequest, match="persist_app cannot be turned off"):
         await mount.write_role(persist_app=False)
     azure.is_down = True
-    assert "will be retried" in (await mount.node.ask("delete", "azure/roles/app")).warnings[0]
+    assert "will be retried" in (await mount.node.request("delete", "azure/roles/app")).warnings[0]
     azure.is_down = False
     await advance(mount.node, 601)
     await mount.revoke(second)
@@ -120,14 +120,14 @@ async def test_an_interrupted_write_leaves_only_what_the_stored_role_names(mount
 
 
 async def test_a_missing_configuration_reads_as_empty_fields(mount):
-    config = (await mount.node.ask("read", "azure/config")).data
+    config = (await mount.node.request("read", "azure/config")).data
     assert (
         config.items() >= {"subscription_id": SUBSCRIPTION, "tenant_id": TENANT, "root_password_ttl": 15768000}.items()
     )
     assert "client_secret" not in config
-    await mount.node.ask("delete", "azure/config")
+    await mount.node.request("delete", "azure/config")
     empty = {"subscription_id": "", "tenant_id": "", "client_id": "", "environment": "", "root_password_ttl": 0}
-    assert (await mount.node.ask("read", "azure/config")).data == empty
+    assert (await mount.node.request("read", "azure/config")).data == empty
     with pytest.raises(BadRequest, match="tenant_id is required: write it to azure/config"):
         await mount.write_role(["Reader"])
 
@@ -136,10 +136,10 @@ async def test_a_namespace_gets_neither_the_variables_nor_the_nodes_identity(mou
     monkeypatch.setenv("AZURE_CLIENT_ID", mount.root.client_id)
     monkeypatch.setenv("AZURE_CLIENT_SECRET", mount.root.client_secret)
     await create_namespaces(mount.node, "team")
-    await mount.node.ask("update", "team/sys/mounts/azure", type="azure")
-    await mount.node.ask("update", "team/azure/config", subscription_id=SUBSCRIPTION, tenant_id=TENANT)
+    await mount.node.request("update", "team/sys/mounts/azure", type="azure")
+    await mount.node.request("update", "team/azure/config", subscription_id=SUBSCRIPTION, tenant_id=TENANT)
     with pytest.raises(BadRequest, match="only the root namespace"):
-        await mount.node.ask("update", "team/azure/roles/app", azure_roles=[READER])
+        await mount.node.request("update", "team/azure/roles/app", azure_roles=[READER])
     assert not azure.requests
 
 
@@ -147,14 +147,14 @@ async def test_a_namespace_gets_neither_the_variables_nor_the_nodes_identity(mou
 async def test_disabling_the_mount_deletes_persistent_applications_or_names_them(mount, azure):
     await mount.write_role(["Reader"], ["ops"], persist_app=True)
     await mount.issue()
-    await mount.node.ask("delete", "sys/mounts/azure")
+    await mount.node.request("delete", "sys/mounts/azure")
     assert mount.describe_cloud() == mount.initial_state
-    await mount.node.ask("update", "sys/mounts/azure", type="azure")
+    await mount.node.request("update", "sys/mounts/azure", type="azure")
     await mount.configure()
     await mount.write_role(["Reader"], persist_app=True)
     azure.is_down = True
     with capture_logs() as logs:
-        await mount.node.ask("delete", "sys/mounts/azure")
+        await mount.node.request("delete", "sys/mounts/azure")
     (error,) = (line["error"] for line in logs if line["event"] == "external objects of a disabled mount remain")
     assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 

@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import SystemUnreachable
 @pytest.fixture
 async def node():
     async with running_node() as running:
-        await running.ask("update", "sys/mounts/consul", type="consul")
+        await running.request("update", "sys/mounts/consul", type="consul")
         yield running
 
 
@@ -27,7 +27,7 @@ async def node():
 )
 async def test_an_invalid_setting_is_named(node, field, value):
     config = {"address": "127.0.0.1:1", "token": "t", field: value}
-    assert field in str(await node.refusal("update", "consul/config/access", "root", config))
+    assert field in str(await node.expect_error("update", "consul/config/access", "root", config))
 
 
 @pytest.mark.parametrize(
@@ -42,12 +42,12 @@ async def test_an_invalid_setting_is_named(node, field, value):
     ],
 )
 async def test_an_invalid_role_is_rejected(node, field, value):
-    assert field in str(await node.refusal("update", "consul/roles/app", **{field: value}))
+    assert field in str(await node.expect_error("update", "consul/roles/app", **{field: value}))
 
 
 async def test_former_field_names_work(node):
-    await node.ask("update", "consul/roles/app", policies="a,b", lease="1m")
-    role = (await node.ask("read", "consul/roles/app")).data
+    await node.request("update", "consul/roles/app", policies="a,b", lease="1m")
+    role = (await node.request("read", "consul/roles/app")).data
     assert (list(role["consul_policies"]), role["ttl"], role["lease"]) == (["a", "b"], 60, 60)
 
 
@@ -55,33 +55,35 @@ async def test_former_field_names_work(node):
 async def test_only_consul_s_own_response_completes_a_revocation(node, monkeypatch):
     monkeypatch.setattr(credentials, "random_uuid", lambda: "id")
     with running_fake() as fake:
-        await node.ask("update", "consul/config/access", "root", {"address": fake.address, "token": "marked-token"})
-        await node.ask("update", "consul/roles/app", consul_policies="a")
+        await node.request("update", "consul/config/access", "root", {"address": fake.address, "token": "marked-token"})
+        await node.request("update", "consul/roles/app", consul_policies="a")
         fake.answer("PUT", "acl/token", {"AccessorID": "id", "SecretID": "s", "Policies": [{"Name": "a"}]})
-        revocation = {"lease_id": (await node.ask("read", "consul/creds/app")).secret.lease_id, "sync": True}
+        revocation = {"lease_id": (await node.request("read", "consul/creds/app")).secret.lease_id, "sync": True}
         for status, body in ((200, b"<html>"), (404, b"not found"), (403, b"denied: marked-token")):
             fake.answers.clear()
             fake.answer("DELETE", "acl/token/id", body, status)
-            assert "marked-token" not in str(await node.refusal("update", "sys/leases/revoke", **revocation))
+            assert "marked-token" not in str(await node.expect_error("update", "sys/leases/revoke", **revocation))
         fake.answers.clear()
         fake.answer("DELETE", "acl/token/id", b"Cannot find token to delete", 404)
         fake.answer("GET", "acl/token/self", {"AccessorID": "own"})
-        await node.ask("update", "sys/leases/revoke", **revocation)
+        await node.request("update", "sys/leases/revoke", **revocation)
         fake.answer("PUT", "acl/token", b"No cluster leader", 500)
-        assert isinstance(await node.refusal("read", "consul/creds/app"), SystemUnreachable)
+        assert isinstance(await node.expect_error("read", "consul/creds/app"), SystemUnreachable)
 
 
 @pytest.mark.parametrize("field", ["ca_cert", "client_key"])
 async def test_a_placeholder_certificate_is_stored_unless_it_would_replace_a_valid_one(node, field):
     config = {"address": "127.0.0.1:1", "scheme": "https", "token": "t"}
     for _ in range(2):
-        (warning,) = (await node.ask("update", "consul/config/access", "root", {**config, field: "later"})).warnings
+        (warning,) = (await node.request("update", "consul/config/access", "root", {**config, field: "later"})).warnings
         assert field in warning
-    await node.ask("update", "consul/roles/app", consul_policies="a")
-    assert field in str(await node.refusal("read", "consul/creds/app"))
-    await node.ask("update", "consul/config/access", "root", {**config, "ca_cert": Authority().pem})
-    assert "not replaced" in str(await node.refusal("update", "consul/config/access", "root", {**config, field: "x"}))
+    await node.request("update", "consul/roles/app", consul_policies="a")
+    assert field in str(await node.expect_error("read", "consul/creds/app"))
+    await node.request("update", "consul/config/access", "root", {**config, "ca_cert": Authority().pem})
+    assert "not replaced" in str(
+        await node.expect_error("update", "consul/config/access", "root", {**config, field: "x"})
+    )
 
 
 async def test_a_role_without_permissions_gets_vaults_error(node):
-    assert str(await node.refusal("update", "consul/roles/app", ttl=5)).startswith("Use either a policy document")
+    assert str(await node.expect_error("update", "consul/roles/app", ttl=5)).startswith("Use either a policy document")

@@ -20,7 +20,7 @@ READONLY = (
 
 async def connect(node, address, name="pg", **more):
     """Configure a connection to a PostgreSQL, which every role may use."""
-    return await node.ask(
+    return await node.request(
         "update",
         f"database/config/{name}",
         **{
@@ -39,8 +39,8 @@ async def running_harness():
     """A node with an engine at `database/`."""
     async with running_node() as made:
         made.time = time.time()  # PostgreSQL has its own clock
-        await made.ask("update", "sys/mounts/database", type="database")
-        await made.ask(
+        await made.request("update", "sys/mounts/database", type="database")
+        await made.request(
             "update",
             "database/roles/readonly",
             db_name="pg",

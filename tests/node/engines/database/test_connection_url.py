@@ -63,11 +63,11 @@ def test_the_system_cas_may_be_named():
 async def configure():
     """Return a function that writes a connection, which logs in, and returns what is read back."""
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/database", type="database")
+        await node.request("update", "sys/mounts/database", type="database")
 
         async def write(url, plugin_name="postgresql-database-plugin", **fields):
-            await node.ask("update", "database/config/db", plugin_name=plugin_name, connection_url=url, **fields)
-            return (await node.ask("read", "database/config/db")).data["connection_details"]
+            await node.request("update", "database/config/db", plugin_name=plugin_name, connection_url=url, **fields)
+            return (await node.request("read", "database/config/db")).data["connection_details"]
 
         yield write
 
@@ -147,29 +147,29 @@ async def test_a_key_that_comes_with_its_certificate_is_not_shown():
     issued = Authority().issue()
     given = {"plugin_name": "mysql-database-plugin", "connection_url": "root@tcp(one)/", "verify_connection": False}
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/database", type="database")
-        await node.ask("update", "database/config/my", tls_certificate_key=issued.key_pem + issued.pem, **given)
-        shown = (await node.ask("read", "database/config/my")).data
+        await node.request("update", "sys/mounts/database", type="database")
+        await node.request("update", "database/config/my", tls_certificate_key=issued.key_pem + issued.pem, **given)
+        shown = (await node.request("read", "database/config/my")).data
         assert shown["connection_details"]["tls_certificate"] == issued.pem.strip()
         assert "PRIVATE" not in str(shown)
-        refusal = await node.refusal("update", "database/config/my", tls_certificate_key="/a/file.pem", **given)
+        refusal = await node.expect_error("update", "database/config/my", tls_certificate_key="/a/file.pem", **given)
         assert "in PEM" in str(refusal)
 
 
 async def test_a_hidden_password_is_sent_to_no_other_host():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/database", type="database")
+        await node.request("update", "sys/mounts/database", type="database")
         kind = {"plugin_name": "postgresql-database-plugin", "verify_connection": False}
         root = {"username": "root", "password": "secret"}
-        await node.ask("update", "database/config/pg", connection_url=SAFE, hide_root=True, **root, **kind)
+        await node.request("update", "database/config/pg", connection_url=SAFE, hide_root=True, **root, **kind)
         more = {"connection_url": f"{SAFE}?sslmode=require", "max_connection_lifetime": "90s"}
-        await node.ask("update", "database/config/pg", **more, **kind)
-        details = (await node.ask("read", "database/config/pg")).data["connection_details"]
+        await node.request("update", "database/config/pg", **more, **kind)
+        details = (await node.request("read", "database/config/pg")).data["connection_details"]
         assert details["max_connection_lifetime"] == "1m30s", "Terraform takes a text only"
         elsewhere = SAFE.replace("@one", "@other")
         assert "provide the password too" in str(
-            await node.refusal("update", "database/config/pg", connection_url=elsewhere, **kind)
+            await node.expect_error("update", "database/config/pg", connection_url=elsewhere, **kind)
         )
-        await node.ask(
+        await node.request(
             "update", "database/config/pg", connection_url=elsewhere, username="root", password="new", **kind
         )

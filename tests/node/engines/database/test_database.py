@@ -26,8 +26,8 @@ async def test_the_database_begins_a_change_while_its_intent_is_being_stored(nod
 
     monkeypatch.setattr(PostgreSQLSession, "begin", begin)
     monkeypatch.setattr(LeaseIntent, "begin", store)
-    made = await node.ask("read", "database/creds/readonly")
-    await node.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    made = await node.request("read", "database/creds/readonly")
+    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.05])
@@ -41,14 +41,14 @@ async def test_what_is_stored_late_is_dropped_when_the_database_gives_no_turn(no
     async def refuse(_session):
         raise Unavailable("busy")
 
-    made = await node.ask("read", "database/creds/readonly")
+    made = await node.request("read", "database/creds/readonly")
     leases = node.core.parts.expiration._index.view.count("id")
     with monkeypatch.context() as patched:
         patched.setattr(LeaseIntent, "begin", store)
         patched.setattr(PostgreSQLSession, "begin", refuse)
-        assert "busy" in str(await node.refusal("read", "database/creds/readonly"))
+        assert "busy" in str(await node.expect_error("read", "database/creds/readonly"))
     assert node.core.parts.expiration._index.view.count("id") == leases
-    await node.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
 
 
 async def test_a_url_that_cannot_be_read_any_more_can_be_replaced():

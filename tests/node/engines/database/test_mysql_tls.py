@@ -63,6 +63,8 @@ async def test_whom_a_connection_trusts(server, given, told):
     port, authority = server
     named = {"plugin_name": "mysql-database-plugin", "connection_url": f"ann:{{{{password}}}}@tcp(127.0.0.1:{port})/"}
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/database", type="database")
-        refusal = await node.refusal("update", "database/config/my", **named, password="b", tls_ca=authority, **given)
+        await node.request("update", "sys/mounts/database", type="database")
+        refusal = await node.expect_error(
+            "update", "database/config/my", **named, password="b", tls_ca=authority, **given
+        )
     assert told in str(refusal)

@@ -30,30 +30,30 @@ async def node(relay):
 
 async def leases(node):
     try:
-        return (await node.ask("list", "sys/leases/lookup/database/creds/readonly")).data["keys"]
+        return (await node.request("list", "sys/leases/lookup/database/creds/readonly")).data["keys"]
     except NotFound:
         return []
 
 
 async def test_a_database_that_is_down_is_named_at_once(node, relay, ask):
-    await node.ask("read", "database/creds/readonly")
+    await node.request("read", "database/creds/readonly")
     await relay.close()
-    first = await node.refusal("read", "database/creds/readonly")
+    first = await node.expect_error("read", "database/creds/readonly")
     assert isinstance(first, SystemUnreachable)
     assert str(first) == 'database "pg" is unreachable (connection refused)'
-    assert "next retry in 1 s" in str(await node.refusal("read", "database/creds/readonly"))
+    assert "next retry in 1 s" in str(await node.expect_error("read", "database/creds/readonly"))
     assert len(await leases(node)) == 1
     await relay.open()
     node.time += 2
-    await node.ask("read", "database/creds/readonly")
+    await node.request("read", "database/creds/readonly")
     assert len(ask(USERS)) == 2
-    await node.ask("update", "sys/leases/revoke-prefix/database", sync=True)
+    await node.request("update", "sys/leases/revoke-prefix/database", sync=True)
     assert ask(USERS) == []
 
 
 async def test_leases_wait_until_the_database_is_back(node, relay, ask):
     for _ in range(3):
-        await node.ask("read", "database/creds/readonly")
+        await node.request("read", "database/creds/readonly")
     await relay.close()
     node.time += 7200
     await node.core.parts.expiration.revoke_all_due()
@@ -65,12 +65,12 @@ async def test_leases_wait_until_the_database_is_back(node, relay, ask):
 
 
 async def test_a_lost_session_is_replaced_unnoticed(node, relay):
-    await node.ask("read", "database/creds/readonly")
+    await node.request("read", "database/creds/readonly")
     for _ in range(3):
         await relay.cut()
-        await node.ask("read", "database/creds/readonly")
+        await node.request("read", "database/creds/readonly")
     assert len(relay.connections) == 1
-    await node.ask("update", "sys/leases/revoke-prefix/database", sync=True)
+    await node.request("update", "sys/leases/revoke-prefix/database", sync=True)
 
 
 def test_a_connection_that_is_lost_in_the_middle_is_named():
@@ -87,8 +87,8 @@ async def test_a_silent_database_holds_up_nobody(node, relay, monkeypatch, ask):
         patched.setattr(database, "REQUEST_TIMEOUT_SECONDS", 0.4)
         patched.setattr(database, "LOGIN_TIMEOUT_SECONDS", 0.2)
         relay.passes.clear()
-        waiting = [asyncio.ensure_future(node.refusal("read", "database/creds/readonly")) for _ in range(5)]
-        await node.ask("update", "cubbyhole/a", value="1")
+        waiting = [asyncio.ensure_future(node.expect_error("read", "database/creds/readonly")) for _ in range(5)]
+        await node.request("update", "cubbyhole/a", value="1")
         async with asyncio.timeout(30):
             refusals = await asyncio.gather(*waiting)
     assert all(isinstance(refusal, Unavailable) for refusal in refusals)
@@ -116,19 +116,19 @@ async def test_a_node_that_stood_still_makes_no_user(node, ask, monkeypatch):
             postgresql, "_BEGIN", postgresql._BEGIN.replace("session_timeout = '5s'", "session_timeout = '50ms'")
         )
         patched.setattr(postgresql.PostgreSQLSession, "create_user", late)
-        assert isinstance(await node.refusal("read", "database/creds/readonly"), SystemUnreachable)
+        assert isinstance(await node.expect_error("read", "database/creds/readonly"), SystemUnreachable)
     assert ask(USERS) == []
     node.time += 61
     await node.core.parts.expiration.revoke_all_due()
-    await node.ask("read", "database/creds/readonly")
-    await node.ask("update", "sys/leases/revoke-prefix/database", sync=True)
+    await node.request("read", "database/creds/readonly")
+    await node.request("update", "sys/leases/revoke-prefix/database", sync=True)
 
 
 async def test_the_session_goes_with_the_mount(node, relay):
-    await node.ask("read", "database/creds/readonly")
+    await node.request("read", "database/creds/readonly")
     assert len(relay.connections) == 1
-    await node.ask("update", "sys/leases/revoke-prefix/database", sync=True)
-    await node.ask("delete", "sys/mounts/database")
+    await node.request("update", "sys/leases/revoke-prefix/database", sync=True)
+    await node.request("delete", "sys/mounts/database")
     async with asyncio.timeout(30):
         while relay.connections:
             await asyncio.sleep(0.01)

@@ -55,7 +55,7 @@ async def test_another_protocol_counts_as_unreachable(reply, reason):
 @pytest.fixture
 async def node():
     async with running_node() as running:
-        await running.ask("update", "sys/mounts/database", type="database")
+        await running.request("update", "sys/mounts/database", type="database")
         yield running
 
 
@@ -64,23 +64,23 @@ async def node():
     [("host", ""), ("host", "/run/redis"), ("port", 0), ("username", ""), ("tls", "maybe"), ("connection_url", "x")],
 )
 async def test_an_invalid_setting_is_named(node, field, value):
-    assert field in str(await node.refusal("update", "database/config/cache", **{**CONNECTION, field: value}))
+    assert field in str(await node.expect_error("update", "database/config/cache", **{**CONNECTION, field: value}))
 
 
 async def test_a_read_shows_the_address_without_the_password(node):
-    await node.ask("update", "database/config/cache", **CONNECTION)
-    details = (await node.ask("read", "database/config/cache")).data["connection_details"]
+    await node.request("update", "database/config/cache", **CONNECTION)
+    details = (await node.request("read", "database/config/cache")).data["connection_details"]
     assert details.items() >= {"host": "127.0.0.1", "port": 1, "tls": False, "insecure_tls": False}.items()
     assert "secret" not in str(details)
 
 
 async def test_settings_that_a_plugin_ignores_give_a_warning(node):
-    await node.ask("update", "database/config/cache", allowed_roles="*", **CONNECTION)
+    await node.request("update", "database/config/cache", allowed_roles="*", **CONNECTION)
     role = {"db_name": "cache", "creation_statements": '["+get"]', "revocation_statements": '["off"]'}
-    response = await node.ask("update", "database/roles/app", **role)
+    response = await node.request("update", "database/roles/app", **role)
     assert response.warnings == ["redis-database-plugin ignores revocation_statements"]
     mysql = {"plugin_name": "mysql-database-plugin", "connection_url": "tcp(127.0.0.1:1)/", "tls": "skip-verify"}
-    response = await node.ask("update", "database/config/my", verify_connection=False, **mysql)
+    response = await node.request("update", "database/config/my", verify_connection=False, **mysql)
     assert "ignores tls" in response.warnings[0]
 
 
@@ -94,14 +94,14 @@ async def test_settings_that_a_plugin_ignores_give_a_warning(node):
     ids=["host", "port", "plugin"],
 )
 async def test_another_server_needs_the_password_again(node, change):
-    await node.ask("update", "database/config/cache", hide_root="port" in change, **CONNECTION)
-    await node.ask("update", "database/config/cache", allowed_roles="*", verify_connection=False)
+    await node.request("update", "database/config/cache", hide_root="port" in change, **CONNECTION)
+    await node.request("update", "database/config/cache", allowed_roles="*", verify_connection=False)
     if "port" not in change:  # only hide_root pins the port
         for port in (3, 1):
-            await node.ask("update", "database/config/cache", verify_connection=False, port=port)
-    error = await node.refusal("update", "database/config/cache", verify_connection=False, **change)
+            await node.request("update", "database/config/cache", verify_connection=False, port=port)
+    error = await node.expect_error("update", "database/config/cache", verify_connection=False, **change)
     assert "provide the password too" in str(error)
-    await node.ask("update", "database/config/cache", verify_connection=False, password="secret", **change)
+    await node.request("update", "database/config/cache", verify_connection=False, password="secret", **change)
 
 
 class FakeRedis:
@@ -139,32 +139,32 @@ async def redis(node, monkeypatch):
         return RedisSession(server)
 
     monkeypatch.setattr(Redis, "connect", connect)
-    await node.ask("update", "database/config/cache", allowed_roles="*", **CONNECTION)
-    await node.ask("update", "database/roles/app", db_name="cache", default_ttl=60)
+    await node.request("update", "database/config/cache", allowed_roles="*", **CONNECTION)
+    await node.request("update", "database/roles/app", db_name="cache", default_ttl=60)
     return server
 
 
 async def test_a_revocation_is_retried_until_the_acl_file_is_saved(node, redis):
-    lease_id = (await node.ask("read", "database/creds/app")).secret.lease_id
+    lease_id = (await node.request("read", "database/creds/app")).secret.lease_id
     redis.save_error = "ERR There was an error trying to save the ACLs."
     with pytest.raises(RequestError, match="ACL SAVE failed"):
-        await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+        await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert (len(redis.users), len(redis.saved_users)) == (0, 1)
     redis.save_error = ""
     node.time += 70
     await node.core.parts.expiration.revoke_all_due()
     assert not redis.saved_users
-    await node.refusal("update", "sys/leases/lookup", lease_id=lease_id)
+    await node.expect_error("update", "sys/leases/lookup", lease_id=lease_id)
 
 
 @pytest.mark.parametrize("reply", ["ERR This Redis instance is not configured to use an ACL file.", "NOPERM no"])
 async def test_a_server_that_is_set_up_not_to_save_users_can_revoke_them(node, redis, reply):
     redis.save_error = reply
-    lease_id = (await node.ask("read", "database/creds/app")).secret.lease_id
-    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    lease_id = (await node.request("read", "database/creds/app")).secret.lease_id
+    await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert not redis.users
 
 
 async def test_a_replica_without_its_primary_issues_users(node, redis):
     redis.ping_error = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
-    assert {(await node.ask("read", "database/creds/app")).data["username"]} == redis.users
+    assert {(await node.request("read", "database/creds/app")).data["username"]} == redis.users

@@ -53,14 +53,18 @@ class Scene:
         return run
 
     async def lease(self, statements=READER, role="app", **fields):
-        await self.node.ask("update", f"database/roles/{role}", db_name="pg", creation_statements=statements, **fields)
-        return await self.node.ask("read", f"database/creds/{role}")
+        await self.node.request(
+            "update", f"database/roles/{role}", db_name="pg", creation_statements=statements, **fields
+        )
+        return await self.node.request("read", f"database/creds/{role}")
 
     async def revoke(self, lease):
-        await self.node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+        await self.node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
 
     async def fail_to_revoke(self, lease):
-        return str(await self.node.refusal("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True))
+        return str(
+            await self.node.expect_error("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+        )
 
     def exists(self, lease):
         return bool(self.admin(f"SELECT 1 FROM pg_roles WHERE rolname LIKE '%{lease.data['username'][:40]}%'"))
@@ -151,11 +155,11 @@ async def test_a_kept_owner_has_no_privilege_of_any_kind(scene):
     assert attributes == [False, False, False, None]
     assert scene.admin(f"SELECT DISTINCT deptype FROM pg_shdepend WHERE refobjid = {oid}") == [("o",)]
     assert scene.admin(f"SELECT 1 FROM pg_auth_members WHERE member = {oid}") == []
-    assert (await scene.node.ask("list", "database/unleased/pg")).data["keys"] == [name]
-    assert "owner of table" in str(await scene.node.refusal("delete", f"database/unleased/pg/{name}"))
+    assert (await scene.node.request("list", "database/unleased/pg")).data["keys"] == [name]
+    assert "owner of table" in str(await scene.node.expect_error("delete", f"database/unleased/pg/{name}"))
     scene.admin("DROP TABLE kept")
-    await scene.node.ask("delete", f"database/unleased/pg/{name}")
-    assert isinstance(await scene.node.refusal("list", "database/unleased/pg"), NotFound)
+    await scene.node.request("delete", f"database/unleased/pg/{name}")
+    assert isinstance(await scene.node.expect_error("list", "database/unleased/pg"), NotFound)
 
 
 async def test_no_function_of_a_user_shadows_a_built_in(scene):
@@ -169,12 +173,12 @@ async def test_no_function_of_a_user_shadows_a_built_in(scene):
     session(f"CREATE FUNCTION public.equal(oid, regclass) RETURNS bool {trap}")
     session("CREATE OPERATOR public.= (LEFTARG = oid, RIGHTARG = regclass, FUNCTION = public.equal)")
     scene.admin("ALTER ROLE keeper SET search_path = public, pg_catalog")
-    await scene.node.ask("update", "database/reset/pg")
+    await scene.node.request("update", "database/reset/pg")
     await scene.revoke(await scene.lease(READER + 'GRANT shop TO "{{name}}"'))
     custom = await scene.lease(revocation_statements='REVOKE ALL ON orders FROM "{{name}}"; DROP ROLE "{{name}}"')
     await scene.revoke(custom)  # `orders` is resolved through the operator's search path
     assert not scene.exists(custom)
-    assert isinstance(await scene.node.refusal("list", "database/unleased/pg"), NotFound)
+    assert isinstance(await scene.node.expect_error("list", "database/unleased/pg"), NotFound)
 
 
 async def test_a_user_that_cannot_be_dropped_is_locked_out(scene):
@@ -214,7 +218,7 @@ async def test_an_open_transaction_reads_nothing_after_the_revocation(scene):
         lease, idle_lease = await scene.lease(), await scene.lease()
         session, idle_session = scene.log_in(**lease.data), scene.log_in(**idle_lease.data)
         session(opening)
-        await scene.node.ask("update", "sys/leases/revoke-prefix/database/creds/app", sync=True)
+        await scene.node.request("update", "sys/leases/revoke-prefix/database/creds/app", sync=True)
         with pytest.raises(psycopg2.Error):
             session(read)
         assert idle_session("SELECT 1") == [(1,)]
@@ -293,12 +297,12 @@ async def test_session_state_does_not_reach_the_next_operation(scene):
     for leak in ("SET ROLE shop", "SET search_path = nowhere", "CREATE TEMP TABLE orders ()"):
         revocation = 'DROP ROLE "{{name}}"; ' + leak
         leaky = [await scene.lease(CREATE + leak, "leaky", revocation_statements=revocation) for _ in range(2)]
-        await scene.node.ask("update", "sys/leases/revoke-prefix/database/creds/leaky", sync=True)
+        await scene.node.request("update", "sys/leases/revoke-prefix/database/creds/leaky", sync=True)
         assert not any(map(scene.exists, leaky))
-        await scene.node.ask(
+        await scene.node.request(
             "update", "database/roles/bad", db_name="pg", creation_statements=f"{leak}; COMMIT; SELECT 1/0"
         )
-        assert "division by zero" in str(await scene.node.refusal("read", "database/creds/bad"))
+        assert "division by zero" in str(await scene.node.expect_error("read", "database/creds/bad"))
         assert scene.log_in(**(await scene.lease()).data)("TABLE orders") == [("order",)]
 
 

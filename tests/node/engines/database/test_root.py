@@ -26,17 +26,17 @@ async def owned(postgres, ask):
 
 
 async def test_the_root_password_changes_and_the_connection_goes_on(owned, ask):
-    made = await owned.ask("read", "database/creds/readonly")
-    await owned.ask("update", "database/rotate-root/pg")
+    made = await owned.request("read", "database/creds/readonly")
+    await owned.request("update", "database/rotate-root/pg")
     with pytest.raises(psycopg2.OperationalError):
         ask("SELECT 1", "root_of_pg", "first")
-    await owned.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
-    await owned.ask("update", "database/reset/pg")
-    shown = (await owned.ask("read", "database/root-creds/pg")).data
+    await owned.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    await owned.request("update", "database/reset/pg")
+    shown = (await owned.request("read", "database/root-creds/pg")).data
     assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
     owned.time += 3601
     await owned.core.parts.expiration.revoke_all_due()
-    assert (await owned.ask("read", "database/root-creds/pg")).data["password"] != shown["password"]
+    assert (await owned.request("read", "database/root-creds/pg")).data["password"] != shown["password"]
 
 
 async def test_a_request_that_waited_for_a_root_rotation_logs_in(owned, monkeypatch):
@@ -49,14 +49,14 @@ async def test_a_request_that_waited_for_a_root_rotation_logs_in(owned, monkeypa
             states.append("begun")
 
     monkeypatch.setattr(PasswordRotation, "run", followed)
-    await owned.ask("update", "database/rotate-root/pg")
+    await owned.request("update", "database/rotate-root/pg")
     assert states == ["begun"]
 
 
 async def test_a_hidden_root_password_stays_hidden(owned, postgres):
     await connect(owned, postgres.address, username="root_of_pg", password="first", hide_root=True)
     await connect(owned, postgres.address, username="root_of_pg", password="first", hide_root=False)
-    assert "hide_root" in str(await owned.refusal("read", "database/root-creds/pg"))
+    assert "hide_root" in str(await owned.expect_error("read", "database/root-creds/pg"))
 
 
 async def test_a_configuration_that_is_written_again_leaves_the_rotated_password(owned, postgres, ask):
@@ -65,34 +65,34 @@ async def test_a_configuration_that_is_written_again_leaves_the_rotated_password
         ask(f"ALTER ROLE root_of_pg PASSWORD '{password}'")
         await connect(owned, postgres.address, **{**old, "password": password})
         for _ in range(2):
-            await owned.ask("update", "database/rotate-root/pg")
+            await owned.request("update", "database/rotate-root/pg")
             await connect(owned, postgres.address, **{**old, "password": password})
-        await owned.ask("update", "database/reset/pg")
-        shown = (await owned.ask("read", "database/root-creds/pg")).data
+        await owned.request("update", "database/reset/pg")
+        shown = (await owned.request("read", "database/root-creds/pg")).data
         assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
-    assert "written" not in str(await owned.ask("read", "database/config/pg"))
+    assert "written" not in str(await owned.request("read", "database/config/pg"))
     ask("ALTER ROLE root_of_pg PASSWORD 'second'")
-    refusal = await owned.refusal("update", "database/config/pg", password="second", verify_connection=True)
+    refusal = await owned.expect_error("update", "database/config/pg", password="second", verify_connection=True)
     assert "provide a different one" in str(refusal)
 
 
 async def test_a_rotated_password_that_somebody_writes_is_the_one_given_last(owned, ask):
-    await owned.ask("update", "database/rotate-root/pg")
-    shown = (await owned.ask("read", "database/root-creds/pg")).data
+    await owned.request("update", "database/rotate-root/pg")
+    shown = (await owned.request("read", "database/root-creds/pg")).data
     for _ in range(2):
-        await owned.ask("update", "database/config/pg", verify_connection=False, **shown)
-        await owned.ask("update", "database/rotate-root/pg")
-    again = (await owned.ask("read", "database/root-creds/pg")).data
+        await owned.request("update", "database/config/pg", verify_connection=False, **shown)
+        await owned.request("update", "database/rotate-root/pg")
+    again = (await owned.request("read", "database/root-creds/pg")).data
     assert ask("SELECT 1", again["username"], again["password"]) == [(1,)]
 
 
 async def test_an_old_password_sends_a_hidden_one_to_no_other_host(owned, postgres):
-    await owned.ask("update", "database/config/pg", hide_root=True)
-    await owned.ask("update", "database/rotate-root/pg")
+    await owned.request("update", "database/config/pg", hide_root=True)
+    await owned.request("update", "database/rotate-root/pg")
     async with Relay(postgres.port) as other:
         for given in ({"password": "first"}, {"connection_url": f"postgresql://root_of_pg:first@{other.address}/app"}):
             url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{other.address}/app"
-            refusal = await owned.refusal("update", "database/config/pg", **{"connection_url": url, **given})
+            refusal = await owned.expect_error("update", "database/config/pg", **{"connection_url": url, **given})
             assert "never sent to another host" in str(refusal)
         assert not other.accepted
 
@@ -135,13 +135,13 @@ async def test_a_root_rotation_that_was_cut_off_needs_no_operator(owned, ask, mo
         with monkeypatch.context() as patched:
             patched.setattr(PasswordRotation, step, cut)
             with suppress(Killed):
-                await owned.ask("update", "database/rotate-root/pg")
-        await owned.ask("update", "database/reset/pg")
-        made = await owned.ask("read", "database/creds/readonly")
-        await owned.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+                await owned.request("update", "database/rotate-root/pg")
+        await owned.request("update", "database/reset/pg")
+        made = await owned.request("read", "database/creds/readonly")
+        await owned.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
         owned.time += 61
         await owned.core.parts.expiration.revoke_all_due()
-        shown = (await owned.ask("read", "database/root-creds/pg")).data
+        shown = (await owned.request("read", "database/root-creds/pg")).data
         assert "next_password" not in shown
         assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
 
@@ -154,62 +154,62 @@ async def test_a_connection_can_be_written_while_its_rotation_is_cut_off(owned, 
 
     with monkeypatch.context() as patched, suppress(Killed):
         patched.setattr(PasswordRotation, "log_in", cut)
-        await owned.ask("update", "database/rotate-root/pg")
-    await owned.ask("update", "database/config/pg", allowed_roles="readonly")
-    assert "authentication failed" in str(await owned.refusal("update", "database/config/pg", password="wrong"))
+        await owned.request("update", "database/rotate-root/pg")
+    await owned.request("update", "database/config/pg", allowed_roles="readonly")
+    assert "authentication failed" in str(await owned.expect_error("update", "database/config/pg", password="wrong"))
 
 
 async def test_a_password_that_is_read_often_changes_in_time(owned):
-    shown = (await owned.ask("read", "database/root-creds/pg")).data
+    shown = (await owned.request("read", "database/root-creds/pg")).data
     owned.time += 3000
-    assert (await owned.ask("read", "database/root-creds/pg")).data == shown
-    await owned.ask("update", "database/config/pg", allowed_roles="readonly")
+    assert (await owned.request("read", "database/root-creds/pg")).data == shown
+    await owned.request("update", "database/config/pg", allowed_roles="readonly")
     owned.time += 601
     await owned.core.parts.expiration.revoke_all_due()
-    assert (await owned.ask("read", "database/root-creds/pg")).data["password"] != shown["password"]
+    assert (await owned.request("read", "database/root-creds/pg")).data["password"] != shown["password"]
 
 
 async def test_a_period_takes_the_place_of_a_schedule(owned):
-    await owned.ask("update", "database/config/pg", rotation_schedule="0 3 1 1 *", rotation_window="1h")
-    await owned.ask("update", "database/config/pg", rotation_period="24h")
-    details = (await owned.ask("read", "database/config/pg")).data["connection_details"]
+    await owned.request("update", "database/config/pg", rotation_schedule="0 3 1 1 *", rotation_window="1h")
+    await owned.request("update", "database/config/pg", rotation_period="24h")
+    details = (await owned.request("read", "database/config/pg")).data["connection_details"]
     assert details["rotation_period"] == 86400
     assert not details.keys() & {"rotation_schedule", "rotation_window"}
     both = {"rotation_period": "24h", "rotation_schedule": "0 3 1 1 *"}
-    assert "mutually exclusive" in str(await owned.refusal("update", "database/config/pg", **both))
+    assert "mutually exclusive" in str(await owned.expect_error("update", "database/config/pg", **both))
 
 
 async def test_a_password_that_was_read_changes_in_time_whatever_the_period_is_then(owned):
-    shown = (await owned.ask("read", "database/root-creds/pg")).data
-    await owned.ask("update", "database/config/pg", rotation_period="720h")
-    await owned.ask("update", "database/config/pg", rotation_period=0)
+    shown = (await owned.request("read", "database/root-creds/pg")).data
+    await owned.request("update", "database/config/pg", rotation_period="720h")
+    await owned.request("update", "database/config/pg", rotation_period=0)
     owned.time += 3601
     await owned.core.parts.expiration.revoke_all_due()
-    assert (await owned.ask("read", "database/root-creds/pg")).data != shown
+    assert (await owned.request("read", "database/root-creds/pg")).data != shown
 
 
 async def test_a_root_password_that_cannot_be_verified_is_stored_beside_the_old_one(owned, ask):
-    await owned.ask("update", "database/config/pg", verify_connection=False)
-    lease = await owned.ask("read", "database/creds/readonly")  # opens the session
+    await owned.request("update", "database/config/pg", verify_connection=False)
+    lease = await owned.request("read", "database/creds/readonly")  # opens the session
     ask("ALTER ROLE root_of_pg NOLOGIN")
     for _ in range(3):
-        assert "both stored" in str(await owned.refusal("update", "database/rotate-root/pg"))
+        assert "both stored" in str(await owned.expect_error("update", "database/rotate-root/pg"))
     ask("ALTER ROLE root_of_pg LOGIN")
-    await owned.ask("update", "database/reset/pg")
-    await owned.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
-    await owned.ask("update", "database/rotate-root/pg")
-    assert ask("SELECT 1", *(await owned.ask("read", "database/root-creds/pg")).data.values()) == [(1,)]
+    await owned.request("update", "database/reset/pg")
+    await owned.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+    await owned.request("update", "database/rotate-root/pg")
+    assert ask("SELECT 1", *(await owned.request("read", "database/root-creds/pg")).data.values()) == [(1,)]
 
 
 async def test_automated_rotation_can_be_suspended(owned, ask):
-    await owned.ask("update", "database/config/pg", rotation_period="1h", disable_automated_rotation=True)
-    data = (await owned.ask("read", "database/config/pg")).data
+    await owned.request("update", "database/config/pg", rotation_period="1h", disable_automated_rotation=True)
+    data = (await owned.request("read", "database/config/pg")).data
     names = ("rotation_period", "rotation_schedule", "rotation_window", "rotation_policy", "disable_automated_rotation")
     assert [data[name] for name in names] == [3600, "", 0, "", True]
     owned.time += 3601
     await owned.core.parts.expiration.revoke_all_due()
     assert ask("SELECT 1", "root_of_pg", "first") == [(1,)]
-    await owned.ask("update", "database/config/pg", disable_automated_rotation=False)
+    await owned.request("update", "database/config/pg", disable_automated_rotation=False)
     owned.time += 3601
     await owned.core.parts.expiration.revoke_all_due()
     with pytest.raises(psycopg2.OperationalError):
@@ -218,5 +218,5 @@ async def test_automated_rotation_can_be_suspended(owned, ask):
 
 @pytest.mark.parametrize(("field", "empty", "value"), [("auth_type", "", "gcp_iam"), ("self_managed", False, True)])
 async def test_unsupported_ways_to_log_in_are_rejected_by_name(owned, field, empty, value):
-    assert await owned.ask("update", "database/config/pg", **{field: empty}) is None
-    assert f'"{field}"' in str(await owned.refusal("update", "database/config/pg", **{field: value}))
+    assert await owned.request("update", "database/config/pg", **{field: empty}) is None
+    assert f'"{field}"' in str(await owned.expect_error("update", "database/config/pg", **{field: value}))

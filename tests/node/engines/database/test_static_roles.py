@@ -27,17 +27,17 @@ def user(ask):
 
 
 async def given(node):
-    data = (await node.ask("read", "database/static-creds/app")).data
+    data = (await node.request("read", "database/static-creds/app")).data
     return data["username"], data["password"]
 
 
 async def test_the_password_changes_at_once_and_in_time(node, ask, user):
-    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     first = await given(node)
     assert ask("SELECT 1", *first) == [(1,)]
     with pytest.raises(psycopg2.OperationalError):
         ask("SELECT 1", user, "first")
-    assert (await node.ask("read", "database/static-creds/app")).data["ttl"] == 3600
+    assert (await node.request("read", "database/static-creds/app")).data["ttl"] == 3600
     node.time += 3599
     await node.core.parts.expiration.revoke_all_due()
     assert await given(node) == first
@@ -46,40 +46,40 @@ async def test_the_password_changes_at_once_and_in_time(node, ask, user):
     second = await given(node)
     assert second != first
     assert ask("SELECT 1", *second) == [(1,)]
-    await node.ask("update", "database/rotate-role/app")
+    await node.request("update", "database/rotate-role/app")
     assert await given(node) != second
 
 
 async def test_a_rotation_wakes_the_watch_of_the_credentials(node, user):
     async def watch(paths):
-        response = await node.ask("update", "sys/watch", paths=paths, wait="0s")
+        response = await node.request("update", "sys/watch", paths=paths, wait="0s")
         with closing(response.stream.pieces) as chunks:
             return msgspec.json.decode(b"".join([chunk async for chunk in chunks]))["data"]["changed"]
 
     paths = dict.fromkeys(("database/static-creds/app", "database/static-roles/app", "database/static-roles/"), 0)
     assert not await watch(paths)
-    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     indexes = await watch(paths)
     assert indexes.keys() == paths.keys()
-    await node.ask("update", "database/rotate-role/app")
+    await node.request("update", "database/rotate-role/app")
     assert (await watch(indexes)).keys() == {"database/static-creds/app", "database/static-roles/app"}
 
 
 async def test_a_role_that_is_allowed_no_more_gives_nothing(node, ask, user):
-    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
-    await node.ask("update", "database/config/pg", allowed_roles="readonly")
+    await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    await node.request("update", "database/config/pg", allowed_roles="readonly")
     for asked in (("read", "database/static-creds/app"), ("update", "database/rotate-role/app")):
-        assert '"app" is not an allowed role' in str(await node.refusal(*asked))
-    await node.ask("update", "database/config/pg", allowed_roles="a*")
+        assert '"app" is not an allowed role' in str(await node.expect_error(*asked))
+    await node.request("update", "database/config/pg", allowed_roles="a*")
     assert ask("SELECT 1", *await given(node)) == [(1,)]
 
 
 async def test_the_password_of_a_role_without_a_connection_stays(node, ask, user, postgres):
-    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     first = await given(node)
     with capture_logs() as said:
         for cause in ("update", "delete"):
-            await node.ask(cause, "database/config/pg", allowed_roles="readonly")
+            await node.request(cause, "database/config/pg", allowed_roles="readonly")
             for _ in range(3):
                 node.time += 3601
                 await node.core.parts.expiration.revoke_all_due()
@@ -93,23 +93,23 @@ async def test_the_password_of_a_role_without_a_connection_stays(node, ask, user
 
 
 async def test_a_connection_that_takes_the_user_of_a_role_is_not_locked_out(node, ask, user, postgres):
-    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     username, password = await given(node)
     await connect(node, postgres.address, username=username, password=password)
-    assert "use rotate-root" in str(await node.refusal("update", "database/rotate-role/app"))
+    assert "use rotate-root" in str(await node.expect_error("update", "database/rotate-role/app"))
     node.time += 3601
     await node.core.parts.expiration.revoke_all_due()
     await connect(node, postgres.address, username=username, password=password)
 
 
 async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, user, postgres, monkeypatch):
-    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     first = await given(node)
     ask("CREATE ROLE weak LOGIN PASSWORD 'weak'")
     await connect(node, postgres.address, "weak", username="weak", password="weak")
-    assert "permission denied" in str(await node.refusal("update", "database/static-roles/app", db_name="weak"))
+    assert "permission denied" in str(await node.expect_error("update", "database/static-roles/app", db_name="weak"))
     assert await given(node) == first
-    assert (await node.ask("read", "database/static-roles/app")).data["db_name"] == "pg"
+    assert (await node.request("read", "database/static-roles/app")).data["db_name"] == "pg"
     node.time += 3601
     await node.core.parts.expiration.revoke_all_due()
     second = await given(node)
@@ -118,13 +118,13 @@ async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, u
     run, seen = PasswordRotation.run, []
 
     async def read_before(rotation, passwords):
-        seen.append(str(await node.refusal("read", "database/static-creds/app")))
+        seen.append(str(await node.expect_error("read", "database/static-creds/app")))
         await run(rotation, passwords)
 
     await connect(node, postgres.address, "other")
     monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
     monkeypatch.setattr(PasswordRotation, "run", read_before)
-    await node.ask("update", "database/static-roles/app", db_name="other", skip_import_rotation=True)
+    await node.request("update", "database/static-roles/app", db_name="other", skip_import_rotation=True)
     assert "not set yet" in seen[0]
     assert await given(node) != second
     assert ask("SELECT 1", *await given(node)) == [(1,)]
@@ -133,7 +133,7 @@ async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, u
 
 async def test_two_users_take_turns(node, ask, user):
     ask("CREATE ROLE app_b LOGIN")
-    await node.ask(
+    await node.request(
         "update",
         "database/static-roles/app",
         db_name="pg",
@@ -143,12 +143,12 @@ async def test_two_users_take_turns(node, ask, user):
     )
     seen = [await given(node)]
     for _ in range(4):
-        await node.ask("update", "database/rotate-role/app")
+        await node.request("update", "database/rotate-role/app")
         seen.append(await given(node))
         for account in seen[-2:]:  # what was read before works until the rotation after the next
             assert ask("SELECT current_user", *account) == [(account[0],)]
     assert [name for name, _ in seen] == ["app_b", "app", "app_b", "app", "app_b"]
-    await node.ask("delete", "database/static-roles/app")
+    await node.request("delete", "database/static-roles/app")
     ask("DROP ROLE app_b")
 
 
@@ -156,7 +156,7 @@ async def test_no_login_is_refused_while_two_users_take_turns(node, ask, user):
     """Eight readers log in again and again, each at least once between two rotations."""
     ask("CREATE ROLE app_b LOGIN")
     turns = {"username": user, "second_username": "app_b", "rotation_period": "1h"}
-    await node.ask("update", "database/static-roles/app", db_name="pg", **turns)
+    await node.request("update", "database/static-roles/app", db_name="pg", **turns)
 
     async def read(has_logged_in):
         while True:
@@ -166,7 +166,7 @@ async def test_no_login_is_refused_while_two_users_take_turns(node, ask, user):
     events = [asyncio.Event() for _ in range(8)]
     readers = [asyncio.create_task(read(event)) for event in events]
     for _ in range(5 * ROUNDS):
-        await node.ask("update", "database/rotate-role/app")
+        await node.request("update", "database/rotate-role/app")
         for event in events:
             event.clear()
         everybody = asyncio.gather(*(event.wait() for event in events))
@@ -175,26 +175,26 @@ async def test_no_login_is_refused_while_two_users_take_turns(node, ask, user):
     for reader in readers:
         reader.cancel()
     await asyncio.wait(readers)
-    await node.ask("delete", "database/static-roles/app")
+    await node.request("delete", "database/static-roles/app")
     ask("DROP ROLE app_b")
 
 
 async def test_two_users_with_other_rights_are_noticed(node, ask, user):
     ask("CREATE ROLE app_b LOGIN; CREATE ROLE shop; CREATE ROLE stock; GRANT shop, stock TO app; GRANT stock TO app_b")
     turns = {"username": user, "second_username": "app_b", "rotation_period": "1h"}
-    written = await node.ask("update", "database/static-roles/app", db_name="pg", **turns)
+    written = await node.request("update", "database/static-roles/app", db_name="pg", **turns)
     assert "only one of app and app_b is a member of shop:" in written.warnings[0]
-    await node.ask("delete", "database/static-roles/app")
+    await node.request("delete", "database/static-roles/app")
     ask("GRANT shop TO app_b")
-    assert await node.ask("update", "database/static-roles/app", db_name="pg", **turns) is None
-    await node.ask("delete", "database/static-roles/app")
+    assert await node.request("update", "database/static-roles/app", db_name="pg", **turns) is None
+    await node.request("delete", "database/static-roles/app")
     ask("DROP ROLE app_b; DROP ROLE shop; DROP ROLE stock")
 
 
 async def test_a_schedule_is_kept(node, ask, user):
     wishes = {"db_name": "pg", "username": user, "rotation_schedule": "0 3 * * *", "rotation_window": "1h"}
-    await node.ask("update", "database/static-roles/app", **wishes)
-    read = (await node.ask("read", "database/static-roles/app")).data
+    await node.request("update", "database/static-roles/app", **wishes)
+    read = (await node.request("read", "database/static-roles/app")).data
     assert (read["rotation_schedule"], read["rotation_window"]) == ("0 3 * * *", 3600)
     first = await given(node)
     missed = (node.time // 86400 + 2) * 86400 + 4.5 * 3600  # an hour and a half too late
@@ -207,11 +207,11 @@ async def test_a_schedule_is_kept(node, ask, user):
 
 
 async def test_a_role_that_the_database_refuses_is_not_there(node):
-    refusal = await node.refusal(
+    refusal = await node.expect_error(
         "update", "database/static-roles/no", db_name="pg", username="nobody_here", rotation_period="1h"
     )
     assert 'role "nobody_here" does not exist (SQLSTATE 42704)' in str(refusal)
-    assert isinstance(await node.refusal("read", "database/static-roles/no"), NotFound)
+    assert isinstance(await node.expect_error("read", "database/static-roles/no"), NotFound)
 
 
 @pytest.mark.parametrize(
@@ -228,7 +228,7 @@ async def test_a_role_that_the_database_refuses_is_not_there(node):
     ],
 )
 async def test_refusals_name_their_cause(node, wishes, said):
-    refusal = await node.refusal("update", "database/static-roles/app", **wishes)
+    refusal = await node.expect_error("update", "database/static-roles/app", **wishes)
     assert isinstance(refusal, BadRequest)
     assert said in str(refusal)
 
@@ -258,10 +258,10 @@ async def test_a_write_keeps_a_password_that_is_being_stored():
 
 async def test_a_role_that_is_written_often_has_its_password_changed_in_time(node, ask, user):
     wishes = {"db_name": "pg", "username": user, "rotation_period": "1h"}
-    await node.ask("update", "database/static-roles/app", **wishes)
+    await node.request("update", "database/static-roles/app", **wishes)
     first = await given(node)
     node.time += 3000
-    await node.ask("update", "database/static-roles/app", **wishes)
+    await node.request("update", "database/static-roles/app", **wishes)
     node.time += 601
     await node.core.parts.expiration.revoke_all_due()
     assert await given(node) != first
@@ -273,8 +273,8 @@ ROLE = {"db_name": "pg", "username": "app", "rotation_period": "1h"}
 @pytest.mark.parametrize("restriction", ["VALID UNTIL '2000-01-01'", "NOLOGIN"])
 async def test_a_password_that_cannot_be_verified_is_returned(node, ask, user, restriction):
     ask(f"ALTER ROLE app {restriction}")
-    assert "verification login" in (await node.ask("update", "database/static-roles/app", **ROLE)).warnings[0]
-    assert "verification login" in (await node.ask("update", "database/rotate-role/app")).warnings[0]
+    assert "verification login" in (await node.request("update", "database/static-roles/app", **ROLE)).warnings[0]
+    assert "verification login" in (await node.request("update", "database/rotate-role/app")).warnings[0]
     ask("ALTER ROLE app LOGIN VALID UNTIL 'infinity'")
     assert ask("SELECT 1", *await given(node)) == [(1,)]
 
@@ -282,49 +282,49 @@ async def test_a_password_that_cannot_be_verified_is_returned(node, ask, user, r
 async def test_a_user_at_its_connection_limit_is_verified(node, ask, user, postgres):
     with closing(psycopg2.connect(f"postgresql://app:first@{postgres.address}/app")):
         ask("ALTER ROLE app CONNECTION LIMIT 1")
-        assert await node.ask("update", "database/static-roles/app", **ROLE) is None
-        assert await node.ask("update", "database/rotate-role/app") is None
+        assert await node.request("update", "database/static-roles/app", **ROLE) is None
+        assert await node.request("update", "database/rotate-role/app") is None
     ask("ALTER ROLE app CONNECTION LIMIT -1")
     assert ask("SELECT 1", *await given(node)) == [(1,)]
 
 
 @pytest.mark.parametrize("error", [TimeoutError(), SystemUnreachable("too many clients")], ids=["timeout", "full"])
 async def test_a_failed_verification_does_not_affect_other_roles(node, ask, user, monkeypatch, error):
-    await node.ask("update", "database/static-roles/app", **ROLE)
+    await node.request("update", "database/static-roles/app", **ROLE)
 
     async def fail(*_arguments):
         raise error
 
     monkeypatch.setattr(Database, "connect", fail)
-    assert "verification login" in (await node.ask("update", "database/rotate-role/app")).warnings[0]
+    assert "verification login" in (await node.request("update", "database/rotate-role/app")).warnings[0]
     assert ask("SELECT 1", *await given(node)) == [(1,)]
-    lease = await node.ask("read", "database/creds/readonly")
-    await node.ask("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+    lease = await node.request("read", "database/creds/readonly")
+    await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
 
 
 async def test_the_old_password_stays_if_the_statements_do_not_change_it(node, ask, user):
-    await node.ask("update", "database/static-roles/app", **ROLE)
+    await node.request("update", "database/static-roles/app", **ROLE)
     first = await given(node)
-    response = await node.ask("update", "database/static-roles/app", rotation_statements="SELECT '{{name}}'")
+    response = await node.request("update", "database/static-roles/app", rotation_statements="SELECT '{{name}}'")
     assert "has no {{password}}" in response.warnings[0]
     for _ in range(3):
-        assert "only the old password logs in" in str(await node.refusal("update", "database/rotate-role/app"))
+        assert "only the old password logs in" in str(await node.expect_error("update", "database/rotate-role/app"))
     assert await given(node) == first
     assert ask("SELECT 1", *first) == [(1,)]
 
 
 async def test_a_password_that_may_be_set_is_never_discarded(node, ask, user, monkeypatch):
-    await node.ask("update", "database/static-roles/app", **ROLE)
+    await node.request("update", "database/static-roles/app", **ROLE)
     ask("ALTER ROLE app NOLOGIN")
     partial = "ALTER ROLE app PASSWORD '{{password}}'; COMMIT; SELECT 1/0"
     for statements in (partial, "SELECT 1/0", "SELECT 1/0"):
-        await node.ask("update", "database/static-roles/app", rotation_statements=statements)
-        assert "both stored" in str(await node.refusal("update", "database/rotate-role/app"))
+        await node.request("update", "database/static-roles/app", rotation_statements=statements)
+        assert "both stored" in str(await node.expect_error("update", "database/rotate-role/app"))
     ask("ALTER ROLE app LOGIN")
     monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
-    pending = (await node.ask("read", "database/static-creds/app")).data["next_password"]
+    pending = (await node.request("read", "database/static-creds/app")).data["next_password"]
     assert ask("SELECT 1", user, pending) == [(1,)]
-    await node.ask("update", "database/rotate-role/app")
+    await node.request("update", "database/rotate-role/app")
     assert await given(node) == (user, pending)
 
 
@@ -337,13 +337,13 @@ async def test_a_resumed_rotation_sets_the_password_although_any_would_log_in(no
 
     with monkeypatch.context() as patched:
         patched.setattr(PasswordRotation, "set_password", stop)
-        await node.refusal("update", "database/static-roles/app", **ROLE)
+        await node.expect_error("update", "database/static-roles/app", **ROLE)
     monkeypatch.setattr(Database, "try_login", trust)
-    await node.ask("update", "database/rotate-role/app")
+    await node.request("update", "database/rotate-role/app")
     assert ask("SELECT 1", *await given(node)) == [(1,)]
 
 
 async def test_a_connection_can_skip_the_import_rotation_of_its_roles(node, user):
-    await node.ask("update", "database/config/pg", skip_static_role_import_rotation=True)
-    await node.ask("update", "database/static-roles/app", password="first", **ROLE)
+    await node.request("update", "database/config/pg", skip_static_role_import_rotation=True)
+    await node.request("update", "database/static-roles/app", password="first", **ROLE)
     assert await given(node) == (user, "first")

@@ -25,6 +25,6 @@ def app(gcp):
 async def node(gcp, root_account):
     gcp.policies.bindings["storage/b/logs"] = []
     async with running_gcp_node(gcp) as node:
-        await node.ask("update", "sys/mounts/gcp", type="gcp")
-        await node.ask("update", "gcp/config", credentials=gcp.iam.add_key(root_account).file, ttl="1h")
+        await node.request("update", "sys/mounts/gcp", type="gcp")
+        await node.request("update", "gcp/config", credentials=gcp.iam.add_key(root_account).file, ttl="1h")
         yield node

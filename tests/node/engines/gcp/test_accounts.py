@@ -21,12 +21,15 @@ KEYS = {"secret_type": "service_account_key"}
 
 async def write_roleset(node, gcp, name="web", **fields):
     """Write a roleset, and return its account."""
-    assert await node.ask("update", f"gcp/roleset/{name}", **{"project": PROJECT, "bindings": VIEWER, **fields}) is None
-    return gcp.iam.accounts[(await node.ask("read", f"gcp/roleset/{name}")).data["service_account_email"]]
+    assert (
+        await node.request("update", f"gcp/roleset/{name}", **{"project": PROJECT, "bindings": VIEWER, **fields})
+        is None
+    )
+    return gcp.iam.accounts[(await node.request("read", f"gcp/roleset/{name}")).data["service_account_email"]]
 
 
 async def explain_rejection(node, operation, path, **fields):
-    error = await node.refusal(operation, path, **fields)
+    error = await node.expect_error(operation, path, **fields)
     assert isinstance(error, BadRequest), error
     return error.messages[0]
 
@@ -41,13 +44,13 @@ async def test_a_roleset_issues_tokens_of_an_account_with_its_roles(node, gcp):
     account = await write_roleset(node, gcp, **TOKENS)
     assert gcp.policies.list_roles(PROJECT_POLICY, account.member) == ["roles/viewer"]
     for operation, path in (("read", "gcp/roleset/web/token"), ("update", "gcp/token/web")):
-        response = await node.ask(operation, path)
+        response = await node.request(operation, path)
         assert gcp.tokens[response.data["token"]] == (account, [SCOPE], response.data["expires_at_seconds"])
         assert (response.data["token_ttl"], response.secret) == (3599, None)
     (old_key,) = account.keys
-    await node.ask("update", "gcp/roleset/web/rotate-key")
+    await node.request("update", "gcp/roleset/web/rotate-key")
     assert len(account.keys.keys() - {old_key}) == len(account.keys) == 1
-    assert await node.ask("read", "gcp/roleset/web/token")
+    assert await node.request("read", "gcp/roleset/web/token")
     assert "needs service_account_key" in await explain_rejection(node, "read", "gcp/roleset/web/key")
 
 
@@ -58,9 +61,9 @@ async def test_only_new_bindings_or_a_rotation_replace_the_account(node, gcp, ro
     second = await write_roleset(node, gcp, bindings=format_bindings({"buckets/logs": ["roles/storage.admin"]}))
     assert gcp.policies.bindings[PROJECT_POLICY] == []
     assert gcp.policies.list_roles("storage/b/logs", second.member) == ["roles/storage.admin"]
-    await node.ask("update", "gcp/roleset/web/rotate")
+    await node.request("update", "gcp/roleset/web/rotate")
     assert len(gcp.iam.accounts.keys() - {first.email, second.email}) == len(gcp.iam.accounts) == 2
-    assert await node.ask("delete", "gcp/roleset/web") is None
+    assert await node.request("delete", "gcp/roleset/web") is None
     assert (list(gcp.iam.accounts), gcp.policies.bindings["storage/b/logs"]) == ([root_account.email], [])
 
 
@@ -97,18 +100,18 @@ async def test_a_rejected_binding_leaves_nothing_and_keeps_the_previous_account(
         bindings = format_bindings({PROJECT_NAME: ["roles/editor"], resource: [role]})
         assert cause in await explain_rejection(node, "update", "gcp/roleset/web", bindings=bindings)
         assert (gcp.policies.bindings, gcp.iam.accounts) == before
-    assert gcp.tokens[(await node.ask("read", "gcp/token/web")).data["token"]][0] is account
+    assert gcp.tokens[(await node.request("read", "gcp/token/web")).data["token"]][0] is account
 
 
 async def test_credentials_are_issued_while_gcp_lags_and_throttles(node, gcp, app):
     gcp.lag_seconds, gcp.throttle_every = 60, 3
     account = await write_roleset(node, gcp, **TOKENS)
-    assert gcp.tokens[(await node.ask("read", "gcp/token/web")).data["token"]][0] is account
-    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, bindings=VIEWER, **TOKENS)
-    assert gcp.tokens[(await node.ask("read", "gcp/static-account/app/token")).data["token"]][0] is app
+    assert gcp.tokens[(await node.request("read", "gcp/token/web")).data["token"]][0] is account
+    await node.request("update", "gcp/static-account/app", service_account_email=app.email, bindings=VIEWER, **TOKENS)
+    assert gcp.tokens[(await node.request("read", "gcp/static-account/app/token")).data["token"]][0] is app
     account = await write_roleset(node, gcp, "keys", bindings=format_bindings({PROJECT_NAME: []}), **KEYS)
-    response = await node.ask("read", "gcp/key/keys")
-    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    response = await node.request("read", "gcp/key/keys")
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert list(account.keys) == [read_key_id(response)], "GCP does not find the key yet"
     await run_due_work(node, 120)
     assert not account.keys
@@ -117,10 +120,10 @@ async def test_credentials_are_issued_while_gcp_lags_and_throttles(node, gcp, ap
 async def test_an_outage_is_named_and_does_not_prevent_a_deletion(node, gcp, root_account):
     await write_roleset(node, gcp, **TOKENS)
     gcp.throttle_every = 1
-    error = await node.refusal("read", "gcp/token/web")
+    error = await node.expect_error("read", "gcp/token/web")
     assert isinstance(error, SystemUnreachable)
     assert "throttled" in str(error)
-    assert "retried in the background" in (await node.ask("delete", "gcp/roleset/web")).warnings[0]
+    assert "retried in the background" in (await node.request("delete", "gcp/roleset/web")).warnings[0]
     await run_due_work(node, 180)
     gcp.throttle_every = 0
     await run_due_work(node, 180)
@@ -131,36 +134,36 @@ async def test_an_outage_is_named_and_does_not_prevent_a_deletion(node, gcp, roo
 async def test_a_key_lives_as_long_as_its_lease(node, gcp, missing_key_status):
     gcp.iam.missing_key_status = missing_key_status
     account = await write_roleset(node, gcp, **KEYS)
-    short, long = [await node.ask("update", "gcp/roleset/web/key", **fields) for fields in ({"ttl": "5m"}, {})]
+    short, long = [await node.request("update", "gcp/roleset/web/key", **fields) for fields in ({"ttl": "5m"}, {})]
     assert (short.secret.ttl, long.secret.ttl, long.data["key_type"]) == (300, 3600, "TYPE_GOOGLE_CREDENTIALS_FILE")
     await run_due_work(node, 360)
     assert list(account.keys) == [read_key_id(long)]
     renewal = {"lease_id": long.secret.lease_id}
-    assert (await node.ask("update", "sys/leases/renew", **renewal)).secret.ttl == 3600
+    assert (await node.request("update", "sys/leases/renew", **renewal)).secret.ttl == 3600
     account.keys.clear()
     assert "no longer exists" in await explain_rejection(node, "update", "sys/leases/renew", **renewal)
-    await node.ask("update", "gcp/roleset/web/rotate")
+    await node.request("update", "gcp/roleset/web/rotate")
     assert "rotated" in await explain_rejection(node, "update", "sys/leases/renew", **renewal)
-    await node.ask("update", "sys/leases/revoke", sync=True, **renewal)
+    await node.request("update", "sys/leases/revoke", sync=True, **renewal)
 
 
 @pytest.mark.parametrize("denied_calls", ["DELETE", "DELETE|GET"])
 async def test_a_denied_deletion_does_not_count_as_a_missing_key(node, gcp, denied_calls):
     account = await write_roleset(node, gcp, **KEYS)
-    lease_id = (await node.ask("read", "gcp/key/web")).secret.lease_id
+    lease_id = (await node.request("read", "gcp/key/web")).secret.lease_id
     await run_due_work(node, 660)
     gcp.inject(f"({denied_calls}) iam", status=403, times=3)
-    assert "delete a key" in str(await node.refusal("update", "sys/leases/revoke", lease_id=lease_id, sync=True))
+    assert "delete a key" in str(await node.expect_error("update", "sys/leases/revoke", lease_id=lease_id, sync=True))
     gcp.faults.clear()
-    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert not account.keys
 
 
 async def test_the_key_limit_names_the_keys_without_a_lease(node, gcp, root_account, app):
     root_account.permissions = KEY_ADMIN
-    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
+    await node.request("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
     foreign = [gcp.iam.add_key(app).id for _ in range(9)]
-    await node.ask("read", "gcp/static-account/app/key")
+    await node.request("read", "gcp/static-account/app/key")
     message = await explain_rejection(node, "read", "gcp/static-account/app/key")
     assert "has 10 keys" in message
     assert message.endswith(f"has the keys {', '.join(foreign)}")
@@ -174,15 +177,15 @@ async def test_static_accounts_remove_only_the_roles_that_they_added_and_no_long
 
     async def write(name, *roles):
         fields = {"service_account_email": app.email, "bindings": format_bindings({PROJECT_NAME: roles}), **TOKENS}
-        await node.ask("update", f"gcp/static-account/{name}", **fields)
+        await node.request("update", f"gcp/static-account/{name}", **fields)
         return gcp.policies.list_roles(PROJECT_POLICY, app.member)
 
     assert await write("one", "roles/owner", "roles/a", "roles/b") == ["roles/a", "roles/b", "roles/owner"]
     assert await write("two", "roles/b") == ["roles/a", "roles/b", "roles/owner"]
     assert await write("one", "roles/c") == ["roles/b", "roles/c", "roles/owner"]
-    await node.ask("delete", "gcp/static-account/one")
-    assert await node.ask("read", "gcp/static-account/two/token")
-    await node.ask("delete", "gcp/static-account/two")
+    await node.request("delete", "gcp/static-account/one")
+    assert await node.request("read", "gcp/static-account/two/token")
+    await node.request("delete", "gcp/static-account/two")
     assert gcp.policies.list_roles(PROJECT_POLICY, app.member) == ["roles/owner"]
     assert list(gcp.iam.accounts[app.email].keys) == [foreign_key.id]
 
@@ -199,10 +202,10 @@ async def test_other_members_and_conditions_survive_a_conflict(node, gcp, app, n
     expected = copy.deepcopy(bindings[policy] + concurrent)
     gcp.policies.before_write.append(lambda: bindings[policy].append(concurrent[0]))
     fields = {"service_account_email": app.email, "bindings": format_bindings({name: ["roles/viewer"]}), **KEYS}
-    await node.ask("update", "gcp/static-account/app", **fields)
+    await node.request("update", "gcp/static-account/app", **fields)
     assert bindings[policy] == [expected[0], {"role": "roles/viewer", "members": ["user:b@shop.test", app.member]}]
     gcp.policies.before_write.append(lambda: bindings[policy].append(concurrent[1]))
-    await node.ask("delete", "gcp/static-account/app")
+    await node.request("delete", "gcp/static-account/app")
     assert bindings[policy] == expected
 
 
@@ -215,20 +218,20 @@ async def test_the_other_entries_of_a_dataset_survive(node, gcp):
     bindings = format_bindings({f"projects/{PROJECT}/datasets/sales": ["roles/bigquery.dataViewer"]})
     account = await write_roleset(node, gcp, bindings=bindings, **KEYS)
     assert datasets[name] == [*others, {"role": "READER", "userByEmail": account.email}]
-    await node.ask("delete", "gcp/roleset/web")
+    await node.request("delete", "gcp/roleset/web")
     assert datasets[name] == others
 
 
 async def test_an_impersonated_account_issues_tokens_without_a_key(node, gcp, root_account, app):
     root_account.permissions = ["iam.serviceAccounts.get", "iam.serviceAccounts.getAccessToken"]
     path = "gcp/impersonated-account/app"
-    await node.ask("update", "gcp/config", ttl="24h")
+    await node.request("update", "gcp/config", ttl="24h")
     for ttl, lifetime, is_capped in ((0, 3600, False), (600, 600, False), (7200, 3600, True)):
-        await node.ask("update", path, service_account_email=app.email, ttl=ttl, **TOKENS)
-        response = await node.ask("read", f"{path}/token")
+        await node.request("update", path, service_account_email=app.email, ttl=ttl, **TOKENS)
+        response = await node.request("read", f"{path}/token")
         assert (response.data["token_ttl"], bool(response.warnings)) == (lifetime, is_capped)
         assert gcp.tokens[response.data["token"]][:2] == (app, [SCOPE])
-    assert (await node.ask("read", path)).data["service_account_project"] == PROJECT
+    assert (await node.request("read", path)).data["service_account_project"] == PROJECT
     assert not app.keys
     assert "cannot update" in await explain_rejection(node, "update", path, service_account_email=root_account.email)
     missing = {"service_account_email": f"x{app.email}", **TOKENS}
@@ -240,21 +243,21 @@ async def test_concurrent_changes_of_one_policy_lose_no_member(node, gcp):
     assert len(set(accounts)) == 4
     (binding,) = gcp.policies.bindings[PROJECT_POLICY]
     assert sorted(binding["members"]) == sorted(account.member for account in set(accounts))
-    await asyncio.gather(*(node.ask("delete", f"gcp/roleset/{name}") for name in "abcd"))
+    await asyncio.gather(*(node.request("delete", f"gcp/roleset/{name}") for name in "abcd"))
     assert gcp.policies.bindings[PROJECT_POLICY] == []
 
 
 async def test_a_key_is_deleted_at_once_if_its_lease_cannot_be_stored(node, gcp, app, monkeypatch):
-    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
+    await node.request("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
     token, create_key = await node.token("root"), keys.create_key
 
     async def create_key_and_revoke_token(*arguments):
         key = await create_key(*arguments)
-        await node.ask("update", "auth/token/revoke", token=token)
+        await node.request("update", "auth/token/revoke", token=token)
         return key
 
     monkeypatch.setattr(keys, "create_key", create_key_and_revoke_token)
-    await node.refusal("read", "gcp/static-account/app/key", token)
+    await node.expect_error("read", "gcp/static-account/app/key", token)
     assert gcp.find_requests("DELETE iam.*/keys/")
     assert not app.keys
 
@@ -263,8 +266,8 @@ async def test_a_key_is_deleted_at_once_if_its_lease_cannot_be_stored(node, gcp,
 async def test_write_waits_for_a_new_service_account(node, gcp, app, kind):
     gcp.lag_seconds, app.created_at = 60, node.time
     gcp.inject("GET .*/app@", response=build_error(403, "Permission denied on resource (or it may not exist)."))
-    await node.ask("update", f"gcp/{kind}/app", service_account_email=app.email, **TOKENS)
-    assert gcp.tokens[(await node.ask("read", f"gcp/{kind}/app/token")).data["token"]][0] is app
+    await node.request("update", f"gcp/{kind}/app", service_account_email=app.email, **TOKENS)
+    assert gcp.tokens[(await node.request("read", f"gcp/{kind}/app/token")).data["token"]][0] is app
     mistyped = {"service_account_email": f"x{app.email}", **TOKENS}
     assert "waited 80 s" in await explain_rejection(node, "update", f"gcp/{kind}/other", **mistyped)
 
@@ -285,10 +288,10 @@ async def test_first_key_of_a_new_account_is_retried_whatever_the_status(node, g
 @pytest.mark.parametrize("is_after", [False, True])
 async def test_policy_is_read_and_written_again_after_a_server_error(node, gcp, app, is_after):
     gcp.inject("setIamPolicy", status=503, is_after=is_after)
-    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, bindings=VIEWER, **KEYS)
+    await node.request("update", "gcp/static-account/app", service_account_email=app.email, bindings=VIEWER, **KEYS)
     assert gcp.policies.bindings[PROJECT_POLICY] == [{"role": "roles/viewer", "members": [app.member]}]
     gcp.inject("setIamPolicy", status=503, is_after=is_after)
-    assert await node.ask("delete", "gcp/static-account/app") is None
+    assert await node.request("delete", "gcp/static-account/app") is None
     assert gcp.policies.bindings[PROJECT_POLICY] == []
 
 
@@ -308,10 +311,10 @@ async def test_exhausted_quota_is_reported_at_once_with_its_cause(node, gcp):
     fields = {"project": PROJECT, "bindings": VIEWER, **KEYS}
     assert message in await explain_rejection(node, "update", "gcp/roleset/more", **fields)
     assert fault.hits == 1
-    assert await node.ask("read", "gcp/token/web"), "GCP does not count as unreachable"
+    assert await node.request("read", "gcp/token/web"), "GCP does not count as unreachable"
 
 
 async def test_lasting_throttling_is_reported_with_the_message_of_gcp(node, gcp):
     gcp.inject("POST .*/serviceAccounts$", response=build_error(429, "Quota 'Writes per minute' exceeded"), times=9)
-    error = await node.refusal("update", "gcp/roleset/web", project=PROJECT, bindings=VIEWER, **KEYS)
+    error = await node.expect_error("update", "gcp/roleset/web", project=PROJECT, bindings=VIEWER, **KEYS)
     assert "Writes per minute" in str(error)

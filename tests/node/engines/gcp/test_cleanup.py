@@ -37,7 +37,7 @@ def get_engine(node):
 
 async def assert_nothing_is_left(node, gcp, record, foreign_accounts):
     """Assert that GCP has exactly what the record needs, apart from the foreign accounts themselves."""
-    response = await node.ask("read", f"gcp/{record}") if get_engine(node).view.get(record) else None
+    response = await node.request("read", f"gcp/{record}") if get_engine(node).view.get(record) else None
     emails = set() if response is None else {response.data["service_account_email"]}
     assert gcp.iam.accounts.keys() == foreign_accounts | emails
     for policy in (PROJECT_POLICY, "storage/b/logs"):
@@ -47,7 +47,7 @@ async def assert_nothing_is_left(node, gcp, record, foreign_accounts):
     for email in emails - foreign_accounts:
         assert len(gcp.iam.accounts[email].keys) == has_token_key
     if has_token_key:
-        assert await node.ask("read", f"gcp/{record}/token")
+        assert await node.request("read", f"gcp/{record}/token")
     assert set(get_engine(node).view.list_page("ledger/")) == emails
 
 
@@ -55,21 +55,21 @@ async def assert_nothing_is_left(node, gcp, record, foreign_accounts):
 async def test_an_interruption_before_or_after_each_call_leaves_nothing(node, gcp, app, scenario):
     record, fields, (operation, suffix, data) = SCENARIOS[scenario]
     foreign_accounts = set(gcp.iam.accounts)
-    await node.ask("update", "gcp/config", ttl="1m")
+    await node.request("update", "gcp/config", ttl="1m")
     for call, is_after in ((call, is_after) for call in itertools.count() for is_after in (False, True)):
         if fields is not None:
-            await node.ask("update", f"gcp/{record}", **fields)
+            await node.request("update", f"gcp/{record}", **fields)
         fault = gcp.inject("^(?!POST oauth2)", skip=call, is_after=is_after)
         gcp.inject("^(?!POST oauth2)", skip=call, times=math.inf)  # as if the node had stopped
         start = len(gcp.requests)
         with suppress(SystemUnreachable):
-            await node.ask(operation, f"gcp/{record}{suffix}", **data)
+            await node.request(operation, f"gcp/{record}{suffix}", **data)
         calls = [request for request in gcp.requests[start:] if request.host != "oauth2.googleapis.com"]
         is_key_lost = is_after and fault.hits and calls[call].path.endswith(f"{app.email}/keys")
         gcp.faults.clear()
         await run_due_work(node, 900, step_seconds=180)
         await assert_nothing_is_left(node, gcp, record, foreign_accounts)
-        await node.ask("delete", f"gcp/{record}")
+        await node.request("delete", f"gcp/{record}")
         assert len(app.keys) == bool(is_key_lost), "only a key whose response was lost may stay, on a foreign account"
         app.keys.clear()
         if not fault.hits:
@@ -80,7 +80,7 @@ async def test_an_interruption_before_or_after_each_call_leaves_nothing(node, gc
 async def test_an_account_that_appears_late_is_still_deleted(node, gcp, root_account):
     gcp.lag_seconds = 400
     gcp.inject("POST iam", is_after=True)
-    await node.refusal("update", "gcp/roleset/a", **ROLESET, **KEYS)
+    await node.expect_error("update", "gcp/roleset/a", **ROLESET, **KEYS)
     await run_due_work(node, 360)
     assert len(gcp.iam.accounts) == 2
     await run_due_work(node, 120)
@@ -93,7 +93,7 @@ async def test_a_foreign_account_with_the_chosen_name_remains(node, gcp, monkeyp
     monkeypatch.setattr(rolesets, "generate_email", lambda _name, _project: foreign.email)
     gcp.policies.bindings[PROJECT_POLICY] = [{"role": "roles/viewer", "members": [foreign.member]}]
     gcp.inject("POST iam", is_after=True, times=is_response_lost)
-    error = await node.refusal("update", "gcp/roleset/a", **ROLESET, **KEYS)
+    error = await node.expect_error("update", "gcp/roleset/a", **ROLESET, **KEYS)
     assert ("unreachable" if is_response_lost else "already exists") in str(error)
     await run_due_work(node, 720)
     assert gcp.iam.accounts[foreign.email] is foreign
@@ -102,52 +102,52 @@ async def test_a_foreign_account_with_the_chosen_name_remains(node, gcp, monkeyp
 
 
 async def test_an_account_that_replaced_ours_keeps_its_roles(node, gcp):
-    await node.ask("update", "gcp/roleset/a", **ROLESET, **KEYS)
-    email = (await node.ask("read", "gcp/roleset/a")).data["service_account_email"]
+    await node.request("update", "gcp/roleset/a", **ROLESET, **KEYS)
+    email = (await node.request("read", "gcp/roleset/a")).data["service_account_email"]
     gcp.iam.remove_account(gcp.iam.accounts[email])
     foreign = gcp.iam.add_account(email.partition("@")[0])
     gcp.policies.bindings[PROJECT_POLICY][0]["members"].append(foreign.member)
-    await node.ask("delete", "gcp/roleset/a")
+    await node.request("delete", "gcp/roleset/a")
     await run_due_work(node, 720)
     assert gcp.iam.accounts[email] is foreign
     assert gcp.policies.bindings[PROJECT_POLICY] == [{"role": "roles/viewer", "members": [foreign.member]}]
 
 
 async def test_only_the_lost_key_is_deleted_from_the_account_of_a_roleset(node, gcp):
-    await node.ask("update", "gcp/roleset/a", **ROLESET, **KEYS)
-    account = gcp.iam.accounts[(await node.ask("read", "gcp/roleset/a")).data["service_account_email"]]
+    await node.request("update", "gcp/roleset/a", **ROLESET, **KEYS)
+    account = gcp.iam.accounts[(await node.request("read", "gcp/roleset/a")).data["service_account_email"]]
     gcp.iam.add_key(account, node.time - 300)
-    await node.ask("read", "gcp/roleset/a/key")
+    await node.request("read", "gcp/roleset/a/key")
     needed = set(account.keys)
     gcp.inject("POST iam.*/keys", is_after=True)
-    await node.refusal("read", "gcp/roleset/a/key")
+    await node.expect_error("read", "gcp/roleset/a/key")
     assert len(account.keys) == 3
     await run_due_work(node, 720)
     assert set(account.keys) == needed
 
 
 async def test_a_policy_that_cannot_be_changed_does_not_keep_the_account_alive(node, gcp, root_account):
-    await node.ask("update", "gcp/roleset/a", **ROLESET, **TOKENS)
+    await node.request("update", "gcp/roleset/a", **ROLESET, **TOKENS)
     gcp.inject("storage", status=403, times=2)
-    assert "injected" in (await node.ask("delete", "gcp/roleset/a")).warnings[0]
+    assert "injected" in (await node.request("delete", "gcp/roleset/a")).warnings[0]
     assert list(gcp.iam.accounts) == [root_account.email]
     await run_due_work(node, 240)
     assert gcp.policies.bindings["storage/b/logs"] == []
 
 
 async def test_disabling_the_mount_deletes_what_it_created(node, gcp, root_account, app):
-    await node.ask("update", "gcp/roleset/a", **ROLESET, **KEYS)
-    await node.ask("read", "gcp/roleset/a/key")
-    await node.ask("update", "gcp/static-account/a", **STATIC, **TOKENS)
-    await node.ask("delete", "sys/mounts/gcp")
+    await node.request("update", "gcp/roleset/a", **ROLESET, **KEYS)
+    await node.request("read", "gcp/roleset/a/key")
+    await node.request("update", "gcp/static-account/a", **STATIC, **TOKENS)
+    await node.request("delete", "sys/mounts/gcp")
     assert (list(gcp.iam.accounts), app.keys) == ([root_account.email, app.email], {})
     assert not any(gcp.policies.bindings.values())
 
 
 async def test_a_mount_is_disabled_during_an_outage_and_logs_what_remains(node, gcp):
     for name in "ab":
-        await node.ask("update", f"gcp/roleset/{name}", **ROLESET, **KEYS)
+        await node.request("update", f"gcp/roleset/{name}", **ROLESET, **KEYS)
     gcp.is_down = True
     with capture_logs() as logs:
-        await node.ask("delete", "sys/mounts/gcp")
+        await node.request("delete", "sys/mounts/gcp")
     assert {entry["account"] for entry in logs if "account" in entry} == set(list(gcp.iam.accounts)[1:])

@@ -52,10 +52,10 @@ async def node(config, namespace, monkeypatch, tmp_path):
     monkeypatch.setattr(credentials, "IN_FLIGHT_SECONDS_MAX", 0.001)
     monkeypatch.setattr(client, "POD_DIRECTORY", tmp_path)
     async with running_node() as running:
-        await running.ask("update", "sys/mounts/k8s", type="kubernetes")
-        await running.ask("update", "k8s/config", **config)
+        await running.request("update", "sys/mounts/k8s", type="kubernetes")
+        await running.request("update", "k8s/config", **config)
         role = {"allowed_kubernetes_namespaces": namespace, "generated_role_rules": RULES, "token_default_ttl": "1h"}
-        await running.ask("update", "k8s/roles/app", **role, extra_labels={"test": namespace})
+        await running.request("update", "k8s/roles/app", **role, extra_labels={"test": namespace})
         yield running
 
 
@@ -117,24 +117,26 @@ def interrupt(number, when):
     ],
 )
 async def test_objects_last_as_long_as_their_lease(node, cluster, namespace, role, is_cluster_wide, kinds):
-    await node.ask("update", "k8s/roles/app", **role, extra_annotations={"owner": "shop"})
-    response = await node.ask("update", "k8s/creds/app", cluster_role_binding=is_cluster_wide)
+    await node.request("update", "k8s/roles/app", **role, extra_annotations={"owner": "shop"})
+    response = await node.request("update", "k8s/creds/app", cluster_role_binding=is_cluster_wide)
     objects = list_objects(cluster, namespace)
     assert objects.keys() == {f"{kind}/{response.data['service_account_name']}" for kind in ("serviceaccounts", *kinds)}
     assert all(
         (each["labels"]["test"], each["annotations"]) == (namespace, {"owner": "shop"}) for each in objects.values()
     )
     assert (response.secret.ttl, response.secret.renewable) == (3600, False)
-    await node.ask("delete", "k8s/roles/app")
+    await node.request("delete", "k8s/roles/app")
     await advance(node, 3601)
     assert not list_objects(cluster, namespace)
 
 
 async def test_an_existing_account_gets_a_token_that_expires_with_the_lease_and_is_kept(node, cluster, namespace):
-    await node.ask("update", "k8s/roles/app", generated_role_rules="", service_account_name="web", token_max_ttl="2h")
-    assert "not found" in str(await node.refusal("update", "k8s/creds/app"))
+    await node.request(
+        "update", "k8s/roles/app", generated_role_rules="", service_account_name="web", token_max_ttl="2h"
+    )
+    assert "not found" in str(await node.expect_error("update", "k8s/creds/app"))
     cluster.create_account(namespace, "web")
-    response = await node.ask("update", "k8s/creds/app", ttl="3h", audiences="shop")
+    response = await node.request("update", "k8s/creds/app", ttl="3h", audiences="shop")
     claims = read_claims(response)
     assert (claims["exp"] - claims["iat"], claims["aud"], response.secret.ttl) == (7200, ["shop"], 7200)
     await advance(node, 7201)
@@ -142,7 +144,7 @@ async def test_an_existing_account_gets_a_token_that_expires_with_the_lease_and_
 
 
 async def test_the_lease_is_capped_to_the_lifetime_that_the_api_grants(node, cluster, namespace):
-    response = await node.ask("update", "k8s/creds/app", ttl="48h")
+    response = await node.request("update", "k8s/creds/app", ttl="48h")
     assert response.secret.ttl == 86400
     assert "capped at 86400 s" in response.warnings[0]
     await advance(node, 86401)
@@ -153,7 +155,7 @@ async def test_the_lease_is_capped_to_the_lifetime_that_the_api_grants(node, clu
 async def test_a_creation_that_is_interrupted_at_any_call_leaves_nothing(node, cluster, namespace, when):
     for number in range(1, 8):  # three dry runs, three objects and the token
         with interrupt(number, when):
-            error = await node.refusal("update", "k8s/creds/app")
+            error = await node.expect_error("update", "k8s/creds/app")
         assert isinstance(error, SystemUnreachable)
         assert len(list_objects(cluster, namespace)) == min(3, max(0, number - 4 + (when == "after")))
         await advance(node, 61)
@@ -164,7 +166,7 @@ async def test_a_creation_that_is_interrupted_at_any_call_leaves_nothing(node, c
 @pytest.mark.parametrize("when", ["before", "after"])
 async def test_a_revocation_that_is_interrupted_at_any_call_is_completed(node, cluster, namespace, when):
     for number in (1, 2, 3):
-        await node.ask("update", "k8s/creds/app")
+        await node.request("update", "k8s/creds/app")
         with interrupt(number, when):
             await advance(node, 3601)
         await advance(node, 61)
@@ -172,33 +174,33 @@ async def test_a_revocation_that_is_interrupted_at_any_call_is_completed(node, c
 
 
 async def test_a_foreign_object_with_the_same_name_remains(node, cluster, namespace, monkeypatch):
-    await node.ask("update", "k8s/roles/app", name_template="fixed")
+    await node.request("update", "k8s/roles/app", name_template="fixed")
     cluster.create_account(namespace, "fixed")
     before = list_objects(cluster, namespace)
     with interrupt(4, "before"):  # the first creation, if the dry runs missed the account
-        assert "already exists" in str(await node.refusal("update", "k8s/creds/app"))
+        assert "already exists" in str(await node.expect_error("update", "k8s/creds/app"))
 
     async def skip(*_arguments):  # as if the account had been created just after the dry run
         pass
 
     monkeypatch.setattr(credentials, "_require_unused_names", skip)
-    assert "already exists" in str(await node.refusal("update", "k8s/creds/app"))
+    assert "already exists" in str(await node.expect_error("update", "k8s/creds/app"))
     await advance(node, 61)
     assert list_objects(cluster, namespace) == before
 
 
 async def test_an_object_that_was_deleted_or_replaced_by_hand_does_not_fail_revocation(node, cluster, namespace):
-    response = await node.ask("update", "k8s/creds/app")
+    response = await node.request("update", "k8s/creds/app")
     name = response.data["service_account_name"]
     cluster.call("DELETE", f"{RBAC}/namespaces/{namespace}/rolebindings/{name}")
     cluster.call("DELETE", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
     cluster.create_account(namespace, name)
-    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert list(list_objects(cluster, namespace)) == [f"serviceaccounts/{name}"]
 
 
 async def test_a_rejected_request_creates_nothing(node, cluster, namespace):
-    await node.ask("update", "k8s/roles/app", allowed_kubernetes_namespaces="*")
+    await node.request("update", "k8s/roles/app", allowed_kubernetes_namespaces="*")
     for fields, message in (
         ({"kubernetes_namespace": namespace, "ttl": 599}, "less than 10 minutes"),
         ({"kubernetes_namespace": namespace, "cluster_role_binding": True}, "cannot ref a Role"),
@@ -206,73 +208,74 @@ async def test_a_rejected_request_creates_nothing(node, cluster, namespace):
         ({}, "is required"),
     ):
         with pytest.raises(BadRequest, match=message):
-            await node.ask("update", "k8s/creds/app", **fields)
-    await node.ask("update", "k8s/roles/app", kubernetes_role_type="ClusterRole")
-    assert "not found" in str(await node.refusal("update", "k8s/creds/app", kubernetes_namespace="missing"))
+            await node.request("update", "k8s/creds/app", **fields)
+    await node.request("update", "k8s/roles/app", kubernetes_role_type="ClusterRole")
+    assert "not found" in str(await node.expect_error("update", "k8s/creds/app", kubernetes_namespace="missing"))
     assert not list_objects(cluster, namespace)
 
 
 async def test_a_selector_allows_only_matching_namespaces(node, namespace):
     selector = {"allowed_kubernetes_namespace_selector": f"matchLabels: {{team: {namespace}}}"}
-    await node.ask("update", "k8s/roles/app", allowed_kubernetes_namespaces=[], **selector)
-    assert (await node.ask("update", "k8s/creds/app", kubernetes_namespace=namespace)).data["service_account_token"]
+    await node.request("update", "k8s/roles/app", allowed_kubernetes_namespaces=[], **selector)
+    assert (await node.request("update", "k8s/creds/app", kubernetes_namespace=namespace)).data["service_account_token"]
     for other in ("engine", "missing"):
-        assert "does not match" in str(await node.refusal("update", "k8s/creds/app", kubernetes_namespace=other))
+        assert "does not match" in str(await node.expect_error("update", "k8s/creds/app", kubernetes_namespace=other))
 
 
 async def test_any_display_name_gives_a_valid_name(node):
     await mount_scripted(node, "s")
     await node.policy("user", 'path "k8s/creds/app" { capabilities = ["update"] }')
     caller = await log_in(node, "s", alias="a", display_name="É/../A@b", token={"policies": ["user"]})
-    response = await node.ask("update", "k8s/creds/app", caller.client_token)
+    response = await node.request("update", "k8s/creds/app", caller.client_token)
     assert response.data["service_account_name"].startswith("v-s------a-app-")
 
 
 async def test_an_outage_names_the_api_and_delays_revocation(node, cluster, namespace, config):
-    await node.ask("update", "k8s/creds/app")
-    await node.ask("update", "k8s/config", **config | {"kubernetes_host": "127.0.0.1:1"})
-    error = await node.refusal("update", "k8s/creds/app")
+    await node.request("update", "k8s/creds/app")
+    await node.request("update", "k8s/config", **config | {"kubernetes_host": "127.0.0.1:1"})
+    error = await node.expect_error("update", "k8s/creds/app")
     assert isinstance(error, SystemUnreachable)
     assert str(error).startswith('kubernetes "k8s/" is unreachable (https://127.0.0.1:1: ')
     for _ in range(8):  # more than the attempts after which a lease is irrevocable
         await advance(node, 3601)
     assert len(list_objects(cluster, namespace)) == 3
-    await node.ask("update", "k8s/config", **config)
+    await node.request("update", "k8s/config", **config)
     await advance(node, 61)
     assert not list_objects(cluster, namespace)
 
 
 async def test_wrong_settings_do_not_count_as_a_revocation(node, config):
-    lease = {"lease_id": (await node.ask("update", "k8s/creds/app")).secret.lease_id, "sync": True}
+    lease = {"lease_id": (await node.request("update", "k8s/creds/app")).secret.lease_id, "sync": True}
     with running_fake() as other:
         for change in ({"service_account_jwt": "wrong"}, {"kubernetes_host": other.address}):
-            await node.ask("update", "k8s/config", **config | change)
-            assert isinstance(await node.refusal("update", "sys/leases/revoke", **lease), SystemRejected)
+            await node.request("update", "k8s/config", **config | change)
+            assert isinstance(await node.expect_error("update", "sys/leases/revoke", **lease), SystemRejected)
 
 
 async def test_a_node_in_a_pod_needs_no_settings(node, cluster, config, tmp_path, monkeypatch):
-    await node.ask("delete", "k8s/config")
-    await node.ask("update", "k8s/config")
+    await node.request("delete", "k8s/config")
+    await node.request("update", "k8s/config")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
     monkeypatch.delenv("KUBERNETES_SERVICE_PORT_HTTPS", raising=False)
     assert (
-        str(await node.refusal("read", "k8s/check")) == "Missing environment variables: KUBERNETES_SERVICE_PORT_HTTPS"
+        str(await node.expect_error("read", "k8s/check"))
+        == "Missing environment variables: KUBERNETES_SERVICE_PORT_HTTPS"
     )
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(cluster.port))
-    assert (await node.ask("read", "k8s/check")).status == 204
+    assert (await node.request("read", "k8s/check")).status == 204
     (tmp_path / "token").write_text(config["service_account_jwt"])
     (tmp_path / "ca.crt").write_text(cluster.ca_pem)
-    assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
-    await node.ask("update", "k8s/config", disable_local_ca_jwt=True)
-    assert "service_account_jwt is not set" in str(await node.refusal("update", "k8s/creds/app"))
+    assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
+    await node.request("update", "k8s/config", disable_local_ca_jwt=True)
+    assert "service_account_jwt is not set" in str(await node.expect_error("update", "k8s/creds/app"))
 
 
 async def test_the_stored_token_is_not_sent_to_another_host(node, config):
     for host in ("127.0.0.1:1", config["kubernetes_host"].replace("https:", "http:"), ""):
-        await node.ask("update", "k8s/config", kubernetes_host=host)
-        assert "write service_account_jwt again" in str(await node.refusal("update", "k8s/creds/app"))
-    await node.ask("update", "k8s/config", kubernetes_host=config["kubernetes_host"] + "/")
-    assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
+        await node.request("update", "k8s/config", kubernetes_host=host)
+        assert "write service_account_jwt again" in str(await node.expect_error("update", "k8s/creds/app"))
+    await node.request("update", "k8s/config", kubernetes_host=config["kubernetes_host"] + "/")
+    assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
 
 
 async def test_the_pod_s_token_is_sent_only_to_the_pod_s_cluster(node, cluster, config, tmp_path):
@@ -281,11 +284,13 @@ async def test_the_pod_s_token_is_sent_only_to_the_pod_s_cluster(node, cluster, 
     ca = trustme.CA()
     with running_fake() as plain, running_fake(TLSServer, FakeObjectStore(), ca=ca) as other:
         for host, pem in ((plain.address, ""), (other.address, ca.cert_pem.bytes().decode())):
-            await node.ask("update", "k8s/config", kubernetes_host=host, kubernetes_ca_cert=pem, service_account_jwt="")
-            assert "only to its own cluster" in str(await node.refusal("update", "k8s/creds/app"))
+            await node.request(
+                "update", "k8s/config", kubernetes_host=host, kubernetes_ca_cert=pem, service_account_jwt=""
+            )
+            assert "only to its own cluster" in str(await node.expect_error("update", "k8s/creds/app"))
     for pem in ("", cluster.ca_pem.replace("\n", "\r\n")):
-        await node.ask("update", "k8s/config", kubernetes_host=cluster.address, kubernetes_ca_cert=pem)
-        assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
+        await node.request("update", "k8s/config", kubernetes_host=cluster.address, kubernetes_ca_cert=pem)
+        assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
 
 
 async def test_a_tenant_needs_its_own_host_and_token(node, cluster, namespace, config, tmp_path, monkeypatch):
@@ -293,13 +298,13 @@ async def test_a_tenant_needs_its_own_host_and_token(node, cluster, namespace, c
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(cluster.port))
     (tmp_path / "token").write_text(config["service_account_jwt"])
     await create_namespaces(node, "a")
-    await node.ask("update", "a/sys/mounts/k8s", type="kubernetes")
-    await node.ask("update", "a/k8s/roles/app", allowed_kubernetes_namespaces=namespace, generated_role_rules=RULES)
+    await node.request("update", "a/sys/mounts/k8s", type="kubernetes")
+    await node.request("update", "a/k8s/roles/app", allowed_kubernetes_namespaces=namespace, generated_role_rules=RULES)
     for field in ("kubernetes_host", "service_account_jwt"):
-        await node.ask("update", "a/k8s/config", **config | {field: ""})
-        assert f"set {field}" in str(await node.refusal("update", "a/k8s/creds/app"))
-    await node.ask("update", "a/k8s/config", **config)
-    await node.ask("update", "a/k8s/creds/app", ttl="1h")
+        await node.request("update", "a/k8s/config", **config | {field: ""})
+        assert f"set {field}" in str(await node.expect_error("update", "a/k8s/creds/app"))
+    await node.request("update", "a/k8s/config", **config)
+    await node.request("update", "a/k8s/creds/app", ttl="1h")
     assert len(list_objects(cluster, namespace)) == 3
     await run_due_work(node, 3601)
     assert not list_objects(cluster, namespace)
@@ -323,7 +328,7 @@ async def test_a_throttled_call_is_retried_within_limits(
 
     monkeypatch.setattr(client.KubernetesClient, "send", throttle)
     if attempts:
-        assert "status 429" in str(await node.refusal("update", "k8s/creds/app"))
+        assert "status 429" in str(await node.expect_error("update", "k8s/creds/app"))
     else:
-        assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
+        assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
     assert len(throttled) == (attempts or count)

@@ -47,20 +47,20 @@ def test_rules_are_json_or_yaml(text):
 )
 async def test_an_invalid_role_names_its_cause(fields, message):
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/k8s", type="kubernetes")
+        await node.request("update", "sys/mounts/k8s", type="kubernetes")
         with pytest.raises(BadRequest, match=message):
-            await node.ask("update", "k8s/roles/app", **{"allowed_kubernetes_namespaces": "shop", **fields})
+            await node.request("update", "k8s/roles/app", **{"allowed_kubernetes_namespaces": "shop", **fields})
 
 
 async def test_a_template_that_generates_an_invalid_name_fails_when_it_is_used():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/k8s", type="kubernetes")
-        await node.ask("update", "k8s/config", kubernetes_host="127.0.0.1:1", service_account_jwt="unused")
+        await node.request("update", "sys/mounts/k8s", type="kubernetes")
+        await node.request("update", "k8s/config", kubernetes_host="127.0.0.1:1", service_account_jwt="unused")
         role = {"allowed_kubernetes_namespaces": "shop", "kubernetes_role_name": "a"}
-        response = await node.ask("update", "k8s/roles/app", **role, name_template="a/{{ .RoleName }}")
+        response = await node.request("update", "k8s/roles/app", **role, name_template="a/{{ .RoleName }}")
         assert "generates 'a/app'" in response.warnings[0]
         with pytest.raises(BadRequest, match="generates 'a/app'"):
-            await node.ask("update", "k8s/creds/app")
+            await node.request("update", "k8s/creds/app")
 
 
 @given(st.text(), st.text())

@@ -17,25 +17,25 @@ ROOT = {"actor": "token", "client_id": "0DHqvq2D77kL2/JTPSZkTMJbkFVmUu0TzMi0jiXc
 @pytest.fixture
 async def node():
     async with running_node() as running:
-        await running.ask("update", "sys/mounts/kv", type="kv-v2")
-        await running.ask("update", "kv/data/a", data={"x": 1})
+        await running.request("update", "sys/mounts/kv", type="kv-v2")
+        await running.request("update", "kv/data/a", data={"x": 1})
         yield running
 
 
 async def read_metadata(node):
-    return (await node.ask("read", "kv/metadata/a")).data
+    return (await node.request("read", "kv/metadata/a")).data
 
 
 async def test_each_version_names_who_created_and_deleted_it(node):
     await node.policy("kv", 'path "kv/*" { capabilities = ["update", "patch", "delete"] }')
-    await node.ask("update", "auth/token/roles/people", allowed_entity_aliases="ann")
-    login = await node.ask(
+    await node.request("update", "auth/token/roles/people", allowed_entity_aliases="ann")
+    login = await node.request(
         "update", "auth/token/create/people", policies=["kv"], entity_alias="ann", display_name="ann"
     )
     token, entity_id = login.auth.client_token, login.auth.entity_id
     ann = {"actor": "token-ann", "entity_id": entity_id, "client_id": entity_id}
-    await node.ask("patch", "kv/data/a", token, data={"y": 2})
-    await node.ask("delete", "kv/data/a")
+    await node.request("patch", "kv/data/a", token, data={"y": 2})
+    await node.request("delete", "kv/data/a")
     metadata = await read_metadata(node)
     assert {number: (each["created_by"], each["deleted_by"]) for number, each in metadata["versions"].items()} == {
         "1": (ROOT | {"operation": "create"}, None),
@@ -43,9 +43,9 @@ async def test_each_version_names_who_created_and_deleted_it(node):
     }
     assert metadata["last_updated_by"] == ROOT | {"operation": "delete"}
 
-    await node.ask("update", "kv/undelete/a", token, versions=[2])
-    await node.ask("update", "kv/metadata/a", max_versions=5)
-    await node.ask("update", "kv/destroy/a", versions=[1])
+    await node.request("update", "kv/undelete/a", token, versions=[2])
+    await node.request("update", "kv/metadata/a", max_versions=5)
+    await node.request("update", "kv/destroy/a", versions=[1])
     metadata = await read_metadata(node)
     assert metadata["versions"]["2"]["deleted_by"] is None
     assert metadata["last_updated_by"] == ann | {"operation": "undelete"}

@@ -27,8 +27,8 @@ async def node(tree, monkeypatch):
 
     monkeypatch.setattr(Connection, "open", record)
     async with running_node() as running:
-        await running.ask("update", "sys/mounts/ldap", type="ldap")
-        await running.ask("update", "ldap/config", **tree.config)
+        await running.request("update", "sys/mounts/ldap", type="ldap")
+        await running.request("update", "ldap/config", **tree.config)
         yield running
     async with asyncio.timeout(60):  # the engine has closed every connection, and TLS takes a round trip for that
         while not all(connection._wire.is_gone for connection in opened):

@@ -69,96 +69,100 @@ async def domain(node, tree, monkeypatch):
     monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
     async with tree.connect() as admin:
         await admin.replace(tree.dn("vault"), "sAMAccountName", b"vault")
-    await node.ask("update", "sys/policies/password/weak", policy='length = 20\nrule "charset" { charset = "abc" }')
-    await node.ask("update", "ldap/config", schema="ad")
+    await node.request("update", "sys/policies/password/weak", policy='length = 20\nrule "charset" { charset = "abc" }')
+    await node.request("update", "ldap/config", schema="ad")
     return Domain(tree, monkeypatch)
 
 
 async def write_role(node):
-    await node.ask("update", "ldap/static-role/app", username="app", rotation_period="24h")
+    await node.request("update", "ldap/static-role/app", username="app", rotation_period="24h")
 
 
 async def read_role(node):
-    return (await node.ask("read", "ldap/static-cred/app")).data
+    return (await node.request("read", "ldap/static-cred/app")).data
 
 
 @pytest.mark.parametrize("changes", [{}, {"binddn": "vault@corp.test"}])
 async def test_rewriting_the_original_bindpass_keeps_the_rotated_password(node, tree, domain, changes):
-    await node.ask("update", "ldap/rotate-root")
-    await node.ask("update", "ldap/config", **tree.config | changes)
+    await node.request("update", "ldap/rotate-root")
+    await node.request("update", "ldap/config", **tree.config | changes)
     domain.expire_previous_passwords()
     await write_role(node)
     assert len(domain.failed_logins) == len(changes)
 
 
 async def test_bindpass_written_after_a_reset_takes_over_when_the_rotated_password_expires(node, domain):
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     domain.reset("vault", "Reset")
-    assert "both are stored" in (await node.ask("update", "ldap/config", bindpass="Reset")).warnings[0]
-    assert "stays in use" in (await node.ask("update", "ldap/config", bindpass="Mistyped")).warnings[0]
+    assert "both are stored" in (await node.request("update", "ldap/config", bindpass="Reset")).warnings[0]
+    assert "stays in use" in (await node.request("update", "ldap/config", bindpass="Mistyped")).warnings[0]
     domain.expire_previous_passwords()
     domain.failed_logins.clear()
     await write_role(node)
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     assert len(domain.failed_logins) == 1
 
 
 async def test_a_replica_that_rejects_the_rotated_password_does_not_discard_it(node, tree, domain):
-    await node.ask("update", "ldap/rotate-root")
-    await node.ask("update", "ldap/config", **tree.config)
+    await node.request("update", "ldap/rotate-root")
+    await node.request("update", "ldap/config", **tree.config)
     rotated = domain.passwords[tree.dn("vault")].pop()
     await write_role(node)
     domain.reset("vault", rotated)
     domain.expire_previous_passwords()
-    await node.ask("update", "ldap/rotate-role/app")
+    await node.request("update", "ldap/rotate-role/app")
 
 
 async def test_a_new_server_needs_the_rotated_password_to_be_rejected_and_never_receives_it(node, tree, domain):
-    await node.ask("update", "ldap/rotate-root")
-    await node.ask("update", "ldap/config", **tree.config)
-    assert "still works" in str(await node.refusal("update", "ldap/config", url=tree.slapd.url, bindpass="vault-pw"))
+    await node.request("update", "ldap/rotate-root")
+    await node.request("update", "ldap/config", **tree.config)
+    assert "still works" in str(
+        await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass="vault-pw")
+    )
     rotated = domain.get_password("vault")
     domain.reset("vault", "Reset")
     domain.reset("vault", "Reset")
-    await node.ask("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
+    await node.request("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
     domain.passwords[tree.dn("vault")] = [MANAGER_PASSWORD, rotated]
-    assert "rejects the bind" in str(await node.refusal("update", "ldap/rotate-root"))
+    assert "rejects the bind" in str(await node.expect_error("update", "ldap/rotate-root"))
 
 
 @pytest.mark.parametrize("is_swapped", [False, True])
 async def test_a_rotated_password_survives_later_writes_after_binddn_changed_its_form(node, tree, domain, is_swapped):
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     config = tree.config | {"binddn": "vault@corp.test"}
-    await node.ask("update", "ldap/config", **config)
+    await node.request("update", "ldap/config", **config)
     if is_swapped:
         domain.expire_previous_passwords()
         await write_role(node)
     else:
-        assert "still works" in str(await node.refusal("update", "ldap/config", **config | {"url": tree.slapd.url}))
-        await node.ask("update", "ldap/config", bindpass="Mistyped")
-    await node.ask("update", "ldap/config", **config)
+        assert "still works" in str(
+            await node.expect_error("update", "ldap/config", **config | {"url": tree.slapd.url})
+        )
+        await node.request("update", "ldap/config", bindpass="Mistyped")
+    await node.request("update", "ldap/config", **config)
     domain.expire_previous_passwords()
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
 
 
 async def test_a_new_server_is_accepted_with_a_written_password_that_has_taken_over(node, tree, domain):
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     domain.reset("vault", "Reset")
-    await node.ask("update", "ldap/config", bindpass="Reset")
+    await node.request("update", "ldap/config", bindpass="Reset")
     domain.expire_previous_passwords()
     await write_role(node)
-    await node.ask("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
-    assert (await node.ask("read", "ldap/config")).data["url"] == tree.slapd.url
+    await node.request("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
+    assert (await node.request("read", "ldap/config")).data["url"] == tree.slapd.url
 
 
 async def test_an_interrupted_root_rotation_keeps_a_password_that_a_replica_lacks(node, domain):
     with interrupt("replace", 1, "after"):
-        await node.refusal("update", "ldap/rotate-root")
+        await node.expect_error("update", "ldap/rotate-root")
     passwords = domain.passwords[domain.tree.dn("vault")]
     rotated = passwords.pop()
     domain.rejection = 19  # the replica forwards the change, and the provider's password history rejects it
     await advance(node, 30)
-    assert "constraint violation" in str(await node.refusal("update", "ldap/rotate-root"))
+    assert "constraint violation" in str(await node.expect_error("update", "ldap/rotate-root"))
     domain.rejection = 0
     passwords[:] = [rotated]
     await write_role(node)
@@ -166,33 +170,35 @@ async def test_an_interrupted_root_rotation_keeps_a_password_that_a_replica_lack
 
 
 async def test_a_borrowed_password_stops_working_at_the_check_in(node, tree):
-    await node.ask("update", "ldap/library/desk", service_account_names="desk1")
-    password = (await node.ask("update", "ldap/library/desk/check-out")).data["password"]
+    await node.request("update", "ldap/library/desk", service_account_names="desk1")
+    password = (await node.request("update", "ldap/library/desk/check-out")).data["password"]
     assert await tree.accepts("desk1", password)
-    await node.ask("update", "ldap/library/desk/check-in")
+    await node.request("update", "ldap/library/desk/check-in")
     assert not await tree.accepts("desk1", password)
 
 
 async def test_a_rejected_check_in_is_retried(node, domain):
-    await node.ask("update", "ldap/library/desk", service_account_names="desk1")
-    await node.ask("update", "ldap/library/desk/check-out")
+    await node.request("update", "ldap/library/desk", service_account_names="desk1")
+    await node.request("update", "ldap/library/desk/check-out")
     domain.rejection = 19
-    await node.refusal("update", "ldap/library/desk/check-in")
+    await node.expect_error("update", "ldap/library/desk/check-in")
     domain.rejection = 0
     await advance(node, 61)
-    assert (await node.ask("update", "ldap/library/desk/check-out")).data["password"] == domain.get_password("desk1")
+    assert (await node.request("update", "ldap/library/desk/check-out")).data["password"] == domain.get_password(
+        "desk1"
+    )
 
 
 @pytest.mark.parametrize("is_scheduled", [False, True])
 async def test_rejected_rotations_cause_no_failed_login_and_follow_a_corrected_policy(node, domain, is_scheduled):
     await write_role(node)
     before = await read_role(node)
-    await node.ask("update", "ldap/config", password_policy="weak")
+    await node.request("update", "ldap/config", password_policy="weak")
     for _ in range(3):
         await advance(node, 61)
-        assert "constraint violation" in str(await node.refusal("update", "ldap/rotate-role/app"))
-    await node.ask("update", "ldap/config", password_policy="")
-    await (advance(node, 61) if is_scheduled else node.ask("update", "ldap/rotate-role/app"))
+        assert "constraint violation" in str(await node.expect_error("update", "ldap/rotate-role/app"))
+    await node.request("update", "ldap/config", password_policy="")
+    await (advance(node, 61) if is_scheduled else node.request("update", "ldap/rotate-role/app"))
     after = await read_role(node)
     assert (after["password"], after["last_password"]) == (domain.get_password("app"), before["password"])
     assert not domain.failed_logins
@@ -203,7 +209,7 @@ async def test_an_interrupted_rotation_is_resumed_without_a_failed_login(node, d
     await write_role(node)
     domain.has_history = True
     with interrupt("replace", 1, when):
-        await node.refusal("update", "ldap/rotate-role/app")
+        await node.expect_error("update", "ldap/rotate-role/app")
     pending = (await read_role(node))["next_password"]
     domain.rejection = 50
     await advance(node, 61)
@@ -216,9 +222,9 @@ async def test_an_interrupted_rotation_is_resumed_without_a_failed_login(node, d
 
 async def test_an_interrupted_rotation_with_a_rejected_password_causes_one_failed_login(node, domain):
     await write_role(node)
-    await node.ask("update", "ldap/config", password_policy="weak")
+    await node.request("update", "ldap/config", password_policy="weak")
     with interrupt("replace", 1, "before"):
-        await node.refusal("update", "ldap/rotate-role/app")
+        await node.expect_error("update", "ldap/rotate-role/app")
     for _ in range(3):
         await advance(node, 3600)
     assert len(domain.failed_logins) == 1
@@ -227,33 +233,33 @@ async def test_an_interrupted_rotation_with_a_rejected_password_causes_one_faile
 
 @pytest.mark.parametrize("binddn", ["vault@corp.test", "CORP\\vault"])
 async def test_a_bind_account_without_a_principal_name_is_found_outside_userdn(node, tree, domain, binddn):
-    await node.ask("update", "ldap/config", binddn=binddn, userdn=tree.dn("team"))
+    await node.request("update", "ldap/config", binddn=binddn, userdn=tree.dn("team"))
     role = {"username": "vault", "dn": tree.dn("vault"), "rotation_period": "1h"}
-    assert "use rotate-root" in str(await node.refusal("update", "ldap/static-role/vault", **role))
-    await node.ask("update", "ldap/rotate-root")
+    assert "use rotate-root" in str(await node.expect_error("update", "ldap/static-role/vault", **role))
+    await node.request("update", "ldap/rotate-root")
     assert domain.get_password("vault") != MANAGER_PASSWORD
 
 
 @pytest.mark.parametrize("name", ["vault@other.test", "OTHER\\vault"])
 async def test_a_name_in_another_domain_does_not_select_a_local_account(node, name):
     role = {"username": "vault", "dn": name, "rotation_period": "1h"}
-    assert "no entry that binds as" in str(await node.refusal("update", "ldap/static-role/vault", **role))
+    assert "no entry that binds as" in str(await node.expect_error("update", "ldap/static-role/vault", **role))
 
 
 async def test_the_auth_method_rotates_by_principal_name_and_keeps_an_interrupted_password(node, tree, domain):
-    await node.ask("update", "sys/auth/ldap", type="ldap")
-    await node.ask("update", "auth/ldap/config", **tree.config | {"binddn": "vault@corp.test", "schema": "ad"})
+    await node.request("update", "sys/auth/ldap", type="ldap")
+    await node.request("update", "auth/ldap/config", **tree.config | {"binddn": "vault@corp.test", "schema": "ad"})
     with interrupt("replace", 1, "after"):
-        await node.refusal("update", "auth/ldap/config/rotate-root")
-    await node.ask("update", "auth/ldap/config", password_policy="weak")
-    assert "constraint violation" in str(await node.refusal("update", "auth/ldap/config/rotate-root"))
+        await node.expect_error("update", "auth/ldap/config/rotate-root")
+    await node.request("update", "auth/ldap/config", password_policy="weak")
+    assert "constraint violation" in str(await node.expect_error("update", "auth/ldap/config/rotate-root"))
     domain.expire_previous_passwords()
-    assert (await node.ask("update", "auth/ldap/login/app", "", password="app-pw")).auth
+    assert (await node.request("update", "auth/ldap/login/app", "", password="app-pw")).auth
 
 
 async def test_the_auth_method_does_not_rotate_without_its_password_policy(node, tree, domain):
-    await node.ask("update", "sys/auth/ldap", type="ldap")
-    response = await node.ask("update", "auth/ldap/config", **tree.config, schema="ad", password_policy="later")
+    await node.request("update", "sys/auth/ldap", type="ldap")
+    response = await node.request("update", "auth/ldap/config", **tree.config, schema="ad", password_policy="later")
     assert '"later" does not exist' in response.warnings[0]
-    assert '"later" does not exist' in str(await node.refusal("update", "auth/ldap/config/rotate-root"))
+    assert '"later" does not exist' in str(await node.expect_error("update", "auth/ldap/config/rotate-root"))
     assert domain.get_password("vault") == MANAGER_PASSWORD

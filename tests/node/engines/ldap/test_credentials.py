@@ -19,26 +19,26 @@ from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult
 
 @pytest.fixture(autouse=True)
 async def role(node, tree):
-    await node.ask("update", "ldap/role/app", **tree.role, default_ttl="1h", max_ttl="90m")
+    await node.request("update", "ldap/role/app", **tree.role, default_ttl="1h", max_ttl="90m")
 
 
 async def list_leases(node):
     """Return the IDs of the leases and intents."""
     with suppress(NotFound):
-        return (await node.ask("list", "sys/leases/lookup/ldap/creds/app")).data.get("keys")
+        return (await node.request("list", "sys/leases/lookup/ldap/creds/app")).data.get("keys")
     return None
 
 
 async def test_an_account_has_its_groups_and_lasts_as_long_as_its_lease(node, tree):
     before = await tree.read_entries()
-    response = await node.ask("read", "ldap/creds/app")
+    response = await node.request("read", "ldap/creds/app")
     name = response.data["username"]
     assert response.data["distinguished_names"] == [tree.dn(name), tree.dn("team")]
     assert await tree.accepts(name, response.data["password"])
     assert tree.dn(name) in (await tree.read_entries())["team"].texts("member")
     await advance(node, 3000)
-    assert (await node.ask("update", "sys/leases/renew", lease_id=response.secret.lease_id)).secret.ttl == 2400
-    await node.ask("delete", "ldap/role/app")
+    assert (await node.request("update", "sys/leases/renew", lease_id=response.secret.lease_id)).secret.ttl == 2400
+    await node.request("delete", "ldap/role/app")
     await advance(node, 2399)
     assert await tree.accepts(name, response.data["password"])
     await advance(node, 2)
@@ -50,7 +50,7 @@ async def test_an_account_has_its_groups_and_lasts_as_long_as_its_lease(node, tr
 async def test_an_interrupted_creation_leaves_nothing(node, tree, method, when):
     before = await tree.read_entries()
     with interrupt(method, 1, when):
-        assert isinstance(await node.refusal("read", "ldap/creds/app"), SystemUnreachable)
+        assert isinstance(await node.expect_error("read", "ldap/creds/app"), SystemUnreachable)
     assert (await tree.read_entries() == before) is ((method, when) == ("add", "before"))
     await advance(node, 61)
     assert await tree.read_entries() == before
@@ -63,7 +63,7 @@ async def test_an_interrupted_creation_leaves_nothing(node, tree, method, when):
 @pytest.mark.parametrize("method", ["modify", "delete"])
 async def test_an_interrupted_revocation_is_completed(node, tree, method, when):
     before = await tree.read_entries()
-    await node.ask("read", "ldap/creds/app")
+    await node.request("read", "ldap/creds/app")
     with interrupt(method, 1, when) as calls:
         await advance(node, 3601)
     await advance(node, 61)
@@ -76,11 +76,11 @@ async def test_an_interrupted_revocation_is_completed(node, tree, method, when):
 async def test_a_rejected_record_is_rolled_back(node, tree, has_rollback):
     rollback = f"dn: {tree.dn('desk1')}\nchangetype: delete\n\n{tree.role['deletion_ldif']}" if has_rollback else ""
     outside = "\ndn: cn=ops,ou=groups,dc=example,dc=org\nchangetype: modify\nadd: member\nmember: cn=x\n"
-    await node.ask(
+    await node.request(
         "update", "ldap/role/app", creation_ldif=tree.role["creation_ldif"] + outside, rollback_ldif=rollback
     )
     before = await tree.read_entries()
-    error = await node.refusal("read", "ldap/creds/app")
+    error = await node.expect_error("read", "ldap/creds/app")
     assert isinstance(error, BadRequest)
     assert 'modify "cn=ops,ou=groups,dc=example,dc=org": LDAP result code 50 (insufficient access' in str(error)
     if has_rollback:
@@ -91,32 +91,32 @@ async def test_a_rejected_record_is_rolled_back(node, tree, has_rollback):
 
 async def test_an_existing_entry_is_never_taken_over(node, tree, monkeypatch):
     second = f"\ndn: {tree.dn('app')}\nobjectClass: person\ncn: app\nsn: app\n"
-    await node.ask(
+    await node.request(
         "update",
         "ldap/role/app",
         creation_ldif=tree.role["creation_ldif"] + second,
         deletion_ldif=f"{tree.role['deletion_ldif']}\ndn: {tree.dn('app')}\nchangetype: delete\n",
     )
     before = await tree.read_entries()
-    assert "already has" in str(await node.refusal("read", "ldap/creds/app"))
+    assert "already has" in str(await node.expect_error("read", "ldap/creds/app"))
 
     async def find_nothing(*_arguments):  # as if the entry had been created just after the search
         return []
 
     monkeypatch.setattr(credentials, "search_entries", find_nothing)
-    assert "entry already exists" in str(await node.refusal("read", "ldap/creds/app"))
+    assert "entry already exists" in str(await node.expect_error("read", "ldap/creds/app"))
     await advance(node, 61)
     assert await tree.read_entries() == before
 
 
 async def test_a_repeated_name_is_not_deleted_by_an_earlier_lease(node, tree):
-    await node.ask("update", "ldap/role/app", username_template="fixed")
+    await node.request("update", "ldap/role/app", username_template="fixed")
     with interrupt("add", 1, "before"):
-        await node.refusal("read", "ldap/creds/app")
+        await node.expect_error("read", "ldap/creds/app")
     await advance(node, 61)
-    assert "belongs to another lease" in str(await node.refusal("read", "ldap/creds/app"))
+    assert "belongs to another lease" in str(await node.expect_error("read", "ldap/creds/app"))
     await advance(node, 601)
-    results = await asyncio.gather(*(node.ask("read", "ldap/creds/app") for _ in range(4)), return_exceptions=True)
+    results = await asyncio.gather(*(node.request("read", "ldap/creds/app") for _ in range(4)), return_exceptions=True)
     (winner,) = (result for result in results if not isinstance(result, BadRequest))
     await advance(node, 700)
     assert await tree.accepts("fixed", winner.data["password"])
@@ -124,35 +124,35 @@ async def test_a_repeated_name_is_not_deleted_by_an_earlier_lease(node, tree):
 
 async def test_revocation_removes_what_is_left_after_changes_by_hand(node, tree):
     group = f"dn: {tree.dn('team')}\nchangetype: modify\n%s: ou\nou: a\nou: {{{{.Username}}}}\n\n"
-    await node.ask(
+    await node.request(
         "update",
         "ldap/role/app",
         creation_ldif=group % "add" + tree.role["creation_ldif"],
         deletion_ldif=group % "delete" + tree.role["deletion_ldif"],
     )
     before = await tree.read_entries()
-    response = await node.ask("read", "ldap/creds/app")
+    response = await node.request("read", "ldap/creds/app")
     async with tree.connect() as admin:
         await admin.delete(tree.dn(response.data["username"]))
         await admin.modify(tree.dn("team"), [Modification(ModifyOperation.DELETE, "ou", (b"a",))])
-    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert await tree.read_entries() == before
 
 
 async def test_an_unwilling_directory_fails_revocation_only_while_the_member_is_in_the_group(node, tree, monkeypatch):
-    response = await node.ask("read", "ldap/creds/app")
+    response = await node.request("read", "ldap/creds/app")
     lease, modify = {"lease_id": response.secret.lease_id, "sync": True}, Connection.modify
 
     async def refuse(*_arguments):
         raise DirectoryErrorResult(53)
 
     monkeypatch.setattr(Connection, "modify", refuse)
-    assert "unwilling to perform" in str(await node.refusal("update", "sys/leases/revoke", **lease))
+    assert "unwilling to perform" in str(await node.expect_error("update", "sys/leases/revoke", **lease))
     assert response.data["username"] not in await tree.read_entries(), "the later records were skipped"
     member = Modification(ModifyOperation.DELETE, "member", (tree.dn(response.data["username"]).encode(),))
     async with tree.connect() as admin:
         await modify(admin, tree.dn("team"), [member])
-    await node.ask("update", "sys/leases/revoke", **lease)
+    await node.request("update", "sys/leases/revoke", **lease)
     assert not await list_leases(node)
 
 
@@ -162,23 +162,25 @@ async def test_a_display_name_cannot_change_the_ldif(node, tree):
     caller = await log_in(
         node, "s", alias="a", display_name="Zoë,ou=x\ndescription: (*)", token={"policies": ["reader"]}
     )
-    response = await node.ask("read", "ldap/creds/app", caller.client_token)
+    response = await node.request("read", "ldap/creds/app", caller.client_token)
     entry = (await tree.read_entries())[response.data["username"]]
     assert entry.texts("sn") == ["s-Zoë_ou_x_description_____"]
     assert not entry.texts("description")
 
 
 async def test_an_active_directory_template_in_base64_encodes_any_password(node, tree):
-    await node.ask("update", "sys/policies/password/odd", policy='length=40\nrule "charset" { charset = "é\\"\\\\ a" }')
-    await node.ask("update", "ldap/config", password_policy="odd")
+    await node.request(
+        "update", "sys/policies/password/odd", policy='length=40\nrule "charset" { charset = "é\\"\\\\ a" }'
+    )
+    await node.request("update", "ldap/config", password_policy="odd")
     ldif = tree.role["creation_ldif"].replace(
         "userPassword: {{.Password}}",
         'objectClass: extensibleObject\nunicodePwd::{{ printf "%q" .Password | utf16le | base64 }}\n'
         "description: {{ .ExpirationTimeSeconds }}",
     )
     saved = "\ufeff" + ldif.replace("\n", "\r\n")
-    await node.ask("update", "ldap/role/app", creation_ldif=base64.encodebytes(saved.encode()).decode())
-    data = (await node.ask("read", "ldap/creds/app")).data
+    await node.request("update", "ldap/role/app", creation_ldif=base64.encodebytes(saved.encode()).decode())
+    data = (await node.request("read", "ldap/creds/app")).data
     entry = (await tree.read_entries())[data["username"]]
     assert entry.attributes["unicodepwd"] == [f'"{data["password"]}"'.encode("utf-16-le")]
     assert entry.texts("description") == [str(int(node.time) + 3600)]
@@ -187,15 +189,15 @@ async def test_an_active_directory_template_in_base64_encodes_any_password(node,
 async def test_an_outage_names_the_directory_and_delays_revocation(node, tree, monkeypatch):
     before = await tree.read_entries()
     async with Relay(urlsplit(tree.slapd.url).port) as relay:
-        await node.ask("update", "ldap/config", **tree.config | {"url": f"ldap://{relay.address}"})
-        await node.ask("read", "ldap/creds/app")
+        await node.request("update", "ldap/config", **tree.config | {"url": f"ldap://{relay.address}"})
+        await node.request("read", "ldap/creds/app")
         relay.passes.clear()
         with monkeypatch.context() as patched:
             patched.setattr(engine, "RESPONSE_SECONDS_MAX", 0.05)
-            error = await node.refusal("read", "ldap/creds/app")
+            error = await node.expect_error("read", "ldap/creds/app")
             assert isinstance(error, SystemUnreachable)
             assert str(error).startswith(f'ldap "ldap/" is unreachable (ldap://{relay.address}: ')
-            assert "next retry in" in str(await node.refusal("read", "ldap/creds/app")), "it did not fail fast"
+            assert "next retry in" in str(await node.expect_error("read", "ldap/creds/app")), "it did not fail fast"
             for _ in range(8):  # more than the attempts after which a lease is irrevocable
                 await advance(node, 3601)
         assert await tree.read_entries() != before
@@ -205,33 +207,33 @@ async def test_an_outage_names_the_directory_and_delays_revocation(node, tree, m
 
 
 async def test_a_wrong_bind_password_is_reported_and_not_shown(node):
-    await node.ask("update", "ldap/config", bindpass="s3cret")
-    error = await node.refusal("read", "ldap/creds/app")
+    await node.request("update", "ldap/config", bindpass="s3cret")
+    error = await node.expect_error("read", "ldap/creds/app")
     assert isinstance(error, SystemRejected)
     assert "invalid credentials" in str(error)
-    assert "s3cret" not in f"{error}{(await node.ask('read', 'ldap/config')).data}"
+    assert "s3cret" not in f"{error}{(await node.request('read', 'ldap/config')).data}"
 
 
 async def test_an_untrusted_certificate_is_named(node):
-    await node.ask("update", "ldap/config", certificate="")
-    assert "certificate is not trusted" in str(await node.refusal("read", "ldap/creds/app"))
+    await node.request("update", "ldap/config", certificate="")
+    assert "certificate is not trusted" in str(await node.expect_error("read", "ldap/creds/app"))
 
 
 async def test_roles_may_be_in_folders(node, tree):
-    await node.ask("update", "ldap/role/Shop/web", **tree.role)
-    assert (await node.ask("list", "ldap/role")).data["keys"] == ["app", "shop/"]
-    assert (await node.ask("list", "ldap/role/shop")).data["keys"] == ["web"]
-    data = (await node.ask("read", "ldap/creds/shop/web")).data
+    await node.request("update", "ldap/role/Shop/web", **tree.role)
+    assert (await node.request("list", "ldap/role")).data["keys"] == ["app", "shop/"]
+    assert (await node.request("list", "ldap/role/shop")).data["keys"] == ["web"]
+    data = (await node.request("read", "ldap/creds/shop/web")).data
     assert await tree.accepts(data["username"], data["password"])
 
 
 async def revoke(node, response):
-    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
 
 
 async def test_revocation_follows_a_moved_account_and_a_renamed_group(node, tree):
     before, elsewhere = await tree.read_entries(), await create_managed_tree(tree.slapd)
-    response = await node.ask("read", "ldap/creds/app")
+    response = await node.request("read", "ldap/creds/app")
     name = response.data["username"]
     async with tree.connect() as admin:
         await move_entry(admin, tree.dn(name), elsewhere.dn("moved"))
@@ -246,9 +248,9 @@ async def test_revocation_follows_a_moved_account_and_a_renamed_group(node, tree
 
 async def test_revocation_removes_a_member_under_its_new_dn(node, tree):
     membership = f"dn: {tree.dn('team')}\nchangetype: modify\n%s: member\nmember: {tree.dn('app')}\n"
-    await node.ask("update", "ldap/role/app", creation_ldif=membership % "add", deletion_ldif=membership % "delete")
+    await node.request("update", "ldap/role/app", creation_ldif=membership % "add", deletion_ldif=membership % "delete")
     before = await tree.read_entries()
-    response = await node.ask("read", "ldap/creds/app")
+    response = await node.request("read", "ldap/creds/app")
     async with tree.connect() as admin:  # as a directory with referential integrity does it
         await move_entry(admin, tree.dn("app"), tree.dn("moved"))
         changes = {ModifyOperation.DELETE: tree.dn("app"), ModifyOperation.ADD: tree.dn("moved")}
@@ -260,7 +262,7 @@ async def test_revocation_removes_a_member_under_its_new_dn(node, tree):
 async def test_the_rollback_of_an_interrupted_creation_follows_a_renamed_group(node, tree):
     before = await tree.read_entries()
     with interrupt("modify", 1, "after"):
-        await node.refusal("read", "ldap/creds/app")
+        await node.expect_error("read", "ldap/creds/app")
     async with tree.connect() as admin:
         await move_entry(admin, tree.dn("team"), tree.dn("crew"))
     await advance(node, 61)
@@ -268,7 +270,7 @@ async def test_the_rollback_of_an_interrupted_creation_follows_a_renamed_group(n
 
 
 async def test_revocation_fails_and_keeps_the_lease_if_the_account_was_moved_out_of_reach(node, tree):
-    response = await node.ask("read", "ldap/creds/app")
+    response = await node.request("read", "ldap/creds/app")
     outside = f"cn={response.data['username']},ou=dynamic,dc=example,dc=org"
     async with tree.connect() as admin:
         await move_entry(admin, tree.dn(response.data["username"]), outside)
@@ -281,7 +283,7 @@ async def test_revocation_fails_and_keeps_the_lease_if_the_account_was_moved_out
 
 
 async def test_an_account_that_is_moved_during_its_revocation_is_deleted_by_the_retry(node, tree, monkeypatch):
-    response = await node.ask("read", "ldap/creds/app")
+    response = await node.request("read", "ldap/creds/app")
     delete = Connection.delete
 
     async def move_and_delete(connection, dn):
@@ -304,5 +306,5 @@ async def test_a_lease_of_an_earlier_release_without_entry_ids_is_revoked_by_dn(
         return await settle(intent, data)
 
     monkeypatch.setattr(LeaseIntent, "settle", settle_without_ids)
-    await revoke(node, await node.ask("read", "ldap/creds/app"))
+    await revoke(node, await node.request("read", "ldap/creds/app"))
     assert await tree.read_entries() == before

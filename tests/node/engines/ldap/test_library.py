@@ -15,16 +15,16 @@ SET = "ldap/library/desk"
 @pytest.fixture(autouse=True)
 async def library(node):
     await node.policy("borrower", f'path "{SET}/check-*" {{ capabilities = ["update"] }}')
-    await node.ask("update", SET, service_account_names="desk1,desk2", ttl="1h", max_ttl="2h")
+    await node.request("update", SET, service_account_names="desk1,desk2", ttl="1h", max_ttl="2h")
 
 
 async def list_available(node):
-    return [name for name, status in (await node.ask("read", f"{SET}/status")).data.items() if status["available"]]
+    return [name for name, status in (await node.request("read", f"{SET}/status")).data.items() if status["available"]]
 
 
 async def test_each_account_has_one_borrower_until_its_lease_expires(node, tree):
     results = await asyncio.gather(
-        *(node.ask("update", f"{SET}/check-out", ttl="9h") for _ in range(3)), return_exceptions=True
+        *(node.request("update", f"{SET}/check-out", ttl="9h") for _ in range(3)), return_exceptions=True
     )
     *loans, rejection = results
     assert str(rejection) == "No service accounts available for check-out."
@@ -34,18 +34,20 @@ async def test_each_account_has_one_borrower_until_its_lease_expires(node, tree)
     ]
     assert not await tree.accepts("desk1", "desk1-pw")
     await advance(node, 3000)
-    await node.ask("update", "sys/leases/renew", lease_id=loans[1].secret.lease_id)
+    await node.request("update", "sys/leases/renew", lease_id=loans[1].secret.lease_id)
     await advance(node, 601)
     assert [await tree.accepts(*loan.data.values()) for loan in loans] == [False, True]
     assert await list_available(node) == ["desk1"]
 
 
 async def test_an_old_lease_does_not_end_the_next_check_out(node, tree):
-    old = await node.ask("update", f"{SET}/check-out", ttl=60)
-    assert (await node.ask("update", f"{SET}/check-in")).data == {"check_ins": ["desk1"]}
+    old = await node.request("update", f"{SET}/check-out", ttl=60)
+    assert (await node.request("update", f"{SET}/check-in")).data == {"check_ins": ["desk1"]}
     assert not await tree.accepts(*old.data.values())
-    new = await node.ask("update", f"{SET}/check-out")
-    assert "already checked in" in str(await node.refusal("update", "sys/leases/renew", lease_id=old.secret.lease_id))
+    new = await node.request("update", f"{SET}/check-out")
+    assert "already checked in" in str(
+        await node.expect_error("update", "sys/leases/renew", lease_id=old.secret.lease_id)
+    )
     await advance(node, 61)
     assert await tree.accepts("desk1", new.data["password"])
 
@@ -56,46 +58,48 @@ async def test_only_the_borrower_or_a_manager_checks_in(node):
         (await log_in(node, "s", alias=alias, token={"policies": ["borrower"]})).client_token for alias in "aab"
     ]
     first, second = await node.token("borrower"), await node.token("borrower")
-    await node.ask("update", f"{SET}/check-out", ann)
-    await node.ask("update", f"{SET}/check-out", first)
-    assert ann not in str((await node.ask("read", f"{SET}/status")).data)
+    await node.request("update", f"{SET}/check-out", ann)
+    await node.request("update", f"{SET}/check-out", first)
+    assert ann not in str((await node.request("read", f"{SET}/status")).data)
     for token, name in ((bob, "desk1"), (second, "desk2")):
         assert "wasn't checked out by" in str(
-            await node.refusal("update", f"{SET}/check-in", token, service_account_names=name)
+            await node.expect_error("update", f"{SET}/check-in", token, service_account_names=name)
         )
-        assert (await node.ask("update", f"{SET}/check-in", token)).data == {"check_ins": []}
-    assert "must be provided" in str(await node.refusal("update", "ldap/library/manage/desk/check-in"))
-    assert (await node.ask("update", f"{SET}/check-in", ann_again)).data == {"check_ins": ["desk1"]}
-    assert (await node.ask("update", "ldap/library/manage/desk/check-in")).data == {"check_ins": ["desk2"]}
-    await node.ask("update", f"{SET}/check-out", ann)
-    await node.ask("update", SET, disable_check_in_enforcement=True)
-    assert (await node.ask("update", f"{SET}/check-in", bob)).data == {"check_ins": ["desk1"]}
+        assert (await node.request("update", f"{SET}/check-in", token)).data == {"check_ins": []}
+    assert "must be provided" in str(await node.expect_error("update", "ldap/library/manage/desk/check-in"))
+    assert (await node.request("update", f"{SET}/check-in", ann_again)).data == {"check_ins": ["desk1"]}
+    assert (await node.request("update", "ldap/library/manage/desk/check-in")).data == {"check_ins": ["desk2"]}
+    await node.request("update", f"{SET}/check-out", ann)
+    await node.request("update", SET, disable_check_in_enforcement=True)
+    assert (await node.request("update", f"{SET}/check-in", bob)).data == {"check_ins": ["desk1"]}
 
 
 async def test_a_set_cannot_check_in_or_take_the_accounts_of_others(node):
-    await node.ask("update", "ldap/library/open", service_account_names="app", disable_check_in_enforcement=True)
-    await node.ask("update", f"{SET}/check-out")
+    await node.request("update", "ldap/library/open", service_account_names="app", disable_check_in_enforcement=True)
+    await node.request("update", f"{SET}/check-out")
     assert "not an account of" in str(
-        await node.refusal("update", "ldap/library/open/check-in", service_account_names="desk1")
+        await node.expect_error("update", "ldap/library/open/check-in", service_account_names="desk1")
     )
     for name in ("desk2", "DESK2"):
-        assert "already managed" in str(await node.refusal("update", "ldap/library/open", service_account_names=name))
+        assert "already managed" in str(
+            await node.expect_error("update", "ldap/library/open", service_account_names=name)
+        )
     role = {"username": "desk2", "rotation_period": 60}
-    assert "already managed" in str(await node.refusal("update", "ldap/static-role/x", **role))
-    assert "checked out" in str(await node.refusal("update", SET, service_account_names="desk2"))
-    assert "checked out" in str(await node.refusal("delete", SET))
-    await node.ask("update", SET, service_account_names="desk1")
-    await node.ask("update", "ldap/static-role/x", **role)
+    assert "already managed" in str(await node.expect_error("update", "ldap/static-role/x", **role))
+    assert "checked out" in str(await node.expect_error("update", SET, service_account_names="desk2"))
+    assert "checked out" in str(await node.expect_error("delete", SET))
+    await node.request("update", SET, service_account_names="desk1")
+    await node.request("update", "ldap/static-role/x", **role)
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
 async def test_an_interrupted_check_in_is_completed_before_the_next_check_out(node, tree, when):
-    old = await node.ask("update", f"{SET}/check-out")
+    old = await node.request("update", f"{SET}/check-out")
     with interrupt("set_password", 1, when):
-        assert isinstance(await node.refusal("update", f"{SET}/check-in"), SystemUnreachable)
+        assert isinstance(await node.expect_error("update", f"{SET}/check-in"), SystemUnreachable)
     assert await list_available(node) == ["desk2"]
     await advance(node, 61)
-    new = await node.ask("update", f"{SET}/check-out")
+    new = await node.request("update", f"{SET}/check-out")
     assert [await tree.accepts("desk1", loan.data["password"]) for loan in (old, new)] == [False, True]
 
 
@@ -107,7 +111,7 @@ async def test_an_account_whose_first_password_is_rejected_is_retried(node, tree
         patched.setattr(Connection, "set_password", reject)
         for _ in range(2):
             with pytest.raises(BadRequest, match=r'"app" is unavailable.*\[redacted\] is too simple'):
-                await node.ask("update", SET, service_account_names="app,desk1")
+                await node.request("update", SET, service_account_names="app,desk1")
     assert await list_available(node) == ["desk1"]
     await advance(node, 61)
-    assert await tree.accepts("app", (await node.ask("update", f"{SET}/check-out")).data["password"])
+    assert await tree.accepts("app", (await node.request("update", f"{SET}/check-out")).data["password"])

@@ -14,11 +14,11 @@ OUTSIDE = "cn=svc3,ou=svc,dc=example,dc=org"
 
 
 async def read(node, role="app"):
-    return (await node.ask("read", f"ldap/static-cred/{role}")).data
+    return (await node.request("read", f"ldap/static-cred/{role}")).data
 
 
 async def write(node, role="app", **fields):
-    await node.ask("update", f"ldap/static-role/{role}", **{"username": "app", "rotation_period": "1h", **fields})
+    await node.request("update", f"ldap/static-role/{role}", **{"username": "app", "rotation_period": "1h", **fields})
 
 
 async def test_a_password_is_rotated_at_once_on_schedule_and_on_request(node, tree):
@@ -34,10 +34,10 @@ async def test_a_password_is_rotated_at_once_on_schedule_and_on_request(node, tr
     second = await read(node)
     assert second["last_password"] == first["password"]
     assert not await tree.accepts("app", first["password"])
-    await node.ask("update", "ldap/rotate-role/app")
+    await node.request("update", "ldap/rotate-role/app")
     third = await read(node)
     assert third["last_password"] == second["password"]
-    await node.ask("delete", "ldap/static-role/app")
+    await node.request("delete", "ldap/static-role/app")
     await advance(node, 7200)
     assert await tree.accepts("app", third["password"])
 
@@ -52,7 +52,7 @@ async def test_a_rotation_that_misses_its_window_waits(node):
 
 
 async def test_the_import_rotation_can_be_skipped(node, tree):
-    await node.ask("update", "ldap/config", skip_static_role_import_rotation=True)
+    await node.request("update", "ldap/config", skip_static_role_import_rotation=True)
     await write(node)
     await write(node, "desk", username="desk1", skip_import_rotation=False)
     assert ((await read(node))["password"], await tree.accepts("app", "app-pw")) == ("", True)
@@ -66,7 +66,7 @@ async def test_an_interrupted_rotation_loses_no_password(node, tree, when, monke
     monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
     await write(node)
     with interrupt("set_password", 1, when):
-        assert isinstance(await node.refusal("update", "ldap/rotate-role/app"), SystemUnreachable)
+        assert isinstance(await node.expect_error("update", "ldap/rotate-role/app"), SystemUnreachable)
     pending = await read(node)
     assert await tree.accepts("app", pending["password" if when == "before" else "next_password"])
     await advance(node, 61)
@@ -92,13 +92,13 @@ async def test_a_rejected_role_is_not_stored_and_changes_nothing(node, tree, fie
     with pytest.raises(BadRequest) as error:
         await write(node, "other", **fields)
     assert message in str(error.value)
-    assert (await node.ask("list", "ldap/static-role")).data["keys"] == ["app"]
+    assert (await node.request("list", "ldap/static-role")).data["keys"] == ["app"]
     await advance(node, 61)
     assert await tree.read_entries() == before
 
 
 async def test_an_ambiguous_name_is_rejected(node):
-    await node.ask("update", "ldap/config", userattr="objectClass")
+    await node.request("update", "ldap/config", userattr="objectClass")
     with pytest.raises(BadRequest, match="more than one entry"):
         await write(node, username="person")
 
@@ -111,8 +111,8 @@ async def test_a_name_with_special_characters_is_found(node, tree):
 
 async def test_active_directory_gets_a_quoted_utf16_password(node, tree):
     await tree.add_account("ad", userPrincipalName="ad@example.org")
-    await node.ask("delete", "ldap/config")
-    await node.ask("update", "ldap/config", **tree.config, schema="ad")
+    await node.request("delete", "ldap/config")
+    await node.request("update", "ldap/config", **tree.config, schema="ad")
     await write(node, username="ad@example.org")
     expected = f'"{(await read(node))["password"]}"'.encode("utf-16-le")
     assert (await tree.read_entries())["ad"].attributes["unicodepwd"] == [expected]
@@ -121,7 +121,7 @@ async def test_active_directory_gets_a_quoted_utf16_password(node, tree):
 @pytest.mark.parametrize(("kind", "attribute"), [("password", "racfPassword"), ("phrase", "racfPassPhrase")])
 async def test_racf_gets_a_password_that_has_not_expired(node, tree, kind, attribute):
     await tree.add_account("host", racfid="HOST")
-    await node.ask("update", "ldap/config", schema="racf", userattr="", credential_type=kind, length=8)
+    await node.request("update", "ldap/config", schema="racf", userattr="", credential_type=kind, length=8)
     await write(node, username="HOST")
     entry, password = (await tree.read_entries())["host"], (await read(node))["password"]
     assert (entry.texts(attribute), entry.texts("racfAttributes"), len(password)) == ([password], ["noexpired"], 8)
@@ -137,9 +137,9 @@ async def test_a_directory_without_password_modify_gets_a_plain_modification(nod
 
 
 async def test_requests_succeed_during_root_rotations(node, tree):
-    await node.ask("update", "ldap/role/app", **tree.role)
+    await node.request("update", "ldap/role/app", **tree.role)
     requests = [("update", "ldap/rotate-root"), ("read", "ldap/creds/app")] * 4
-    await asyncio.gather(*(node.ask(*request) for request in requests))
+    await asyncio.gather(*(node.request(*request) for request in requests))
     assert not await tree.accepts("vault", MANAGER_PASSWORD)
 
 
@@ -147,50 +147,52 @@ async def test_requests_succeed_during_root_rotations(node, tree):
 @pytest.mark.parametrize(("method", "number"), [("bind", 1), ("bind", 2), ("set_password", 1), ("bind", 3)])
 async def test_the_engine_works_after_an_interrupted_root_rotation(node, tree, method, number, when):
     with interrupt(method, number, when):
-        assert isinstance(await node.refusal("update", "ldap/rotate-root"), SystemUnreachable)
+        assert isinstance(await node.expect_error("update", "ldap/rotate-root"), SystemUnreachable)
     node.time += 2
     await write(node)
     await advance(node, 61)
     assert await tree.accepts("vault", MANAGER_PASSWORD) is ((method, number) == ("bind", 1))
-    await node.ask("update", "ldap/rotate-root")
-    await node.ask("update", "ldap/rotate-role/app")
+    await node.request("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-role/app")
     assert await tree.accepts("app", (await read(node))["password"])
 
 
 async def test_the_root_password_is_rotated_on_a_period_unless_that_is_disabled(node, tree):
-    await node.ask("update", "ldap/config", rotation_period="1h", disable_automated_rotation=True)
+    await node.request("update", "ldap/config", rotation_period="1h", disable_automated_rotation=True)
     await advance(node, 3601)
     assert await tree.accepts("vault", MANAGER_PASSWORD)
-    await node.ask("update", "ldap/config", disable_automated_rotation=False)
+    await node.request("update", "ldap/config", disable_automated_rotation=False)
     await advance(node, 3601)
     assert not await tree.accepts("vault", MANAGER_PASSWORD)
-    assert (await node.ask("read", "ldap/config")).data["last_bind_password_rotation"].startswith("2023-11-15T00:13")
+    assert (
+        (await node.request("read", "ldap/config")).data["last_bind_password_rotation"].startswith("2023-11-15T00:13")
+    )
     await write(node)
 
 
 async def test_a_rotated_root_password_is_replaced_only_by_one_that_works(node, tree):
-    await node.ask("update", "ldap/rotate-root")
-    assert "rotated password stays" in (await node.ask("update", "ldap/config", **tree.config)).warnings[0]
+    await node.request("update", "ldap/rotate-root")
+    assert "rotated password stays" in (await node.request("update", "ldap/config", **tree.config)).warnings[0]
     await write(node)
     async with tree.connect() as admin:
         await admin.set_password(tree.dn("vault"), MANAGER_PASSWORD)
-    assert await node.ask("update", "ldap/config", **tree.config) is None
-    await node.ask("update", "ldap/rotate-role/app")
+    assert await node.request("update", "ldap/config", **tree.config) is None
+    await node.request("update", "ldap/rotate-role/app")
 
 
 async def test_a_rotated_root_password_is_not_kept_for_another_server(node, tree):
-    await node.ask("update", "ldap/rotate-root")
+    await node.request("update", "ldap/rotate-root")
     for fields in ({}, {"bindpass": "guess"}):
-        error = await node.refusal("update", "ldap/config", url=tree.slapd.url, **fields)
+        error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, **fields)
         assert "never sent to another server" in str(error)
-    assert (await node.ask("read", "ldap/config")).data["url"] == tree.config["url"]
+    assert (await node.request("read", "ldap/config")).data["url"] == tree.config["url"]
     await write(node)
 
 
 async def test_a_pending_root_password_is_not_kept_for_another_server(node, tree):
     with interrupt("set_password", 1, "after"):
-        await node.refusal("update", "ldap/rotate-root")
-    error = await node.refusal("update", "ldap/config", url=tree.slapd.url, bindpass=MANAGER_PASSWORD)
+        await node.expect_error("update", "ldap/rotate-root")
+    error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass=MANAGER_PASSWORD)
     assert "never sent to another server" in str(error)
 
 
@@ -199,7 +201,7 @@ async def test_a_request_in_flight_does_not_send_a_new_root_password_to_the_form
 
     async def reconfigure_and_reject(_connection, _name, password):
         sent.append(password)
-        await node.ask("update", "ldap/config", url="ldap://127.0.0.1:1", bindpass="for-another-server")
+        await node.request("update", "ldap/config", url="ldap://127.0.0.1:1", bindpass="for-another-server")
         raise DirectoryErrorResult(49)
 
     monkeypatch.setattr(Connection, "bind", reconfigure_and_reject)
@@ -209,13 +211,15 @@ async def test_a_request_in_flight_does_not_send_a_new_root_password_to_the_form
 
 
 async def test_the_bind_account_is_recognized_in_another_spelling(node, tree):
-    await node.ask("update", "ldap/config", binddn=tree.dn(r"v\61ult"))
+    await node.request("update", "ldap/config", binddn=tree.dn(r"v\61ult"))
     with pytest.raises(BadRequest, match="use rotate-root"):
         await write(node, username="vault")
 
 
 async def test_a_missing_password_policy_is_accepted_and_changes_no_password(node, tree):
-    assert '"later" does not exist' in (await node.ask("update", "ldap/config", password_policy="later")).warnings[0]
+    assert (
+        '"later" does not exist' in (await node.request("update", "ldap/config", password_policy="later")).warnings[0]
+    )
     with pytest.raises(BadRequest, match='"later" does not exist'):
-        await node.ask("update", "ldap/rotate-root")
+        await node.request("update", "ldap/rotate-root")
     assert await tree.accepts("vault", MANAGER_PASSWORD)

@@ -19,7 +19,7 @@ ROLE = {
 @pytest.fixture
 async def unconfigured():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/ldap", type="openldap")
+        await node.request("update", "sys/mounts/ldap", type="openldap")
         yield node
 
 
@@ -46,15 +46,15 @@ async def unconfigured():
 )
 async def test_an_invalid_write_names_its_cause(unconfigured, path, fields, message):
     with pytest.raises(BadRequest, match=message):
-        await unconfigured.ask("update", f"ldap/{path}", **fields)
+        await unconfigured.request("update", f"ldap/{path}", **fields)
 
 
 async def test_the_former_name_of_the_engine_stays_the_type_of_its_mount(unconfigured):
-    assert (await unconfigured.ask("read", "sys/mounts/ldap")).data["type"] == "openldap"
+    assert (await unconfigured.request("read", "sys/mounts/ldap")).data["type"] == "openldap"
 
 
 async def test_a_setting_of_the_auth_method_gets_a_warning(unconfigured):
-    assert "groupdn" in (await unconfigured.ask("update", "ldap/config", **CONFIG, groupdn="ou=groups")).warnings[0]
+    assert "groupdn" in (await unconfigured.request("update", "ldap/config", **CONFIG, groupdn="ou=groups")).warnings[0]
 
 
 @given(st.text(min_size=1, max_size=100))
@@ -68,7 +68,7 @@ def test_no_display_name_adds_a_record_an_attribute_or_a_part_of_a_dn(display_na
 
 async def test_only_a_new_server_needs_the_bind_password_again(unconfigured):
     both = "ldap://127.0.0.1:1,ldap://127.0.0.1:2"
-    await unconfigured.ask("update", "ldap/config", **CONFIG)
-    assert "provide bindpass" in str(await unconfigured.refusal("update", "ldap/config", url=both))
-    await unconfigured.ask("update", "ldap/config", url=both, bindpass="pw")
-    await unconfigured.ask("update", "ldap/config", url="ldap://127.0.0.1:2", starttls=True)
+    await unconfigured.request("update", "ldap/config", **CONFIG)
+    assert "provide bindpass" in str(await unconfigured.expect_error("update", "ldap/config", url=both))
+    await unconfigured.request("update", "ldap/config", url=both, bindpass="pw")
+    await unconfigured.request("update", "ldap/config", url="ldap://127.0.0.1:2", starttls=True)

@@ -167,25 +167,25 @@ async def test_cross_sign_always_uses_the_existing_key(authority, exported):
 
 async def test_a_role_in_the_body_of_sign_verbatim_needs_the_policy_of_its_path():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/pki", type="pki")
-        await node.ask("update", "pki/root/generate/internal", **CA)
-        await node.ask("update", "pki/roles/short", max_ttl="1m")
-        await node.ask("update", "pki/roles/unrecorded", no_store=True)
+        await node.request("update", "sys/mounts/pki", type="pki")
+        await node.request("update", "pki/root/generate/internal", **CA)
+        await node.request("update", "pki/roles/short", max_ttl="1m")
+        await node.request("update", "pki/roles/unrecorded", no_store=True)
         rules = (f'path "pki/sign-verbatim{suffix}" {{ capabilities = ["update"] }}' for suffix in ("", "/short"))
         await node.policy("signer", "\n".join(rules))
         token, fields = await node.token("signer"), {"csr": build_csr(), "ttl": "1h"}
-        response = await node.ask("update", "pki/sign-verbatim", token, role="short", **fields)
+        response = await node.request("update", "pki/sign-verbatim", token, role="short", **fields)
         assert response.data["expiration"] == node.now() + 60
         with pytest.raises(PermissionDenied, match="sign-verbatim/unrecorded"):
-            await node.ask("update", "pki/sign-verbatim", token, role="unrecorded", **fields)
+            await node.request("update", "pki/sign-verbatim", token, role="unrecorded", **fields)
 
 
 @pytest.mark.parametrize("path", ["root/sign-intermediate", "root/sign-self-issued", "sign-verbatim"])
 async def test_an_issuer_in_the_body_needs_the_policy_of_its_path(path):
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/pki", type="pki")
+        await node.request("update", "sys/mounts/pki", type="pki")
         for name in ("first", "second"):
-            root = await node.ask(
+            root = await node.request(
                 "update", "pki/root/generate/internal", **CA | {"common_name": name}, issuer_name=name
             )
         rule = 'path "pki/%s" { capabilities = ["update", "sudo"] }'
@@ -194,7 +194,7 @@ async def test_an_issuer_in_the_body_needs_the_policy_of_its_path(path):
         restricted, allowed = await node.token("default-issuer"), await node.token("default-issuer", "second-issuer")
         fields = {"csr": build_csr(), "certificate": root.data["certificate"], "ttl": "1h"}
         for token, issuer in ((restricted, "first"), (allowed, "second"), ("root", "second")):
-            response = await node.ask("update", f"pki/{path}", token, issuer_ref=issuer, **fields)
+            response = await node.request("update", f"pki/{path}", token, issuer_ref=issuer, **fields)
             assert load_issued(response).issuer.rfc4514_string() == f"CN={issuer}"
         with pytest.raises(PermissionDenied, match="issuer_ref in the body"):
-            await node.ask("update", f"pki/{path}", restricted, issuer_ref="second", **fields)
+            await node.request("update", f"pki/{path}", restricted, issuer_ref="second", **fields)

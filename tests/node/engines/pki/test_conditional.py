@@ -13,12 +13,12 @@ async def test_a_client_that_has_a_file_gets_no_other():
 
         async def fetch(path, since=""):
             headers = {"If-Modified-Since": since} if since else {}
-            answer = await node.ask("read", f"pki/{path}", "", headers=headers)
+            answer = await node.request("read", f"pki/{path}", "", headers=headers)
             return answer.raw.status, answer.headers.get("Last-Modified", "")
 
-        await node.ask("update", "sys/mounts/pki", type="pki")
-        await node.ask("update", "pki/root/generate/internal", **ROOT)
-        await node.ask("update", "pki/roles/r", allow_any_name=True, key_type="ec", ttl="24h")
+        await node.request("update", "sys/mounts/pki", type="pki")
+        await node.request("update", "pki/root/generate/internal", **ROOT)
+        await node.request("update", "pki/roles/r", allow_any_name=True, key_type="ec", ttl="24h")
         files = ("ca", "ca/pem", "ca_chain", "issuer/default/der", "crl", "crl/pem", "issuer/default/crl/der")
         for path in files:
             assert await fetch(path) == (200, ""), "it may change again in this second"
@@ -28,8 +28,8 @@ async def test_a_client_that_has_a_file_gets_no_other():
             assert await fetch(path, time) == (304, time)
             assert await fetch(path, "Thu, 01 Jan 1970 00:00:00 GMT") == (200, time)
             assert await fetch(path, "yesterday") == (200, time)
-        made = await node.ask("update", "pki/issue/r", common_name="a.test")
-        await node.ask("update", "pki/revoke", serial_number=made.data["serial_number"])
+        made = await node.request("update", "pki/issue/r", common_name="a.test")
+        await node.request("update", "pki/revoke", serial_number=made.data["serial_number"])
         assert await fetch("crl", times["crl"]) == (200, "")
         assert await fetch("ca", times["ca"]) == (304, times["ca"])
 

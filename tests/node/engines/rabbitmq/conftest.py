@@ -21,6 +21,6 @@ async def node(rabbitmq, monkeypatch):
     )  # a removal waits so long for questions that are under way
     async with running_node() as made:
         made.core.parts.plugins.register(ENGINE)
-        await made.ask("update", "sys/mounts/rabbitmq", type="rabbitmq")
-        await made.ask("update", "rabbitmq/config/connection", **rabbitmq.connection)
+        await made.request("update", "sys/mounts/rabbitmq", type="rabbitmq")
+        await made.request("update", "rabbitmq/config/connection", **rabbitmq.connection)
         yield made

@@ -16,7 +16,7 @@ async def test_refused_connections(node, rabbitmq):
         ({"username_template": "{{ .Role }}"}, r"no field \.Role"),
     ):
         with pytest.raises(BadRequest, match=reason):
-            raise await node.refusal("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
+            raise await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
 
 
 async def test_a_connection_is_tried_first(node, rabbitmq):
@@ -25,11 +25,11 @@ async def test_a_connection_is_tried_first(node, rabbitmq):
         ({"connection_uri": f"http://127.0.0.1:{free_port()}"}, "cannot connect: connection refused"),
         ({"connection_uri": f"{rabbitmq.address}/x"}, "connection_uri does not point to the management API"),
     ):
-        refusal = await node.refusal("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
+        refusal = await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
         assert isinstance(refusal, BadRequest)
         assert refusal.messages == (f"failed to validate the connection: {reason}",)
     rabbitmq.tags = ["management"]
-    refusal = await node.refusal("update", "rabbitmq/config/connection", **rabbitmq.connection)
+    refusal = await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection)
     assert refusal.messages == ("failed to validate the connection: vault is not an administrator",)
 
 
@@ -42,4 +42,4 @@ async def test_refused_roles(node):
         ({"tags": "a", "vhost_topics": '{"/": {"x": {"configure": ""}}}'}, "vhost_topics: x has 'configure'"),
     ):
         with pytest.raises(BadRequest, match=reason):
-            raise await node.refusal("update", "rabbitmq/roles/app", **fields)
+            raise await node.expect_error("update", "rabbitmq/roles/app", **fields)

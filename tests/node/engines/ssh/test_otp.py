@@ -31,21 +31,25 @@ async def test_of_many_helpers_one_is_told(ssh, role):
 @pytest.mark.integration
 async def test_users_may_be_named_by_their_identity():
     async with running_node() as node:
-        await node.ask("update", "sys/auth/userpass", type="userpass")
-        await node.ask("update", "auth/userpass/users/ann", password="password", token_policies="ssh")
+        await node.request("update", "sys/auth/userpass", type="userpass")
+        await node.request("update", "auth/userpass/users/ann", password="password", token_policies="ssh")
         await node.policy("ssh", 'path "ssh/creds/o" { capabilities = ["update"] }')
-        await node.ask("update", "sys/mounts/ssh", type="ssh")
-        accessor = (await node.ask("read", "sys/auth")).data["userpass/"]["accessor"]
+        await node.request("update", "sys/mounts/ssh", type="ssh")
+        accessor = (await node.request("read", "sys/auth")).data["userpass/"]["accessor"]
         template = f"{{{{identity.entity.aliases.{accessor}.name}}}}"
         role = {"key_type": "otp", "default_user": "ubuntu", "cidr_list": "10.0.0.0/8", "allowed_users": template}
-        await node.ask("update", "ssh/roles/o", **role, allowed_users_template=True)
-        token = (await node.ask("update", "auth/userpass/login/ann", password="password")).auth.client_token
-        made = await node.ask("update", "ssh/creds/o", token, ip="10.1.1.1", username="ann")
+        await node.request("update", "ssh/roles/o", **role, allowed_users_template=True)
+        token = (await node.request("update", "auth/userpass/login/ann", password="password")).auth.client_token
+        made = await node.request("update", "ssh/creds/o", token, ip="10.1.1.1", username="ann")
         assert made.data["username"] == "ann"
-        assert isinstance(await node.refusal("update", "ssh/creds/o", token, ip="10.1.1.1", username="bob"), BadRequest)
-        await node.ask("update", "ssh/roles/o", **role)
-        assert "allowed_users_template" not in (await node.ask("read", "ssh/roles/o")).data
-        assert isinstance(await node.refusal("update", "ssh/creds/o", token, ip="10.1.1.1", username="ann"), BadRequest)
+        assert isinstance(
+            await node.expect_error("update", "ssh/creds/o", token, ip="10.1.1.1", username="bob"), BadRequest
+        )
+        await node.request("update", "ssh/roles/o", **role)
+        assert "allowed_users_template" not in (await node.request("read", "ssh/roles/o")).data
+        assert isinstance(
+            await node.expect_error("update", "ssh/creds/o", token, ip="10.1.1.1", username="ann"), BadRequest
+        )
 
 
 async def test_a_role_with_templates_is_told_by_its_own_name(ssh, role):
@@ -108,11 +112,13 @@ async def test_roles_that_could_not_work_are_refused(ssh, role, fields):
 
 async def test_an_ended_lease_ends_the_password():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/ssh", type="ssh")
-        await node.ask("update", "ssh/roles/o", key_type="otp", default_user="u", cidr_list="0.0.0.0/0")
-        made = await node.ask("update", "ssh/creds/o", ip="10.0.0.1")
-        await node.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id)
-        assert (await node.refusal("update", "ssh/verify", "", otp=made.data["key"])).messages == ("OTP not found",)
+        await node.request("update", "sys/mounts/ssh", type="ssh")
+        await node.request("update", "ssh/roles/o", key_type="otp", default_user="u", cidr_list="0.0.0.0/0")
+        made = await node.request("update", "ssh/creds/o", ip="10.0.0.1")
+        await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id)
+        assert (await node.expect_error("update", "ssh/verify", "", otp=made.data["key"])).messages == (
+            "OTP not found",
+        )
 
 
 async def test_passwords_of_earlier_versions_are_good_once(ssh, role):

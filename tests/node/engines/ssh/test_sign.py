@@ -95,17 +95,17 @@ async def test_no_name_of_a_caller_becomes_a_pattern_or_a_list(name):
     """Clients take principals of hosts for patterns, and a comma makes two of one."""
     async with running_node() as node:
         await node.policy("signer", 'path "ssh/sign/r" { capabilities = ["update"] }')
-        await node.ask("update", "sys/mounts/ssh", type="ssh")
-        await node.ask("update", "ssh/config/ca", key_type="ed25519")
-        entity = (await node.ask("update", "identity/entity", name="ann", metadata={"login": name})).data["id"]
-        await node.ask("update", "auth/token/roles/any", allowed_entity_aliases="*")
-        accessor = (await node.ask("read", "sys/auth")).data["token/"]["accessor"]
-        await node.ask("update", "identity/entity-alias", name="ann", canonical_id=entity, mount_accessor=accessor)
-        made = await node.ask("update", "auth/token/create/any", entity_alias="ann", policies=["signer"])
+        await node.request("update", "sys/mounts/ssh", type="ssh")
+        await node.request("update", "ssh/config/ca", key_type="ed25519")
+        entity = (await node.request("update", "identity/entity", name="ann", metadata={"login": name})).data["id"]
+        await node.request("update", "auth/token/roles/any", allowed_entity_aliases="*")
+        accessor = (await node.request("read", "sys/auth")).data["token/"]["accessor"]
+        await node.request("update", "identity/entity-alias", name="ann", canonical_id=entity, mount_accessor=accessor)
+        made = await node.request("update", "auth/token/create/any", entity_alias="ann", policies=["signer"])
         token, login = made.auth.client_token, "{{identity.entity.metadata.login}}"
         host = {"allow_host_certificates": True, "allowed_domains": login, "allowed_domains_template": True}
         user = {"allow_user_certificates": True, "allowed_users": login, "allowed_users_template": True}
-        await node.ask(
+        await node.request(
             "update",
             "ssh/roles/r",
             key_type="ca",
@@ -116,24 +116,26 @@ async def test_no_name_of_a_caller_becomes_a_pattern_or_a_list(name):
             **user,
         )
         for asked in ({}, {"valid_principals": name}, {"valid_principals": name, "cert_type": "host"}):
-            refusal = await node.refusal("update", "ssh/sign/r", token, public_key=KEY, **asked)
+            refusal = await node.expect_error("update", "ssh/sign/r", token, public_key=KEY, **asked)
             assert isinstance(refusal, BadRequest)
 
 
 @pytest.mark.integration
 async def test_users_sign_in_with_the_name_they_logged_in_with():
     async with running_node() as node:
-        await node.ask("update", "sys/auth/userpass", type="userpass")
-        await node.ask("update", "auth/userpass/users/ann", password="password", token_policies="signer")
+        await node.request("update", "sys/auth/userpass", type="userpass")
+        await node.request("update", "auth/userpass/users/ann", password="password", token_policies="signer")
         await node.policy("signer", 'path "ssh/sign/r" { capabilities = ["update"] }')
-        accessor = (await node.ask("read", "sys/auth")).data["userpass/"]["accessor"]
-        await node.ask("update", "sys/mounts/ssh", type="ssh")
-        await node.ask("update", "ssh/config/ca", key_type="ed25519")
+        accessor = (await node.request("read", "sys/auth")).data["userpass/"]["accessor"]
+        await node.request("update", "sys/mounts/ssh", type="ssh")
+        await node.request("update", "ssh/config/ca", key_type="ed25519")
         name = f"{{{{identity.entity.aliases.{accessor}.name}}}}"
         role = {"allow_user_certificates": True, "allowed_users": name, "allowed_users_template": True}
-        await node.ask("update", "ssh/roles/r", key_type="ca", default_user=name, default_user_template=True, **role)
-        token = (await node.ask("update", "auth/userpass/login/ann", "", password="password")).auth.client_token
-        made = await node.ask("update", "ssh/sign/r", token, public_key=KEY)
+        await node.request(
+            "update", "ssh/roles/r", key_type="ca", default_user=name, default_user_template=True, **role
+        )
+        token = (await node.request("update", "auth/userpass/login/ann", "", password="password")).auth.client_token
+        made = await node.request("update", "ssh/sign/r", token, public_key=KEY)
         assert load_ssh_public_identity(made.data["signed_key"].encode()).valid_principals == [b"ann"]
 
 

@@ -25,7 +25,7 @@ async def test_a_version_prefix_moved_to_another_version_does_not_decrypt(transi
     await transit.post("keys/k/rotate")
     new = await transit.encrypt(b"data")
     for text in (old.replace(":v1:", ":v2:"), new.replace(":v2:", ":v1:")):
-        told = await transit.refusal("update", "decrypt/k", ciphertext=text)
+        told = await transit.expect_error("update", "decrypt/k", ciphertext=text)
         assert told == "cipher: message authentication failed"
 
 
@@ -35,10 +35,10 @@ async def test_a_forbidden_version_is_not_reached_by_another_spelling(transit):
     await transit.post("keys/k/rotate")
     await transit.post("keys/k/config", min_decryption_version=2)
     for version in ("1", "01", "+1", "-1", " 1", "1 ", "1_", "0x1", "1.0", "1e0", "٠١", "１", "0", "00", "-0", ""):
-        told = await transit.refusal("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
+        told = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
         assert "disallowed by policy" in told or "version number could not be decoded" in told
     for version in ("4294967297", "18446744073709551617", "9" * 5000):  # which would be 1 in 32 or 64 bits
-        told = await transit.refusal("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
+        told = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
         assert "too new" in told or "version number could not be decoded" in told
 
 
@@ -62,7 +62,7 @@ async def test_huge_versions(transit, number):
         with pytest.raises(BadRequest):
             await transit.request("update", path, fields)
     for text in (str(number), "-1", "x", "1" * 5000, "²"):
-        assert await transit.refusal("read", f"export/public-key/e/{text}")
+        assert await transit.expect_error("read", f"export/public-key/e/{text}")
 
 
 async def test_a_ciphertext_of_another_key_of_the_mount_or_of_another_mount(transit, other):
@@ -70,8 +70,8 @@ async def test_a_ciphertext_of_another_key_of_the_mount_or_of_another_mount(tran
     await transit.key("other")
     await other.key()
     text = await transit.encrypt(b"data")
-    assert "authentication failed" in await transit.refusal("update", "decrypt/other", ciphertext=text)
-    assert "authentication failed" in await other.refusal("update", "decrypt/k", ciphertext=text)
+    assert "authentication failed" in await transit.expect_error("update", "decrypt/other", ciphertext=text)
+    assert "authentication failed" in await other.expect_error("update", "decrypt/k", ciphertext=text)
 
 
 async def test_a_key_made_anew_under_its_name_opens_nothing_of_its_forerunner(transit):
@@ -80,7 +80,7 @@ async def test_a_key_made_anew_under_its_name_opens_nothing_of_its_forerunner(tr
     await transit.post("keys/k/config", deletion_allowed=True)
     await transit.request("delete", "keys/k")
     await transit.key()
-    assert "authentication failed" in await transit.refusal("update", "decrypt/k", ciphertext=text)
+    assert "authentication failed" in await transit.expect_error("update", "decrypt/k", ciphertext=text)
 
 
 # --- contexts
@@ -115,14 +115,16 @@ async def test_contexts_are_not_confused(transit, convergent):
 async def test_an_empty_context_is_no_context(transit):
     await transit.key(derived=True)
     for context in ("", "\n"):
-        assert "missing 'context'" in await transit.refusal("update", "encrypt/k", plaintext="aGk=", context=context)
+        assert "missing 'context'" in await transit.expect_error(
+            "update", "encrypt/k", plaintext="aGk=", context=context
+        )
 
 
 async def test_context_and_associated_data_cannot_stand_for_each_other(transit):
     await transit.key(derived=True)
     text = await transit.encrypt(b"data", context=b64(b"a"), associated_data=b64(b"b"))
     for context, associated in ((b"b", b"a"), (b"ab", b""), (b"a", b""), (b"a", b"bb")):
-        told = await transit.refusal(
+        told = await transit.expect_error(
             "update", "decrypt/k", ciphertext=text, context=b64(context), associated_data=b64(associated)
         )
         assert told == "cipher: message authentication failed"
@@ -137,12 +139,12 @@ async def test_context_and_associated_data_cannot_stand_for_each_other(transit):
 async def test_base64_that_is_none(transit, text):
     await transit.key()
     await transit.key("e", type="ed25519")
-    assert "illegal base64" in await transit.refusal("update", "encrypt/k", plaintext=text)
-    assert "could not decode base64" in await transit.refusal("update", "decrypt/k", ciphertext=f"vault:v1:{text}")
-    assert "illegal base64" in await transit.refusal("update", "hmac/k", input=text)
-    assert "illegal base64" in await transit.refusal("update", "sign/e", input=text)
-    assert "invalid base64" in await transit.refusal("update", "verify/e", input="", signature=f"vault:v1:{text}")
-    assert "base64" in await transit.refusal("update", "restore/x", backup=text)
+    assert "illegal base64" in await transit.expect_error("update", "encrypt/k", plaintext=text)
+    assert "could not decode base64" in await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v1:{text}")
+    assert "illegal base64" in await transit.expect_error("update", "hmac/k", input=text)
+    assert "illegal base64" in await transit.expect_error("update", "sign/e", input=text)
+    assert "invalid base64" in await transit.expect_error("update", "verify/e", input="", signature=f"vault:v1:{text}")
+    assert "base64" in await transit.expect_error("update", "restore/x", backup=text)
 
 
 # --- sizes
@@ -151,7 +153,7 @@ async def test_base64_that_is_none(transit, text):
 async def test_oversized_batches(transit):
     await transit.key()
     items = [{"plaintext": ""}] * (batch.ITEMS_MAX + 1)
-    error = await transit.refusal("update", "encrypt/k", batch_input=items)
+    error = await transit.expect_error("update", "encrypt/k", batch_input=items)
     assert error.endswith('"batch_input": value exceeds the limit of 10000 items')
     response, results = await transit.batch("encrypt/k", items[1:])
     assert response.status == 0
@@ -161,9 +163,9 @@ async def test_oversized_batches(transit):
 async def test_sizes_of_what_is_parsed(transit):
     await transit.key("p", type="ecdsa-p256", exportable=True)
     big = "-----BEGIN CERTIFICATE-----\n" + "A" * 100_000
-    assert "larger than" in await transit.refusal("update", "keys/p/csr", csr=big)
-    assert "larger than" in await transit.refusal("update", "keys/p/set-certificate", certificate_chain=big)
-    told = await transit.refusal("update", "derive-key/x", base_key_name="p", peer_public_key=big)
+    assert "larger than" in await transit.expect_error("update", "keys/p/csr", csr=big)
+    assert "larger than" in await transit.expect_error("update", "keys/p/set-certificate", certificate_chain=big)
+    told = await transit.expect_error("update", "derive-key/x", base_key_name="p", peer_public_key=big)
     assert "larger than" in told
 
 
@@ -174,9 +176,9 @@ async def test_curves_that_nobody_knows(transit):
     der = known.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     body = b64(der.replace(bytes.fromhex("2a8648ce3d030107"), bytes.fromhex("2a8648ce3d03017f")))
     text = f"-----BEGIN PUBLIC KEY-----\n{body}\n-----END PUBLIC KEY-----\n"
-    told = await transit.refusal("update", "keys/x/import", type="ecdsa-p256", public_key=text)
+    told = await transit.expect_error("update", "keys/x/import", type="ecdsa-p256", public_key=text)
     assert "not a public key in PEM" in told
-    told = await transit.refusal("update", "derive-key/x", base_key_name="p", peer_public_key=text)
+    told = await transit.expect_error("update", "derive-key/x", base_key_name="p", peer_public_key=text)
     assert told == "failed to parse supplied peer public key PEM"
 
 
@@ -224,7 +226,7 @@ async def test_names_that_no_key_has(transit, name):
 async def test_names_inside_of_bodies_climb_nowhere(transit):
     await transit.key("p", type="ecdsa-p256")
     for name in ("../key/p", "x/../p", "", "p/", "/p", "version/1"):
-        told = await transit.refusal("update", "derive-key/new", base_key_name=name, peer_public_key="x")
+        told = await transit.expect_error("update", "derive-key/new", base_key_name=name, peer_public_key="x")
         assert told == "specified base key not found"
 
 
@@ -237,7 +239,7 @@ async def test_a_backup_cannot_name_another_place(transit):
     document = json.loads(base64.b64decode(await _backup(transit)))
     for name in ("../../config", "a/b", "", "..", None, 5):
         document["policy"].update(name=name, storage_prefix="../../sys/")
-        told = await transit.refusal("update", "restore", backup=b64(json.dumps(document).encode()), force=True)
+        told = await transit.expect_error("update", "restore", backup=b64(json.dumps(document).encode()), force=True)
         assert "no valid key name" in told
 
 

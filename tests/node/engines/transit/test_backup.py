@@ -37,7 +37,7 @@ async def test_ciphertexts_of_all_versions_open_after_a_restore(transit, other, 
     backup = await backup_of(transit)
     await other.request("update", "restore", {"backup": backup})
     assert await other.decrypt(texts[1]) == b"2"
-    assert "too old" in await other.refusal("update", "decrypt/k", ciphertext=texts[0])
+    assert "too old" in await other.expect_error("update", "decrypt/k", ciphertext=texts[0])
     await other.post("keys/k/config", min_decryption_version=1)
     assert [await other.decrypt(text) for text in texts] == [b"1", b"2"]
     restored = await other.get("keys/k")
@@ -94,8 +94,8 @@ async def test_the_key_tells_of_its_backup(transit, clock):
 )
 async def test_a_backup_needs_both_permissions(transit, config, told):
     await transit.key(**config)
-    assert await transit.refusal("read", "backup/k") == told
-    assert await transit.refusal("read", "backup/none") == 'key "none" not found'
+    assert await transit.expect_error("read", "backup/k") == told
+    assert await transit.expect_error("read", "backup/none") == 'key "none" not found'
 
 
 async def test_an_existing_key_is_replaced_only_on_demand(transit):
@@ -103,8 +103,8 @@ async def test_an_existing_key_is_replaced_only_on_demand(transit):
     backup = await backup_of(transit)
     await transit.post("keys/k/rotate")
     text = await transit.encrypt(b"hi")
-    assert await transit.refusal("update", "restore", backup=backup) == 'key "k" already exists'
-    assert await transit.refusal("update", "restore/k", backup=backup) == 'key "k" already exists'
+    assert await transit.expect_error("update", "restore", backup=backup) == 'key "k" already exists'
+    assert await transit.expect_error("update", "restore/k", backup=backup) == 'key "k" already exists'
     assert await transit.decrypt(text) == b"hi"
     await transit.request("update", "restore", {"backup": backup, "force": True})
     assert (await transit.get("keys/k"))["latest_version"] == 1
@@ -169,7 +169,7 @@ async def test_a_changed_backup_is_refused(transit, change):
     await transit.key(**OPEN)
     document = document_of(await backup_of(transit))
     change(document)
-    assert await transit.refusal("update", "restore/x", backup=text_of(document))
+    assert await transit.expect_error("update", "restore/x", backup=text_of(document))
     assert await transit.get("keys/x") is None
 
 
@@ -185,14 +185,14 @@ async def test_a_derivation_that_is_not_known_is_refused(transit, change):
     await transit.key(derived=True, **OPEN)
     document = document_of(await backup_of(transit))
     document["policy"].update(change)
-    assert await transit.refusal("update", "restore/x", backup=text_of(document))
+    assert await transit.expect_error("update", "restore/x", backup=text_of(document))
 
 
 async def test_a_derivation_too_short_for_convergent_nonces_is_refused(transit):
     await transit.key(derived=True, convergent_encryption=True, **OPEN)
     document = document_of(await backup_of(transit))
     document["policy"]["kdf"] = 0
-    assert "too short" in await transit.refusal("update", "restore/x", backup=text_of(document))
+    assert "too short" in await transit.expect_error("update", "restore/x", backup=text_of(document))
 
 
 @pytest.mark.parametrize(
@@ -217,7 +217,7 @@ async def test_numbers_that_are_no_key(transit, kind, name, value):
     await transit.key(type=kind, **OPEN)
     document = document_of(await backup_of(transit))
     document["policy"]["keys"]["1"][name] = value
-    assert await transit.refusal("update", "restore/x", backup=text_of(document))
+    assert await transit.expect_error("update", "restore/x", backup=text_of(document))
 
 
 @pytest.mark.integration
@@ -226,7 +226,7 @@ async def test_rsa_numbers_that_do_not_belong_together(transit, name):
     await transit.key(type="rsa-2048", **OPEN)
     document = document_of(await backup_of(transit))
     document["policy"]["keys"]["1"]["rsa_key"][name] += 2
-    told = await transit.refusal("update", "restore/x", backup=text_of(document))
+    told = await transit.expect_error("update", "restore/x", backup=text_of(document))
     assert "do not belong together" in told or "cannot be read" in told
 
 
@@ -234,7 +234,7 @@ async def test_rsa_numbers_that_do_not_belong_together(transit, name):
     "text", ["", "%", "AAAA", b64(b"[]"), b64(b"null"), b64(b"5"), b64(b"{}"), b64(b"[" * 100_000), b64(b"9" * 100_000)]
 )
 async def test_what_is_no_backup(transit, text):
-    assert await transit.refusal("update", "restore/x", backup=text)
+    assert await transit.expect_error("update", "restore/x", backup=text)
 
 
 @pytest.fixture(scope="module")
@@ -325,7 +325,7 @@ async def test_managed_key_of_vault_is_rejected(transit):
     await transit.key(**OPEN)
     document = document_of(await backup_of(transit))
     document["policy"]["type"] = 10
-    assert "unsupported key type" in await transit.refusal("update", "restore/x", backup=text_of(document))
+    assert "unsupported key type" in await transit.expect_error("update", "restore/x", backup=text_of(document))
 
 
 @pytest.mark.parametrize(

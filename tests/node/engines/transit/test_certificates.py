@@ -79,7 +79,7 @@ async def test_requests_that_cannot_be(transit, name, fields, told):
     await transit.key(type="ecdsa-p256")
     await transit.key("a")
     await transit.key("d", type="ed25519", derived=True)
-    assert await transit.refusal("update", f"keys/{name}/csr", **fields) == told
+    assert await transit.expect_error("update", f"keys/{name}/csr", **fields) == told
 
 
 async def test_a_chain_is_kept_with_its_version(transit):
@@ -112,9 +112,11 @@ async def test_chains_that_do_not_belong_to_the_key(transit):
         (certificate(mine) + certificate(other), "last element is not a valid CA certificate"),
         (certificate(mine) * 17, "more than 16 certificates"),
     ):
-        assert told in await transit.refusal("update", "keys/k/set-certificate", certificate_chain=chain)
-    told = await transit.refusal("update", "keys/k/set-certificate", certificate_chain=certificate(mine), version=2)
+        assert told in await transit.expect_error("update", "keys/k/set-certificate", certificate_chain=chain)
+    told = await transit.expect_error(
+        "update", "keys/k/set-certificate", certificate_chain=certificate(mine), version=2
+    )
     assert told == "no such key version"
     await transit.key("r", type="rsa-2048")
-    told = await transit.refusal("update", "keys/r/set-certificate", certificate_chain=certificate(mine))
+    told = await transit.expect_error("update", "keys/r/set-certificate", certificate_chain=certificate(mine))
     assert "does not match" in told

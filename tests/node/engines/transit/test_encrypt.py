@@ -32,13 +32,13 @@ async def test_associated_data_must_be_given_again(transit, kind):
     ciphertext = await transit.encrypt(b"hi", associated_data=b64(b"header"))
     assert await transit.decrypt(ciphertext, associated_data=b64(b"header")) == b"hi"
     for wrong in ({}, {"associated_data": b64(b"other")}):
-        told = await transit.refusal("update", "decrypt/k", ciphertext=ciphertext, **wrong)
+        told = await transit.expect_error("update", "decrypt/k", ciphertext=ciphertext, **wrong)
         assert told == "cipher: message authentication failed"
 
 
 async def test_associated_data_of_rsa_is_refused(transit):
     await transit.key(type="rsa-2048")
-    told = await transit.refusal("update", "encrypt/k", plaintext="aGk=", associated_data="aGk=")
+    told = await transit.expect_error("update", "encrypt/k", plaintext="aGk=", associated_data="aGk=")
     assert told == "'associated_data' provided for non-AEAD cipher suite rsa-2048"
 
 
@@ -48,10 +48,10 @@ async def test_derived_keys_need_their_context(transit, kind):
     ciphertext = await transit.encrypt(b"hi", context=CONTEXT)
     assert ciphertext != await transit.encrypt(b"hi", context=CONTEXT)
     assert await transit.decrypt(ciphertext, context=CONTEXT) == b"hi"
-    told = await transit.refusal("update", "decrypt/k", ciphertext=ciphertext, context=b64(b"tenant-2"))
+    told = await transit.expect_error("update", "decrypt/k", ciphertext=ciphertext, context=b64(b"tenant-2"))
     assert told == "cipher: message authentication failed"
-    assert CONTEXT_MISSING in await transit.refusal("update", "decrypt/k", ciphertext=ciphertext)
-    assert CONTEXT_MISSING in await transit.refusal("update", "encrypt/k", plaintext="aGk=")
+    assert CONTEXT_MISSING in await transit.expect_error("update", "decrypt/k", ciphertext=ciphertext)
+    assert CONTEXT_MISSING in await transit.expect_error("update", "encrypt/k", plaintext="aGk=")
 
 
 @pytest.mark.parametrize("kind", CIPHERS)
@@ -110,7 +110,7 @@ async def test_what_cannot_be_encrypted(transit, fields, told):
     await transit.post("keys/k/rotate")
     await transit.post("keys/k/rotate")
     await transit.post("keys/k/config", min_encryption_version=2)
-    assert told in await transit.refusal("update", "encrypt/k", **fields)
+    assert told in await transit.expect_error("update", "encrypt/k", **fields)
 
 
 async def test_nothing_is_encrypted_with_a_version_that_may_not_decrypt(transit):
@@ -118,7 +118,7 @@ async def test_nothing_is_encrypted_with_a_version_that_may_not_decrypt(transit)
     await transit.post("keys/k/rotate")
     await transit.post("keys/k/config", min_decryption_version=2)
     for path, field in (("encrypt/k", "plaintext"), ("hmac/k", "input")):
-        told = await transit.refusal("update", path, **{field: "aGk=", "key_version": 1})
+        told = await transit.expect_error("update", path, **{field: "aGk=", "key_version": 1})
         assert told == "no such key version"
 
 
@@ -134,7 +134,7 @@ async def test_old_versions_decrypt_until_they_are_forbidden(transit):
     assert [await transit.decrypt(text) for text in (first, second)] == [b"one", b"two"]
     await transit.post("keys/k/config", min_decryption_version=2)
     for path in ("decrypt/k", "rewrap/k"):
-        told = await transit.refusal("update", path, ciphertext=first)
+        told = await transit.expect_error("update", path, ciphertext=first)
         assert told == "ciphertext or signature version is disallowed by policy (too old)"
     await transit.post("keys/k/config", min_decryption_version=1)
     assert await transit.decrypt(first) == b"one"
@@ -151,7 +151,7 @@ async def test_rewrap(transit, kind):
     back = await transit.post("rewrap/k", ciphertext=new["ciphertext"], key_version=1)
     assert back["ciphertext"].startswith("vault:v1:")
     assert await transit.decrypt(back["ciphertext"]) == b"data"
-    assert await transit.refusal("update", "rewrap/k") == "missing ciphertext to decrypt"
+    assert await transit.expect_error("update", "rewrap/k") == "missing ciphertext to decrypt"
 
 
 async def test_rewrapping_keeps_associated_data(transit):
@@ -163,7 +163,7 @@ async def test_rewrapping_keeps_associated_data(transit):
     for new in (one, await transit.post("rewrap/k", ciphertext=old, **data)):
         assert new["ciphertext"].startswith("vault:v2:")
         assert await transit.decrypt(new["ciphertext"], **data) == b"hi"
-    told = await transit.refusal("update", "rewrap/k", ciphertext=old)
+    told = await transit.expect_error("update", "rewrap/k", ciphertext=old)
     assert told == "cipher: message authentication failed"
 
 
@@ -192,13 +192,13 @@ async def test_encrypting_makes_the_key(transit):
     ],
 )
 async def test_a_request_that_cannot_be_right_makes_no_key(transit, fields, told):
-    assert told in await transit.refusal("update", "encrypt/new", **fields)
+    assert told in await transit.expect_error("update", "encrypt/new", **fields)
     assert await transit.get("keys/new") is None
 
 
 async def test_upsert_can_be_forbidden(transit):
     await transit.post("config/keys", disable_upsert=True)
-    assert await transit.refusal("update", "encrypt/new", plaintext="aGk=") == "encryption key not found"
+    assert await transit.expect_error("update", "encrypt/new", plaintext="aGk=") == "encryption key not found"
     assert await transit.get("keys/new") is None
     await transit.key("new")
     assert await transit.encrypt(b"hi", "new")
@@ -308,7 +308,7 @@ async def test_batches_of_derived_keys(transit):
     assert opened[1]["plaintext"] == b64(b"b")
     for path, field in (("encrypt/k", "plaintext"), ("decrypt/k", "ciphertext"), ("rewrap/k", "ciphertext")):
         mixed = [{field: "aGk=", "context": "YQ=="}, {field: "aGk="}]
-        told = await transit.refusal("update", path, batch_input=mixed)
+        told = await transit.expect_error("update", path, batch_input=mixed)
         assert told == "context should be set either in all the request blocks or in none"
 
 
@@ -319,7 +319,7 @@ async def test_batches_of_derived_keys(transit):
 async def test_what_is_no_batch(transit, path, given):
     await transit.key()
     await transit.key("e", type="ed25519")
-    assert "failed to parse batch input" in await transit.refusal("update", path, batch_input=given)
+    assert "failed to parse batch input" in await transit.expect_error("update", path, batch_input=given)
 
 
 @pytest.mark.integration
@@ -394,15 +394,15 @@ async def test_data_keys_with_context_and_associated_data(transit):
 async def test_data_keys_that_cannot_be(transit, path, fields, told):
     await transit.key()
     await transit.key("e", type="ed25519")
-    assert told in await transit.refusal("update", path, **fields)
+    assert told in await transit.expect_error("update", path, **fields)
 
 
 @pytest.mark.parametrize("kind", ["ed25519", "ecdsa-p256", "hmac"])
 async def test_keys_that_do_not_encrypt(transit, kind):
     await transit.key(type=kind, **({"key_size": 32} if kind == "hmac" else {}))
-    told = await transit.refusal("update", "encrypt/k", plaintext="aGk=")
+    told = await transit.expect_error("update", "encrypt/k", plaintext="aGk=")
     assert told == f"message encryption not supported for key type {kind}"
-    told = await transit.refusal("update", "decrypt/k", ciphertext="vault:v1:aGk=")
+    told = await transit.expect_error("update", "decrypt/k", ciphertext="vault:v1:aGk=")
     assert told == f"message decryption not supported for key type {kind}"
 
 
@@ -410,9 +410,9 @@ async def test_keys_that_do_not_encrypt(transit, kind):
 async def test_rsa_has_an_end(transit):
     await transit.key(type="rsa-2048")
     assert await transit.encrypt(bytes(190))
-    assert "message too long" in await transit.refusal("update", "encrypt/k", plaintext=b64(bytes(191)))
+    assert "message too long" in await transit.expect_error("update", "encrypt/k", plaintext=b64(bytes(191)))
     for wrong in (b"", b"short", bytes(256), b"\xff" * 256, bytes(257)):
-        told = await transit.refusal("update", "decrypt/k", ciphertext=f"vault:v1:{b64(wrong)}")
+        told = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v1:{b64(wrong)}")
         assert told == "failed to RSA decrypt the ciphertext: decryption error"
 
 

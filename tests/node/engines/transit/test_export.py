@@ -55,7 +55,7 @@ async def test_versions(transit):
         ("x", "invalid key version"),
         ("--1", "invalid key version"),
     ):
-        assert await transit.refusal("read", f"{path}/{version}") == told
+        assert await transit.expect_error("read", f"{path}/{version}") == told
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ async def test_what_is_not_exported(transit, path, told):
     await transit.key("a", exportable=True)
     await transit.key("p", type="ecdsa-p256", exportable=True)
     await transit.key("no")
-    assert await transit.refusal("read", f"export/{path}") == told
+    assert await transit.expect_error("read", f"export/{path}") == told
 
 
 async def test_public_halves_need_no_permission(transit):

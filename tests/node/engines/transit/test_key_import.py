@@ -131,7 +131,7 @@ async def test_every_family(transit, wrap, kind, secret):
 )
 async def test_keys_of_another_type(transit, wrap, kind, secret, told):
     wrapped = wrap(secret or bytes(8)) if secret else wrap(bytes(8))[:-4]
-    assert told in await transit.refusal("update", "keys/k/import", ciphertext=wrapped, type=kind)
+    assert told in await transit.expect_error("update", "keys/k/import", ciphertext=wrapped, type=kind)
     assert await transit.get("keys/k") is None
 
 
@@ -155,7 +155,7 @@ def damaged_ec():
 
 @pytest.mark.parametrize(("kind", "make"), [("rsa-2048", damaged_rsa), ("ecdsa-p256", damaged_ec)])
 async def test_keys_whose_parts_do_not_belong_together(transit, wrap, kind, make):
-    assert await transit.refusal("update", "keys/k/import", ciphertext=wrap(make()), type=kind)
+    assert await transit.expect_error("update", "keys/k/import", ciphertext=wrap(make()), type=kind)
     assert await transit.get("keys/k") is None
 
 
@@ -167,7 +167,7 @@ async def test_exponents_that_make_verifying_as_dear_as_signing(transit):
         except ValueError:
             continue
         text = public.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
-        told = await transit.refusal("update", "keys/k/import", public_key=text, type="rsa-2048")
+        told = await transit.expect_error("update", "keys/k/import", public_key=text, type="rsa-2048")
         assert "exponent" in told
 
 
@@ -183,25 +183,27 @@ async def test_wrappings_that_are_wrong(transit, wrap):
         (good[:512] + good[520:] + good[512:520], "cannot be unwrapped"),
         (good + bytes(1 << 16), "too long"),
     ):
-        assert told in await transit.refusal("update", "keys/k/import", ciphertext=b64(blob))
-    assert "256-bit" in await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32), ephemeral_bytes=16))
-    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32), mask=hashes.SHA1()))
+        assert told in await transit.expect_error("update", "keys/k/import", ciphertext=b64(blob))
+    assert "256-bit" in await transit.expect_error(
+        "update", "keys/k/import", ciphertext=wrap(bytes(32), ephemeral_bytes=16)
+    )
+    told = await transit.expect_error("update", "keys/k/import", ciphertext=wrap(bytes(32), mask=hashes.SHA1()))
     assert "does not decrypt" in told
-    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32)), hash_function="MD5")
+    told = await transit.expect_error("update", "keys/k/import", ciphertext=wrap(bytes(32)), hash_function="MD5")
     assert told == "unknown hash function: MD5"
 
 
 async def test_importing_needs_a_wrapping_key_first(transit):
-    assert "no wrapping key yet" in await transit.refusal("update", "keys/k/import", ciphertext="AAAA")
+    assert "no wrapping key yet" in await transit.expect_error("update", "keys/k/import", ciphertext="AAAA")
 
 
 async def test_an_existing_key_is_not_imported_over(transit, wrap):
     await transit.key()
-    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32)))
+    told = await transit.expect_error("update", "keys/k/import", ciphertext=wrap(bytes(32)))
     assert "cannot be used with an existing key" in told
-    told = await transit.refusal("update", "keys/k/import_version", ciphertext=wrap(bytes(32)))
+    told = await transit.expect_error("update", "keys/k/import_version", ciphertext=wrap(bytes(32)))
     assert told == "the import_version endpoint can only be used with an imported key"
-    told = await transit.refusal("update", "keys/none/import_version", ciphertext=wrap(bytes(32)))
+    told = await transit.expect_error("update", "keys/none/import_version", ciphertext=wrap(bytes(32)))
     assert told.startswith("no key found with name none")
 
 
@@ -209,7 +211,7 @@ async def test_further_versions(transit, wrap):
     secrets = [os.urandom(32) for _ in range(2)]
     await transit.request("update", "keys/k/import", {"ciphertext": wrap(secrets[0])})
     text = await transit.encrypt(b"one")
-    told = await transit.refusal("update", "keys/k/rotate")
+    told = await transit.expect_error("update", "keys/k/rotate")
     assert told == "imported key does not allow rotation within Vault"
     await transit.request("update", "keys/k/import_version", {"ciphertext": wrap(secrets[1])})
     assert await transit.decrypt(text) == b"one"
@@ -217,7 +219,7 @@ async def test_further_versions(transit, wrap):
 
 
 async def test_rotation_of_imported_keys(transit, wrap, clock):
-    told = await transit.refusal("update", "keys/k/import", ciphertext=wrap(bytes(32)), auto_rotate_period="2h")
+    told = await transit.expect_error("update", "keys/k/import", ciphertext=wrap(bytes(32)), auto_rotate_period="2h")
     assert told == "allow_rotation must be set to true if auto-rotation is enabled"
     await transit.request(
         "update",
@@ -232,19 +234,19 @@ async def test_rotation_of_imported_keys(transit, wrap, clock):
 async def test_a_public_half_verifies_and_encrypts(transit, wrap):
     await transit.request("update", "keys/k/import", {"type": "rsa-2048", "public_key": pem(RSA)})
     text = await transit.encrypt(b"hi")
-    told = await transit.refusal("update", "decrypt/k", ciphertext=text)
+    told = await transit.expect_error("update", "decrypt/k", ciphertext=text)
     assert told == "cannot decrypt ciphertext, key version does not have a private counterpart"
-    told = await transit.refusal("update", "sign/k", input="aGk=")
+    told = await transit.expect_error("update", "sign/k", input="aGk=")
     assert told == "requested version for signing does not contain a private part"
     path, data = "keys/k/import_version", {"version": 1}
     other = rsa.generate_private_key(65537, 2048)
-    assert "does not belong" in await transit.refusal("update", path, ciphertext=wrap(der(other)), **data)
-    assert "no such key version" in await transit.refusal("update", path, ciphertext=wrap(der(RSA)), version=2)
+    assert "does not belong" in await transit.expect_error("update", path, ciphertext=wrap(der(other)), **data)
+    assert "no such key version" in await transit.expect_error("update", path, ciphertext=wrap(der(RSA)), version=2)
     mac = await transit.post("hmac/k", input="aGk=")
     await transit.request("update", path, {"ciphertext": wrap(der(RSA)), **data})
     assert await transit.decrypt(text) == b"hi"
     assert await transit.post("hmac/k", input="aGk=") == mac
-    told = await transit.refusal("update", path, ciphertext=wrap(der(RSA)), **data)
+    told = await transit.expect_error("update", path, ciphertext=wrap(der(RSA)), **data)
     assert told == "private key imported, key version cannot be updated"
 
 
@@ -281,14 +283,14 @@ async def test_a_private_half_goes_to_its_public_one(transit, wrap):
     ],
 )
 async def test_public_halves_that_cannot_be(transit, fields, told):
-    assert told in await transit.refusal("update", "keys/k/import", **fields)
+    assert told in await transit.expect_error("update", "keys/k/import", **fields)
 
 
 @pytest.mark.integration
 async def test_both_halves_must_belong_together(transit, wrap):
     other = rsa.generate_private_key(65537, 2048)
     fields = {"type": "rsa-2048", "ciphertext": wrap(der(RSA))}
-    told = await transit.refusal("update", "keys/k/import", **fields, public_key=pem(other))
+    told = await transit.expect_error("update", "keys/k/import", **fields, public_key=pem(other))
     assert told == "public_key does not match the key in ciphertext"
     await transit.request("update", "keys/k/import", {**fields, "public_key": pem(RSA)})
 
@@ -344,7 +346,7 @@ async def test_a_key_is_wrapped_with_the_hash_that_its_receiver_knows(transit, o
     wrapped = (await other.body("read", "byok-export/dest/src/v1", {"hash": "sha1"}))["keys"]["1"]
     await transit.request("update", "keys/copy/import", {"ciphertext": wrapped, "hash_function": "SHA1"})
     assert await transit.decrypt(await other.encrypt(b"hi", "src"), "copy") == b"hi"
-    assert await other.refusal("read", "byok-export/dest/src", hash="MD5") == "unknown hash function: MD5"
+    assert await other.expect_error("read", "byok-export/dest/src", hash="MD5") == "unknown hash function: MD5"
 
 
 @pytest.mark.integration
@@ -364,7 +366,7 @@ async def test_what_is_not_wrapped(transit):
         ("rsa/open/9", "version does not exist or cannot be found"),
         ("rsa/open/x", "invalid key version"),
     ):
-        assert await transit.refusal("read", f"byok-export/{path}") == told
+        assert await transit.expect_error("read", f"byok-export/{path}") == told
     assert (await transit.get("byok-export/rsa/open/latest"))["keys"].keys() == {"1"}
 
 
@@ -400,9 +402,9 @@ async def test_agreements_that_cannot_be(transit):
         ({"derived_key_type": "rsa-2048"}, "unknown key type rsa-2048"),
         ({"key_derivation_algorithm": "x"}, "key derivation algorithm x not supported"),
     ):
-        assert told in await transit.refusal("update", "derive-key/new", **{**good, **fields})
-    told = await transit.refusal("update", "derive-key/own", **good)
+        assert told in await transit.expect_error("update", "derive-key/new", **{**good, **fields})
+    told = await transit.expect_error("update", "derive-key/own", **good)
     assert told == "the import_version endpoint can only be used with an imported key"
     await transit.request("update", "derive-key/new", good)
-    told = await transit.refusal("update", "derive-key/new", **good, derived_key_type="aes128-gcm96")
+    told = await transit.expect_error("update", "derive-key/new", **good, derived_key_type="aes128-gcm96")
     assert told == "key new is of type aes256-gcm96, not aes128-gcm96"

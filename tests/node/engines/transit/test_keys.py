@@ -89,7 +89,7 @@ async def test_rsa_keys_are_made_off_the_event_loop(transit, bits):
     ],
 )
 async def test_options_that_do_not_fit(transit, fields, told):
-    assert told in await transit.refusal("update", "keys/k", **fields)
+    assert told in await transit.expect_error("update", "keys/k", **fields)
     assert await transit.get("keys/k") is None
 
 
@@ -144,7 +144,7 @@ async def test_two_permissions_are_never_taken_back(transit):
 )
 async def test_minimums_that_do_not_fit(transit, fields, told):
     before = await _three_versions(transit)
-    assert told in await transit.refusal("update", "keys/k/config", **fields)
+    assert told in await transit.expect_error("update", "keys/k/config", **fields)
     assert await transit.get("keys/k") == before
 
 
@@ -162,7 +162,7 @@ async def test_unknown_keys_are_told_as_vault_tells_them(transit):
         ("update", "keys/none/trim", {"min_available_version": 1}, "invalid key name"),
         ("delete", "keys/none", {}, "error deleting policy none: could not delete key; not found"),
     ):
-        assert await transit.refusal(operation, path, **fields) == told
+        assert await transit.expect_error(operation, path, **fields) == told
 
 
 async def _three_versions(transit):
@@ -174,14 +174,14 @@ async def _three_versions(transit):
 async def test_trimming(transit, store):
     await _three_versions(transit)
     trim = "keys/k/trim"
-    assert "not set" in await transit.refusal("update", trim, min_available_version=2)
+    assert "not set" in await transit.expect_error("update", trim, min_available_version=2)
     await transit.post("keys/k/config", min_encryption_version=2, min_decryption_version=2)
-    assert await transit.refusal("update", trim) == "missing min_available_version"
-    assert "greater than minimum encryption" in await transit.refusal("update", trim, min_available_version=3)
+    assert await transit.expect_error("update", trim) == "missing min_available_version"
+    assert "greater than minimum encryption" in await transit.expect_error("update", trim, min_available_version=3)
     assert (await transit.post(trim, min_available_version=2))["min_available_version"] == 2
     assert (await transit.post(trim, min_available_version=2))["keys"].keys() == {"2", "3"}
-    assert "cannot be decremented" in await transit.refusal("update", trim, min_available_version=1)
-    told = await transit.refusal("update", "keys/k/config", min_decryption_version=1)
+    assert "cannot be decremented" in await transit.expect_error("update", trim, min_available_version=1)
+    told = await transit.expect_error("update", "keys/k/config", min_decryption_version=1)
     assert told == "min decryption version should not be less then min available version"
     assert len(transit.view.walk("version")) == 2
     await transit.post("keys/k/rotate")
@@ -192,15 +192,15 @@ async def test_trimming(transit, store):
 async def test_a_minimum_that_would_leave_nothing_is_refused(transit):
     await _three_versions(transit)
     await transit.post("keys/k/config", min_encryption_version=3)
-    told = await transit.refusal("update", "keys/k/trim", min_available_version=2)
+    told = await transit.expect_error("update", "keys/k/trim", min_available_version=2)
     assert told == "minimum available version cannot be greater than minimum decryption version"
-    assert "must be positive" in await transit.refusal("update", "keys/k/trim", min_available_version=0)
+    assert "must be positive" in await transit.expect_error("update", "keys/k/trim", min_available_version=0)
 
 
 async def test_deleting_needs_permission_and_leaves_nothing(transit):
     await transit.key(auto_rotate_period=3600)
     await transit.post("keys/k/rotate")
-    told = await transit.refusal("delete", "keys/k")
+    told = await transit.expect_error("delete", "keys/k")
     assert told == "error deleting policy k: deletion is not allowed for this key"
     await transit.post("keys/k/config", deletion_allowed=True)
     assert await transit.request("delete", "keys/k") is None
@@ -210,7 +210,7 @@ async def test_deleting_needs_permission_and_leaves_nothing(transit):
 async def test_a_key_has_a_largest_number_of_versions(transit, monkeypatch):
     monkeypatch.setattr(record, "VERSIONS_MAX", 3)
     await _three_versions(transit)
-    assert await transit.refusal("update", "keys/k/rotate") == "the key has 3 versions; trim it first"
+    assert await transit.expect_error("update", "keys/k/rotate") == "the key has 3 versions; trim it first"
     await transit.post("keys/k/config", min_encryption_version=2, min_decryption_version=2)
     await transit.post("keys/k/trim", min_available_version=2)
     assert (await transit.post("keys/k/rotate"))["latest_version"] == 4
@@ -246,7 +246,7 @@ async def test_a_soft_deleted_key_is_of_no_use_until_it_is_restored(transit):
         ("read", "export/encryption-key/k", {}),
         ("read", "backup/k", {}),
     ):
-        assert await transit.refusal(operation, path, **fields) == "refusing to use soft-deleted key"
+        assert await transit.expect_error(operation, path, **fields) == "refusing to use soft-deleted key"
     assert (await transit.get("keys/k"))["soft_deleted"]
     response = await transit.request("delete", "keys/k/soft-delete")
     assert response.warnings == ["key was already marked as soft deleted"]
@@ -273,7 +273,7 @@ async def test_configuration_of_the_mount(transit):
     assert await transit.get("cache-config") == {"size": 500}
     assert await transit.get("config/keys") == {"disable_upsert": True}
     for size in (-1, 1, 9):
-        assert "size must be 0 or" in await transit.refusal("update", "cache-config", size=size)
+        assert "size must be 0 or" in await transit.expect_error("update", "cache-config", size=size)
 
 
 async def test_random_bytes_and_hashes(transit):

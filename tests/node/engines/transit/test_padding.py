@@ -29,7 +29,7 @@ async def test_every_path_honours_its_padding_scheme(transit, private):
     pkcs1 = padding.PKCS1v15()
     external = "vault:v1:" + b64(private.public_key().encrypt(b"secret", pkcs1))
     assert await transit.decrypt(external, **PKCS1) == b"secret"
-    assert "decryption error" in await transit.refusal("update", "decrypt/k", ciphertext=external)
+    assert "decryption error" in await transit.expect_error("update", "decrypt/k", ciphertext=external)
     assert decrypt(private, await transit.encrypt(b"secret", **PKCS1), pkcs1) == b"secret"
     data_key = await transit.post("datakey/plaintext/k", **PKCS1)
     assert b64(decrypt(private, data_key["ciphertext"], pkcs1)) == data_key["plaintext"]
@@ -37,7 +37,9 @@ async def test_every_path_honours_its_padding_scheme(transit, private):
     assert decrypt(private, upgraded, OAEP) == b"secret"
     downgraded = await transit.post("rewrap/k", ciphertext=upgraded, encrypt_padding_scheme="pkcs1v15")
     assert decrypt(private, downgraded["ciphertext"], pkcs1) == b"secret"
-    assert "unknown padding scheme: x" in await transit.refusal("update", "encrypt/k", plaintext="", padding_scheme="x")
+    assert "unknown padding scheme: x" in await transit.expect_error(
+        "update", "encrypt/k", plaintext="", padding_scheme="x"
+    )
 
     items = [{"plaintext": b64(b"one")}, {"plaintext": b64(b"two"), "padding_scheme": "oaep"}]
     _, (one, two) = await transit.batch("encrypt/k", items, **PKCS1)

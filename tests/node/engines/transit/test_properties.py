@@ -46,7 +46,7 @@ def test_a_ciphertext_with_any_flipped_bit_is_refused(kind, derived, plaintext, 
         await transit.key(type=kind, derived=derived)
         blob = bytearray(base64.b64decode((await transit.encrypt(plaintext, **context)).split(":")[2]))
         blob[at % len(blob)] ^= 1 << bit
-        told = await transit.refusal("update", "decrypt/k", ciphertext=f"vault:v1:{b64(bytes(blob))}", **context)
+        told = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v1:{b64(bytes(blob))}", **context)
         assert told == "cipher: message authentication failed"
 
     run(test)
@@ -68,7 +68,7 @@ async def test_every_bit_of_one_ciphertext_counts(transit):
 async def test_a_ciphertext_that_was_cut_is_refused(transit, cut):
     await transit.key()
     blob = base64.b64decode((await transit.encrypt(b"data")).split(":")[2])
-    told = await transit.refusal("update", "decrypt/k", ciphertext=f"vault:v1:{b64(blob[:cut])}")
+    told = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v1:{b64(blob[:cut])}")
     assert told in {"invalid ciphertext length", "cipher: message authentication failed"}
 
 
@@ -107,7 +107,7 @@ def test_a_batch_refuses_what_single_requests_refuse(texts):
         _, many = await transit.batch("encrypt/k", [{"plaintext": text} for text in texts])
         for text, result in zip(texts, many, strict=True):
             if "error" in result:
-                assert result["error"] == await transit.refusal("update", "encrypt/k", plaintext=text)
+                assert result["error"] == await transit.expect_error("update", "encrypt/k", plaintext=text)
             else:
                 opened = await transit.decrypt(result["ciphertext"])
                 assert opened == base64.b64decode(text)

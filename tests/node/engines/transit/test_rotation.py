@@ -129,10 +129,10 @@ async def test_every_type_rotates(transit, clock):
 
 async def test_the_node_drives_the_rotation_of_its_mounts():
     async with running_node() as node:
-        await node.ask("update", "sys/mounts/transit", type="transit")
-        await node.ask("update", "transit/keys/k", auto_rotate_period=HOUR)
+        await node.request("update", "sys/mounts/transit", type="transit")
+        await node.request("update", "transit/keys/k", auto_rotate_period=HOUR)
         await node.core.periodic.run_hooks()
-        assert (await node.ask("read", "transit/keys/k")).data["latest_version"] == 1
+        assert (await node.request("read", "transit/keys/k")).data["latest_version"] == 1
         node.time += HOUR
         await node.core.periodic.run_hooks()
-        assert (await node.ask("read", "transit/keys/k")).data["latest_version"] == 2
+        assert (await node.request("read", "transit/keys/k")).data["latest_version"] == 2

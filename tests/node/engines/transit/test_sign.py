@@ -38,7 +38,7 @@ async def test_there_and_back(transit, kind):
     assert await is_valid(transit, signature)
     assert not await is_valid(transit, signature.replace(":v1:", ":v2:"))
     await transit.post("keys/k/config", min_decryption_version=2)
-    told = await transit.refusal("update", "verify/k", input=INPUT, signature=signature)
+    told = await transit.expect_error("update", "verify/k", input=INPUT, signature=signature)
     assert "too old" in told
 
 
@@ -118,7 +118,7 @@ async def test_salt_lengths(transit, given, length):
 )
 async def test_what_rsa_keys_do_not_sign(transit, fields, told):
     await transit.key(type="rsa-2048")
-    assert told in await transit.refusal("update", "sign/k", **{"input": INPUT, **fields})
+    assert told in await transit.expect_error("update", "sign/k", **{"input": INPUT, **fields})
 
 
 @pytest.mark.integration
@@ -128,7 +128,7 @@ async def test_rsa_without_a_digest_info(transit):
     signature = await sign(transit, **fields)
     assert await is_valid(transit, signature, **fields)
     assert not await is_valid(transit, signature, signature_algorithm="pkcs1v15")
-    told = await transit.refusal("update", "sign/k", input=b64(bytes(300)), **fields)
+    told = await transit.expect_error("update", "sign/k", input=b64(bytes(300)), **fields)
     assert told == "message too long for RSA key size"
 
 
@@ -159,7 +159,7 @@ async def test_derived_ed25519(transit):
     assert (await transit.get("keys/k", context="YQ=="))["keys"]["1"]["public_key"] == made["public_key"]
     assert (await transit.get("keys/k"))["keys"]["1"]["public_key"] == ""
     for path, fields in (("sign/k", {}), ("verify/k", {"signature": made["signature"]})):
-        assert "missing 'context'" in await transit.refusal("update", path, input=INPUT, **fields)
+        assert "missing 'context'" in await transit.expect_error("update", path, input=INPUT, **fields)
     _, results = await transit.batch("sign/k", [{"input": INPUT, "context": "YQ=="}, {"input": INPUT}])
     assert results[0]["publickey"] == made["public_key"]
     assert "missing 'context'" in results[1]["error"]
@@ -197,7 +197,7 @@ async def test_slow_keys_leave_the_event_loop(transit):
 )
 async def test_what_is_no_signature(transit, fields, told):
     await transit.key(type="ecdsa-p256")
-    assert told in await transit.refusal("update", "verify/k", input=INPUT, **fields)
+    assert told in await transit.expect_error("update", "verify/k", input=INPUT, **fields)
 
 
 ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
@@ -212,11 +212,13 @@ async def test_numbers_that_sign_nothing(transit, r, s):
 
 async def test_keys_that_do_not_sign(transit):
     await transit.key()
-    assert await transit.refusal("update", "sign/k", input=INPUT) == "key type aes256-gcm96 does not support signing"
-    told = await transit.refusal("update", "verify/k", input=INPUT, signature="vault:v1:AAAA")
+    assert (
+        await transit.expect_error("update", "sign/k", input=INPUT) == "key type aes256-gcm96 does not support signing"
+    )
+    told = await transit.expect_error("update", "verify/k", input=INPUT, signature="vault:v1:AAAA")
     assert told == "key type aes256-gcm96 does not support verification"
-    assert await transit.refusal("update", "sign/none", input=INPUT) == "signing key not found"
-    told = await transit.refusal("update", "verify/none", input=INPUT, signature="vault:v1:AAAA")
+    assert await transit.expect_error("update", "sign/none", input=INPUT) == "signing key not found"
+    told = await transit.expect_error("update", "verify/none", input=INPUT, signature="vault:v1:AAAA")
     assert told == "signature verification key not found"
 
 
@@ -260,7 +262,7 @@ async def test_batches(transit):
 )
 async def test_mixed_batches(transit, items, told):
     await transit.key(type="ed25519")
-    assert told in await transit.refusal("update", "verify/k", batch_input=items)
+    assert told in await transit.expect_error("update", "verify/k", batch_input=items)
 
 
 # --- HMAC
@@ -286,10 +288,10 @@ async def test_versions_of_hmacs(transit):
     assert (await transit.post("hmac/k", input=INPUT, key_version=1))["hmac"] == first
     assert (await transit.post("verify/k", input=INPUT, hmac=first))["valid"]
     await transit.post("keys/k/config", min_encryption_version=2)
-    told = await transit.refusal("update", "hmac/k", input=INPUT, key_version=1)
+    told = await transit.expect_error("update", "hmac/k", input=INPUT, key_version=1)
     assert told == "cannot generate HMAC: version is too old (disallowed by policy)"
     await transit.post("keys/k/config", min_decryption_version=2)
-    told = await transit.refusal("update", "verify/k", input=INPUT, hmac=first)
+    told = await transit.expect_error("update", "verify/k", input=INPUT, hmac=first)
     assert told == "cannot verify HMAC: version is too old (disallowed by policy)"
 
 
@@ -324,12 +326,12 @@ async def test_hmac_batches(transit):
 )
 async def test_hmacs_that_cannot_be(transit, path, fields, told):
     await transit.key()
-    assert told in await transit.refusal("update", path, **fields)
+    assert told in await transit.expect_error("update", path, **fields)
 
 
 async def test_a_signature_context_is_never_dropped(transit):
     await transit.key(type="ed25519")
     item = {"input": "AA==", "signature_context": "AA=="}
-    assert "signature_context" in await transit.refusal("update", "sign/k", **item)
+    assert "signature_context" in await transit.expect_error("update", "sign/k", **item)
     _, (result,) = await transit.batch("sign/k", [item])
     assert "signature_context is not supported" in result["error"]

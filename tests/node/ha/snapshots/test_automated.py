@@ -53,11 +53,11 @@ def files(node, folder="n0/snapshots/daily") -> list[str]:
 
 
 async def configured(node, name="daily", **changes):
-    await node.ask("update", f"{AUTO}/config/{name}", **{**LOCAL, **changes})
+    await node.request("update", f"{AUTO}/config/{name}", **{**LOCAL, **changes})
 
 
 async def status(node, name="daily"):
-    return (await node.ask("read", f"{AUTO}/status/{name}")).data
+    return (await node.request("read", f"{AUTO}/status/{name}")).data
 
 
 # When
@@ -115,7 +115,7 @@ async def test_a_file_can_be_restored(node):
     assert path.stat().st_mode & 0o777 == 0o600
     with tarfile.open(path) as opened:
         assert opened.getnames()[0] == "meta.json"
-    await node.ask("update", "sys/storage/raft/snapshot", upload=Body(path.read_bytes()))
+    await node.request("update", "sys/storage/raft/snapshot", upload=Body(path.read_bytes()))
     assert await node.get("k") == "saved"
 
 
@@ -198,7 +198,7 @@ async def test_what_a_crash_left_is_cleared(node):
 async def test_one_that_is_broken_off_leaves_nothing(node):
     await configured(node)
     for number in range(300):
-        await node.ask("update", f"cubbyhole/{number}", value="x" * 400)
+        await node.request("update", f"cubbyhole/{number}", value="x" * 400)
     taking = asyncio.ensure_future(node.auto.take_snapshot("daily"))
     while node.auto.get_attempt("daily") is None:
         await asyncio.sleep(0)
@@ -259,18 +259,18 @@ async def test_the_time_of_the_last_one_is_shown_after_a_restart_too(node):
 
 async def test_config(node):
     await configured(node)
-    assert (await node.ask("read", f"{AUTO}/config/daily")).data == {
+    assert (await node.request("read", f"{AUTO}/config/daily")).data == {
         "interval": 3600, "retain": 3, "path_prefix": "daily", "file_prefix": "vault-snapshot",
         "storage_type": "local", "local_max_space": 10_000_000,
     }  # fmt: skip
-    await node.ask("update", f"{AUTO}/config/daily", retain=5)
-    assert (await node.ask("read", f"{AUTO}/config/daily")).data["retain"] == 5
+    await node.request("update", f"{AUTO}/config/daily", retain=5)
+    assert (await node.request("read", f"{AUTO}/config/daily")).data["retain"] == 5
     await configured(node, "other", interval=7200)
-    assert (await node.ask("list", f"{AUTO}/config")).data == {"keys": ["daily", "other"]}
-    assert await node.ask("delete", f"{AUTO}/config/daily") is None
+    assert (await node.request("list", f"{AUTO}/config")).data == {"keys": ["daily", "other"]}
+    assert await node.request("delete", f"{AUTO}/config/daily") is None
     for path in ("config", "status"):
-        assert isinstance(await node.refusal("read", f"{AUTO}/{path}/daily"), NotFound)
-    assert (await node.ask("list", f"{AUTO}/config")).data == {"keys": ["other"]}
+        assert isinstance(await node.expect_error("read", f"{AUTO}/{path}/daily"), NotFound)
+    assert (await node.request("list", f"{AUTO}/config")).data == {"keys": ["other"]}
 
 
 @pytest.mark.parametrize("change", [
@@ -280,36 +280,36 @@ async def test_config(node):
     {"local_max_space": -5},
 ], ids=str)  # fmt: skip
 async def test_bad_configs_are_refused(node, change):
-    assert isinstance(await node.refusal("update", f"{AUTO}/config/x", **{**LOCAL, **change}), BadRequest)
-    assert isinstance(await node.refusal("read", f"{AUTO}/config/x"), NotFound)
+    assert isinstance(await node.expect_error("update", f"{AUTO}/config/x", **{**LOCAL, **change}), BadRequest)
+    assert isinstance(await node.expect_error("read", f"{AUTO}/config/x"), NotFound)
 
 
 async def test_bad_names_are_refused(node):
     for name in (".hidden", "a b", "a" * 200, "ä"):
-        assert isinstance(await node.refusal("update", f"{AUTO}/config/{name}", **LOCAL), BadRequest)
-        assert isinstance(await node.refusal("read", f"{AUTO}/config/{name}"), NotFound)
+        assert isinstance(await node.expect_error("update", f"{AUTO}/config/{name}", **LOCAL), BadRequest)
+        assert isinstance(await node.expect_error("read", f"{AUTO}/config/{name}"), NotFound)
 
 
 async def test_there_are_not_endlessly_many(node, monkeypatch):
     monkeypatch.setattr(module, "SCHEDULES_MAX", 2)
     for name in ("a", "b"):
         await configured(node, name)
-    assert isinstance(await node.refusal("update", f"{AUTO}/config/c", **LOCAL), BadRequest)
+    assert isinstance(await node.expect_error("update", f"{AUTO}/config/c", **LOCAL), BadRequest)
     await configured(node, "a", retain=1)
 
 
 async def test_it_takes_sudo(node):
     policy = f'path "{AUTO}/*" {{ capabilities = ["create", "read", "update", "delete", "list"] }}'
-    await node.ask("update", "sys/policies/acl/p", policy=policy)
-    token = (await node.ask("update", "auth/token/create", policies=["p"])).auth.client_token
+    await node.request("update", "sys/policies/acl/p", policy=policy)
+    token = (await node.request("update", "auth/token/create", policies=["p"])).auth.client_token
     for operation, path in (("update", "config/a"), ("read", "config/a"), ("read", "status/a"), ("list", "config")):
-        assert isinstance(await node.refusal(operation, f"{AUTO}/{path}", token=token), PolicyDenied)
+        assert isinstance(await node.expect_error(operation, f"{AUTO}/{path}", token=token), PolicyDenied)
 
 
 async def test_the_space_may_have_a_unit(node):
     path = f"{AUTO}/config/daily"
     for text, count in (("10GB", 10**10), ("512 MiB", 512 << 20), ("4096", 4096)):
         await configured(node, local_max_space=text)
-        assert (await node.ask("read", path)).data["local_max_space"] == count
-    error = await node.refusal("update", path, local_max_space="much")
+        assert (await node.request("read", path)).data["local_max_space"] == count
+    error = await node.expect_error("update", path, local_max_space="much")
     assert "a size such as 10GB" in error.messages[0]

@@ -38,7 +38,7 @@ async def node(tmp_path):
 
 
 async def saved(node) -> bytes:
-    answer = await node.ask("read", SNAPSHOT)
+    answer = await node.request("read", SNAPSHOT)
     return b"".join([piece async for piece in answer.stream.pieces])
 
 
@@ -61,7 +61,7 @@ async def settled(node) -> None:
 
 
 async def test_it_restores_and_cleans_up(node, archive):
-    assert await node.ask("update", SNAPSHOT, upload=Body(archive)) is None
+    assert await node.request("update", SNAPSHOT, upload=Body(archive)) is None
     assert await node.get("k") == "saved"
     await settled(node)
     assert not node.cluster.restorer.is_busy
@@ -80,7 +80,7 @@ async def test_the_upload_is_for_the_owner_only(node, archive):
                 yield piece
                 modes.extend(path.stat().st_mode & 0o777 for path in node.store.stages.folder.glob("upload"))
 
-    await node.ask("update", SNAPSHOT, upload=Watched(archive, step=1000))
+    await node.request("update", SNAPSHOT, upload=Watched(archive, step=1000))
     assert set(modes) == {0o600}
 
 
@@ -88,41 +88,41 @@ async def test_a_link_in_the_place_of_the_upload_is_not_followed(node, archive, 
     mine = tmp_path / "mine"
     mine.write_text("precious")
     (node.store.stages.folder / "upload").symlink_to(mine)
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     assert mine.read_text() == "precious"
 
 
 async def test_one_at_a_time(node, archive):
     gate = asyncio.Event()
-    first = asyncio.ensure_future(node.ask("update", SNAPSHOT, upload=Body(archive, gate=gate)))
+    first = asyncio.ensure_future(node.request("update", SNAPSHOT, upload=Body(archive, gate=gate)))
     while not node.cluster.restorer.is_busy:
         await asyncio.sleep(0)
     second = Body(archive)
-    error = await node.refusal("update", SNAPSHOT, upload=second)
+    error = await node.expect_error("update", SNAPSHOT, upload=second)
     assert isinstance(error, Unavailable)
     assert "another snapshot" in error.messages[0]
     assert second.read == 0
     gate.set()
     await first
     assert await node.get("k") == "saved"
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
 
 
 async def test_nothing_is_read_from_who_may_not(node, archive):
     body = Body(archive)
     for token in ("", "hvs.x"):
         with pytest.raises(PermissionDenied):
-            await node.ask("update", SNAPSHOT, upload=body, token=token)
+            await node.request("update", SNAPSHOT, upload=body, token=token)
     assert body.read == 0
     await node.core.keeper.seal()
     with pytest.raises(Sealed):
-        await node.ask("update", SNAPSHOT, upload=body)
+        await node.request("update", SNAPSHOT, upload=body)
     assert body.read == 0
 
 
 async def test_without_a_body_there_is_nothing_to_restore(node):
     for path in (SNAPSHOT, SNAPSHOT + "-force"):
-        assert isinstance(await node.refusal("update", path), BadRequest)
+        assert isinstance(await node.expect_error("update", path), BadRequest)
 
 
 @pytest.mark.parametrize(
@@ -130,20 +130,20 @@ async def test_without_a_body_there_is_nothing_to_restore(node):
 )
 async def test_a_body_that_breaks_leaves_nothing(node, archive, error):
     with pytest.raises((BadRequest, asyncio.CancelledError, Unavailable)):
-        await node.ask("update", SNAPSHOT, upload=Body(archive, error=error, step=1000))
+        await node.request("update", SNAPSHOT, upload=Body(archive, error=error, step=1000))
     assert leftovers(node) == []
     assert not node.cluster.restorer.is_busy
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     assert await node.get("k") == "saved"
 
 
 async def test_too_large_by_its_own_word_or_in_fact(node, archive, monkeypatch):
     body = Body(archive, length=1 << 60)
-    assert isinstance(await node.refusal("update", SNAPSHOT, upload=body), RequestTooLarge)
+    assert isinstance(await node.expect_error("update", SNAPSHOT, upload=body), RequestTooLarge)
     assert body.read == 0
     monkeypatch.setattr(restoring, "UPLOAD_BYTES_MAX", 3000)
     body = Body(archive, length=None, step=1000)
-    assert isinstance(await node.refusal("update", SNAPSHOT, upload=body), RequestTooLarge)
+    assert isinstance(await node.expect_error("update", SNAPSHOT, upload=body), RequestTooLarge)
     assert body.read == 4
     assert leftovers(node) == []
 
@@ -158,11 +158,11 @@ async def test_a_disk_that_gets_full_meanwhile_ends_it(node, archive, monkeypatc
 
     monkeypatch.setattr(restoring, "_STRIDE_BYTES", 2000)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: Usage())
-    error = await node.refusal("update", SNAPSHOT, upload=Body(archive, length=None, step=1000))
+    error = await node.expect_error("update", SNAPSHOT, upload=Body(archive, length=None, step=1000))
     assert isinstance(error, RequestTooLarge)
     monkeypatch.setattr(restoring, "_STRIDE_BYTES", 1 << 30)
     usage[:] = [free]  # enough for the upload, not for what it becomes
-    error = await node.refusal("update", SNAPSHOT, upload=Body(archive))
+    error = await node.expect_error("update", SNAPSHOT, upload=Body(archive))
     assert isinstance(error, Unavailable)
     assert "nothing has changed" in error.messages[0]
     monkeypatch.undo()
@@ -173,7 +173,7 @@ async def test_a_disk_that_gets_full_meanwhile_ends_it(node, archive, monkeypatc
 
 async def test_what_is_no_snapshot_changes_nothing(node, archive):
     for bad in (b"x", archive[:-1], archive[:200], archive[:500] + b"x" + archive[501:]):
-        assert isinstance(await node.refusal("update", SNAPSHOT, upload=Body(bad)), BadRequest)
+        assert isinstance(await node.expect_error("update", SNAPSHOT, upload=Body(bad)), BadRequest)
     assert leftovers(node) == []
     assert await node.get("k") == "later"
 
@@ -186,7 +186,7 @@ async def test_the_words_say_what_is_known(node, archive, monkeypatch, fate, wor
         raise fate
 
     monkeypatch.setattr(node.store.log, "restore", restore)
-    error = await node.refusal("update", SNAPSHOT, upload=Body(archive))
+    error = await node.expect_error("update", SNAPSHOT, upload=Body(archive))
     assert isinstance(error, Unavailable)
     assert words in error.messages[0]
 
@@ -196,19 +196,19 @@ async def test_another_node_sends_the_client_on(node, archive, monkeypatch):
     monkeypatch.setattr(type(node.store.log), "leader", property(lambda _self: "n1"))
     body = Body(archive)
     monkeypatch.setattr(node.cluster.restorer, "_active_address", lambda: "https://n1:8200")
-    error = await node.refusal("update", SNAPSHOT, upload=body)
+    error = await node.expect_error("update", SNAPSHOT, upload=body)
     assert isinstance(error, RedirectToActive)
     assert error.address == "https://n1:8200"
     monkeypatch.setattr(node.cluster.restorer, "_active_address", str)
-    assert isinstance(await node.refusal("update", SNAPSHOT, upload=body), Unavailable)
+    assert isinstance(await node.expect_error("update", SNAPSHOT, upload=body), Unavailable)
     monkeypatch.setattr(type(node.store.log), "leader", property(lambda _self: "n0"))
     monkeypatch.setattr(node.cluster.restorer, "_active_address", lambda: "https://n0:8200")
-    assert isinstance(await node.refusal("update", SNAPSHOT, upload=body), Unavailable)  # not to itself
+    assert isinstance(await node.expect_error("update", SNAPSHOT, upload=body), Unavailable)  # not to itself
     assert body.read == 0
 
 
 async def test_a_restore_outlives_whoever_asked(node, archive):
-    asking = asyncio.ensure_future(node.ask("update", SNAPSHOT, upload=Body(archive)))
+    asking = asyncio.ensure_future(node.request("update", SNAPSHOT, upload=Body(archive)))
     while node.cluster.restorer._running is None:
         await asyncio.sleep(0)
     asking.cancel()
@@ -232,7 +232,7 @@ async def test_sealing_meanwhile_ends_it(node, archive, when, monkeypatch):
                 super().put(changes)
 
         monkeypatch.setattr(restoring, "StageDraft", Slow)
-    asking = asyncio.ensure_future(node.ask("update", SNAPSHOT, upload=Body(archive, gate=gate, step=1000)))
+    asking = asyncio.ensure_future(node.request("update", SNAPSHOT, upload=Body(archive, gate=gate, step=1000)))
     while not node.cluster.restorer.is_busy or (when == "unpack" and node.cluster.restorer._running is None):
         await asyncio.sleep(0)
     await node.core.keeper.seal()
@@ -253,14 +253,14 @@ async def test_members_are_not_changed_while_a_snapshot_is_restored(node, archiv
     restore = node.store.log.restore
 
     async def watched(stage):
-        error = await node.refusal("update", "sys/storage/raft/demote", server_id="n0")
+        error = await node.expect_error("update", "sys/storage/raft/demote", server_id="n0")
         seen.append(error)
-        error = await node.refusal("update", "sys/storage/raft/promote", server_id="n0")
+        error = await node.expect_error("update", "sys/storage/raft/promote", server_id="n0")
         seen.append(error)
         return await restore(stage)
 
     monkeypatch.setattr(node.store.log, "restore", watched)
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     assert [type(error) for error in seen] == [Unavailable, Unavailable]
     assert "being restored" in seen[0].messages[0]
     assert not node.cluster.membership.is_frozen
@@ -270,7 +270,7 @@ async def test_what_is_of_this_cluster_stays(node, archive):
     view = node.core.parts.barrier.view("core/raft/")
     authorities = view.get("authorities")
     await node.cluster.roster.set_non_voter("n7", non_voter=True)
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     assert view.get("authorities") == authorities
     assert node.cluster.roster.find("n7").non_voter
     assert node.cluster.roster.find("n0").api_address == "http://127.0.0.1:1"
@@ -280,19 +280,19 @@ async def test_what_is_of_this_cluster_stays(node, archive):
 async def test_a_decoded_object_of_the_state_before_is_never_shown(node):
     """Policies, mounts, tokens and settings at equal indexes with other content."""
     one = await saved(node)
-    await node.ask("update", "sys/policies/acl/p", policy='path "a" { capabilities = ["read"] }')
+    await node.request("update", "sys/policies/acl/p", policy='path "a" { capabilities = ["read"] }')
     first = await saved(node)
-    await node.ask("update", SNAPSHOT, upload=Body(one))
+    await node.request("update", SNAPSHOT, upload=Body(one))
     for _ in range(3):  # other entries, until an index is reached that the first history has used
         await node.put("filler", "x")
-    await node.ask("update", "sys/policies/acl/p", policy='path "b" { capabilities = ["deny"] }')
+    await node.request("update", "sys/policies/acl/p", policy='path "b" { capabilities = ["deny"] }')
     second = await saved(node)
     for archive, path in ((first, '"a"'), (second, '"b"'), (first, '"a"'), (one, None)):
-        await node.ask("update", SNAPSHOT, upload=Body(archive))
+        await node.request("update", SNAPSHOT, upload=Body(archive))
         if path is None:
-            assert (await node.refusal("read", "sys/policies/acl/p")) is not None
+            assert (await node.expect_error("read", "sys/policies/acl/p")) is not None
         else:
-            assert path in (await node.ask("read", "sys/policies/acl/p")).data["policy"]
+            assert path in (await node.request("read", "sys/policies/acl/p")).data["policy"]
 
 
 async def test_a_request_that_saw_two_states_is_not_answered(node, archive, monkeypatch):
@@ -308,10 +308,10 @@ async def test_a_request_that_saw_two_states_is_not_answered(node, archive, monk
         return response
 
     monkeypatch.setattr(node.cluster.gateway, "_run", slow)
-    error = await node.refusal("read", "cubbyhole/k")
+    error = await node.expect_error("read", "cubbyhole/k")
     assert isinstance(error, Unavailable)
     assert "restored during" in error.messages[0]
-    assert (await node.ask("read", "cubbyhole/k")).data == {"value": "saved"}
+    assert (await node.request("read", "cubbyhole/k")).data == {"value": "saved"}
 
 
 async def test_duties_begin_anew(node, archive):
@@ -323,7 +323,7 @@ async def test_duties_begin_anew(node, archive):
         await begin()
 
     node.core.activity._begin = watched
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     async with asyncio.timeout(60):
         while not (begun and node.core.activity.is_on_duty):
             await asyncio.sleep(0.005)
@@ -331,7 +331,7 @@ async def test_duties_begin_anew(node, archive):
 
 async def restore_by_force(node, archive, token) -> None:
     """Take over the snapshot of another cluster, whose token that is, and wait until the node has opened itself."""
-    await node.ask("update", SNAPSHOT + "-force", upload=Body(archive))
+    await node.request("update", SNAPSHOT + "-force", upload=Body(archive))
     async with asyncio.timeout(60):
         while node.core.parts.barrier.is_sealed or not node.core.activity.is_on_duty:
             await asyncio.sleep(0.005)
@@ -369,18 +369,18 @@ async def test_what_was_changed_last_before_a_restore_is_forgotten(tmp_path):
     seal = partial(create_seal, "static", STATIC)
     kinds = {"sys/mounts/kv/tune": "default_lease_ttl", "sys/quotas/rate-limit/q": "rate"}
     async with running_raft_node(tmp_path / "n0", seal=seal()) as node:
-        await node.ask("update", "sys/mounts/kv", type="kv")
+        await node.request("update", "sys/mounts/kv", type="kv")
         for number in range(40):
             await node.put("k", str(number))
         for path, name in kinds.items():
-            await node.ask("update", path, **{name: 100})
+            await node.request("update", path, **{name: 100})
         archive, token = await saved(node), node.token
     async with running_raft_node(tmp_path / "n1", seal=seal()) as node:
         await restore_by_force(node, archive, token)
         for path, name in kinds.items():
-            await node.ask("update", path, **{name: 200})
-            assert (await node.ask("read", path)).data[name] == 200
+            await node.request("update", path, **{name: 200})
+            assert (await node.request("read", path)).data[name] == 200
             changed = node.store.applied_index
-            await node.ask("update", SNAPSHOT, upload=Body(archive))
-            assert (await node.ask("read", path)).data[name] == 100
+            await node.request("update", SNAPSHOT, upload=Body(archive))
+            assert (await node.request("read", path)).data[name] == 100
             assert changed not in indexes(node)

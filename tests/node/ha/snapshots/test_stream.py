@@ -24,7 +24,7 @@ async def node(tmp_path):
 
 
 async def pieces(node):
-    answer = await node.ask("read", SNAPSHOT)
+    answer = await node.request("read", SNAPSHOT)
     assert answer.stream.content_type == "application/gzip"
     return answer.stream.pieces
 
@@ -68,7 +68,7 @@ async def test_only_so_many_at_once(node):
     streams = [await pieces(node) for _ in range(SAVES_MAX + 1)]
     for stream in streams[:-1]:
         await anext(stream)
-    assert isinstance(await node.refusal("read", SNAPSHOT), Unavailable)
+    assert isinstance(await node.expect_error("read", SNAPSHOT), Unavailable)
     with pytest.raises(Unavailable, match="already"):
         await anext(streams[-1])  # one that was asked for before there were too many
     streams[0].close()
@@ -85,7 +85,7 @@ async def test_it_is_of_the_moment_at_which_it_began(node):
     for number in range(50):
         await node.put(f"more{number}", "x")
     archive = first + await whole(stream)
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     assert await node.get("k") == "saved"
     assert await node.get("more7") is None
 
@@ -107,11 +107,11 @@ async def test_it_is_made_on_a_thread(node, monkeypatch):
 
 async def test_a_store_that_is_replaced_breaks_it_off(node):
     for number in range(3000):
-        await node.ask("update", f"cubbyhole/{number}", value="x" * 300)
+        await node.request("update", f"cubbyhole/{number}", value="x" * 300)
     archive = await whole(await pieces(node))
     stream = await pieces(node)
     await anext(stream)
-    await node.ask("update", SNAPSHOT, upload=Body(archive))
+    await node.request("update", SNAPSHOT, upload=Body(archive))
     with pytest.raises(Unavailable, match="aborted"):
         await whole(stream)
     stream.close()
@@ -126,7 +126,7 @@ async def test_sealing_breaks_it_off(node):
     with pytest.raises(Unavailable, match="aborted"):
         await anext(stream)
     with pytest.raises(Sealed):
-        await node.ask("read", SNAPSHOT)
+        await node.request("read", SNAPSHOT)
     await node.unseal()
     late = await pieces(node)
     await node.core.keeper.seal()
@@ -137,7 +137,7 @@ async def test_sealing_breaks_it_off(node):
 
 async def test_a_reader_that_is_cancelled_holds_nothing(node):
     for number in range(500):
-        await node.ask("update", f"cubbyhole/{number}", value="x" * 300)
+        await node.request("update", f"cubbyhole/{number}", value="x" * 300)
     stream = await pieces(node)
     reading = asyncio.ensure_future(whole(stream))
     while not moments(node):

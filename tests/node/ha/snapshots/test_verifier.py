@@ -53,7 +53,7 @@ async def node(tmp_path):
 
 
 async def upload(node, archive, **options):
-    return (await node.ask("update", VERIFY, upload=Body(archive, **options))).data
+    return (await node.request("update", VERIFY, upload=Body(archive, **options))).data
 
 
 async def wait_until(condition):
@@ -77,7 +77,7 @@ async def test_an_upload_is_verified_without_disclosing_a_key_name_or_value(node
 
 async def test_a_verdict_before_the_end_of_the_upload_still_reads_the_whole_body(node):
     body = Body(bytes(4 << 20))
-    verdict = (await node.ask("update", VERIFY, upload=body)).data
+    verdict = (await node.request("update", VERIFY, upload=body)).data
     assert (verdict["result"], verdict["reason"], body.read) == ("bad", "corrupt", 64)
 
 
@@ -93,7 +93,7 @@ async def test_one_upload_at_a_time_and_a_killed_process_is_inconclusive(node, p
     gate = asyncio.Event()
     first = asyncio.create_task(upload(node, await save_snapshot(node), gate=gate))
     await wait_until(lambda: processes)
-    assert isinstance(await node.refusal("update", VERIFY, upload=Body(b"x")), Unavailable)
+    assert isinstance(await node.expect_error("update", VERIFY, upload=Body(b"x")), Unavailable)
     processes[0].kill()
     gate.set()
     verdict = await first
@@ -109,9 +109,9 @@ async def test_a_cancelled_request_ends_the_process(node, processes):
 
 
 async def test_the_path_needs_a_policy_and_a_body(node, processes):
-    token = (await node.ask("update", "auth/token/create", policies=["default"])).auth.client_token
-    assert isinstance(await node.refusal("update", VERIFY, upload=Body(b"x"), token=token), PolicyDenied)
-    assert isinstance(await node.refusal("update", VERIFY), BadRequest)
+    token = (await node.request("update", "auth/token/create", policies=["default"])).auth.client_token
+    assert isinstance(await node.expect_error("update", VERIFY, upload=Body(b"x"), token=token), PolicyDenied)
+    assert isinstance(await node.expect_error("update", VERIFY), BadRequest)
     assert not processes
 
 
@@ -119,13 +119,13 @@ async def test_every_automatic_snapshot_gets_a_result_and_a_metric(node, monkeyp
     auto = node.cluster.auto_snapshots
 
     async def read_status():
-        return (await node.ask("read", f"{AUTO}/status/daily")).data
+        return (await node.request("read", f"{AUTO}/status/daily")).data
 
     def is_overdue():
         readings = {reading.name: reading.value for reading in collect_snapshot_metrics(auto)}
         return readings["autosnapshots.last.success.time"] > readings["autosnapshots.last.verified.time"]
 
-    await node.ask("update", f"{AUTO}/config/daily", **SCHEDULE)
+    await node.request("update", f"{AUTO}/config/daily", **SCHEDULE)
     await wait_until(lambda: auto.get_status("daily").verified)
     status = await read_status()
     assert (status["verified_result"], status["verified_error"], is_overdue()) == ("good", "", False)

@@ -38,7 +38,7 @@ async def test_connection_close_is_answered_and_obeyed():
 async def test_http_10_closes():
     async with edge() as node:
         client = await node.connect()
-        assert (await client.ask(b"GET /v1/a HTTP/1.0\r\nHost: a\r\n\r\n")).status == 200
+        assert (await client.request(b"GET /v1/a HTTP/1.0\r\nHost: a\r\n\r\n")).status == 200
         assert await client.is_closed()
 
 
@@ -65,12 +65,12 @@ async def test_pipelined_verbs_are_answered_in_order():
 async def test_body_that_looks_like_a_message(body):
     async with edge() as node:
         client = await node.connect()
-        answer = await client.ask(message("POST", "/v1/b", body=body))
+        answer = await client.request(message("POST", "/v1/b", body=body))
         assert answer.status == 400  # as JSON; the bytes were the body's and nothing else
         assert (await client.get("/v1/after")).data["path"] == "after"
         assert len(node.core.requests) == 1
         chunked = b"POST /v1/b HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n"
-        assert (await client.ask(chunked % (len(body), body))).status == 400
+        assert (await client.request(chunked % (len(body), body))).status == 400
         assert await client.is_alive()
 
 
@@ -83,7 +83,7 @@ async def test_a_body_reaches_the_core_untouched():
             for part in (body[:at], body[at:]):
                 if part:
                     client.send(b"%x;why=not\r\n%b\r\n" % (len(part), part))
-            assert (await client.ask(b"0\r\nTrailer: x\r\n\r\n")).status == 200
+            assert (await client.request(b"0\r\nTrailer: x\r\n\r\n")).status == 200
         assert {request.body for request in node.core.requests} == {body}
 
 
@@ -114,10 +114,10 @@ async def test_byte_by_byte():
 async def test_head_has_no_body_and_keeps_the_connection():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.ask(message("HEAD", "/v1/sys/health"), is_head=True)
+        answer = await client.request(message("HEAD", "/v1/sys/health"), is_head=True)
         assert answer.status == 200
         assert int(answer["Content-Length"]) > 10
-        answer = await client.ask(message("HEAD", "/v1/secret/a"), is_head=True)
+        answer = await client.request(message("HEAD", "/v1/secret/a"), is_head=True)
         assert (answer.status, node.core.requests[0].operation) == (200, "header")
         assert await client.is_alive()
 
@@ -125,7 +125,7 @@ async def test_head_has_no_body_and_keeps_the_connection():
 async def test_options_without_cors():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.ask(message("OPTIONS", "/v1/secret/a"))
+        answer = await client.request(message("OPTIONS", "/v1/secret/a"))
         assert (answer.status, answer.json) == (405, {"errors": []})
         assert await client.is_alive()
 
@@ -177,7 +177,7 @@ async def test_idle_connections_end():
 async def test_a_refused_client_that_stays_is_hung_up_on():
     async with edge() as node:
         client = await node.connect()
-        assert (await client.ask(b"nonsense\r\n\r\n")).status == 400
+        assert (await client.request(b"nonsense\r\n\r\n")).status == 400
         served = await node.connection()
         client.send(b"more nonsense\r\n\r\n")
         node.sweep()
@@ -302,7 +302,7 @@ async def test_requests_run_in_a_task():
     async with edge(FakeCore(answer)) as node:
         client = await node.connect()
         for method in ("GET", "LIST", "POST"):
-            assert (await client.ask(message(method, "/v1/a"))).status == 200
+            assert (await client.request(message(method, "/v1/a"))).status == 200
 
 
 @pytest.mark.integration
@@ -387,14 +387,14 @@ async def test_the_real_core():
         client = await node.connect()
         token = "X-Vault-Token: root"
         body = b'{"data":{"a":1,"b":[100000000000000000000000000000000,-1.5e300,"\\u00e9"]}}'
-        assert (await client.ask(message("POST", "/v1/secret/data/k", token, body=body))).status == 200
+        assert (await client.request(message("POST", "/v1/secret/data/k", token, body=body))).status == 200
         assert (await client.get("/v1/secret/data/k", token)).data["data"]["b"][0] == 10**32
-        assert (await client.ask(message("LIST", "/v1/secret/metadata", token))).data == {"keys": ["k"]}
+        assert (await client.request(message("LIST", "/v1/secret/metadata", token))).data == {"keys": ["k"]}
         assert (await client.get("/v1/secret/metadata?list=true", token)).data == {"keys": ["k"]}
         assert (await client.get("/v1/secret/data/k")).errors == ["permission denied"]
         assert (await client.get("/v1/secret/data/k", "Authorization: Bearer root")).status == 200
         assert (await client.get("/v1/secret/data/none", token)).json["errors"] == []
-        assert (await client.ask(message("DELETE", "/v1/secret/data/k", token))).status == 204
+        assert (await client.request(message("DELETE", "/v1/secret/data/k", token))).status == 204
         assert (await client.get("/v1/secret/data/k", token)).status == 404
         assert (await client.get("/v1/sys/seal-status")).json["sealed"] is False
         assert (await client.get("/v1/sys/leader")).status == 200
@@ -433,7 +433,7 @@ async def test_unfinished_bodies_together_are_bounded_before_anybody_is_known(mo
         await node.until(lambda: node.listener.body_bytes == 140_000)
         second.send(head + b" " * 140_000)
         assert (await second.reply()).status == 503
-        assert (await small.ask(message("POST", "/v1/a", body=b"{}"))).status == 200
+        assert (await small.request(message("POST", "/v1/a", body=b"{}"))).status == 200
         assert node.listener.body_bytes == 140_000
         first.send(b" " * 9_998 + b"{}")
         assert (await first.reply()).status == 200
@@ -475,7 +475,7 @@ async def test_a_body_counts_against_the_budget_until_its_request_is_handled_and
 async def test_a_request_for_a_loaded_snapshot_never_reaches_live_data(method, name):
     async with edge() as node:
         client = await node.connect()
-        reply = await client.ask(message(method, f"/v1/kv/a?{name}=1"))
+        reply = await client.request(message(method, f"/v1/kv/a?{name}=1"))
         assert (reply.status, reply.errors[0].split()[0], node.core.requests) == (400, name, [])
-        assert (await client.ask(message(method, f"/v1/kv/a?{name}="))).status == 200
-        assert (await client.ask(message(method, "/v1/kv/a", "X-Vault-Recover-Snapshot-Id: 1"))).status == 400
+        assert (await client.request(message(method, f"/v1/kv/a?{name}="))).status == 200
+        assert (await client.request(message(method, "/v1/kv/a", "X-Vault-Recover-Snapshot-Id: 1"))).status == 400

@@ -19,9 +19,9 @@ LOGIN = message("POST", "/v1/auth/userpass/login/ann", body=b'{"password":"right
 
 async def ann(real):
     """A user who has logged in once, so that she has an entity."""
-    await real.ask("update", "sys/auth/userpass", type="userpass")
-    await real.ask("update", "auth/userpass/users/ann", password="right")
-    await real.ask("update", "auth/userpass/login/ann", "", password="right")
+    await real.request("update", "sys/auth/userpass", type="userpass")
+    await real.request("update", "auth/userpass/users/ann", password="right")
+    await real.request("update", "auth/userpass/login/ann", "", password="right")
 
 
 def secured(folder):

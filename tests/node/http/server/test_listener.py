@@ -47,7 +47,7 @@ async def test_node_headers():
     async with edge(hostname="one.example", raft_node_id="one") as node:
         client = await node.connect()
         for data in (message("GET", "/v1/a"), message("GET", "/v1/sys/health"), b"nonsense\r\n\r\n"):
-            answer = await client.ask(data)
+            answer = await client.request(data)
             assert answer["X-Vault-Hostname"] == "one.example"
             assert answer["X-Vault-Raft-Node-ID"] == "one"
 
@@ -80,7 +80,7 @@ async def test_custom_headers():
         assert not {"X-Bad", "X-Evil", "Transfer-Encoding"} & {name for name, _ in gone.headers}
         assert int(gone["Content-Length"]) == len(gone.body)
         assert (await client.get("/v1/sys/health"))["X-B"] == "fine"
-        assert (await client.ask(b"nonsense\r\n\r\n"))["X-B"] == "all"
+        assert (await client.request(b"nonsense\r\n\r\n"))["X-B"] == "all"
 
 
 async def test_settings_can_change():
@@ -139,8 +139,8 @@ async def test_health(state, query, status):
         client = await node.connect()
         answer = await client.get("/v1/sys/health" + query)
         assert answer.status == status
-        assert (await client.ask(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
-        assert (await client.ask(message("POST", "/v1/sys/health", body=b"{}"))).status == 405
+        assert (await client.request(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
+        assert (await client.request(message("POST", "/v1/sys/health", body=b"{}"))).status == 405
 
 
 async def test_leader():
@@ -170,7 +170,7 @@ async def test_metrics_access():
     async with edge(metrics_unauthenticated=True) as node:
         client = await node.connect()
         assert (await client.get("/v1/sys/metrics")).body == b"metrics "
-        assert (await client.ask(message("POST", "/v1/sys/metrics", body=b"{}"))).status == 405
+        assert (await client.request(message("POST", "/v1/sys/metrics", body=b"{}"))).status == 405
     async with edge() as node:
         await (await node.connect()).get("/v1/sys/metrics")
         assert node.core.requests
@@ -186,9 +186,9 @@ async def test_disabled_ceremonies():
         ):
             answer = await client.get(f"/v1/sys/{path}")
             assert (answer.status, answer.errors) == (405, ["1 error occurred:\n\t* unsupported operation\n\n"])
-        assert (await client.ask(message("PUT", "/v1/sys/unseal", body=b"["))).status == 400
-        assert (await client.ask(message("PUT", "/v1/sys/unseal", body=b'{"key":"\xff"}'))).status == 400
-        assert (await client.ask(message("HEAD", "/v1/sys/seal-status"), is_head=True)).status == 200
+        assert (await client.request(message("PUT", "/v1/sys/unseal", body=b"["))).status == 400
+        assert (await client.request(message("PUT", "/v1/sys/unseal", body=b'{"key":"\xff"}'))).status == 400
+        assert (await client.request(message("HEAD", "/v1/sys/seal-status"), is_head=True)).status == 200
         assert (await client.get("/v1/sys/seal-status")).json["sealed"] is False
 
 
@@ -197,12 +197,12 @@ async def test_shares_in_an_address_are_not_taken(is_disabled):
     """Addresses are logged; and a slash at the end of one leads past no listener that has no ceremonies."""
     async with running_node() as real, edge(real.core, generate_root_disabled=is_disabled) as node:
         client = await node.connect()
-        nonce = (await real.ask("update", "sys/generate-root/attempt")).data["nonce"]
+        nonce = (await real.request("update", "sys/generate-root/attempt")).data["nonce"]
         query = urlencode({"key": real.share, "nonce": nonce})
         for verb, path in (("GET", "update"), ("LIST", "update"), ("LIST", "update/")):
-            answer = await client.ask(message(verb, f"/v1/sys/generate-root/{path}?{query}"))
+            answer = await client.request(message(verb, f"/v1/sys/generate-root/{path}?{query}"))
             assert answer.status in {400, 405}
-        assert (await real.ask("read", "sys/generate-root/attempt")).data["nonce"] == nonce
+        assert (await real.request("read", "sys/generate-root/attempt")).data["nonce"] == nonce
 
 
 # --- CORS ------------------------------------------------------------------------------------------------
@@ -229,14 +229,14 @@ async def test_cors(of_listener):
             answer = await client.get(path, ORIGIN)
             assert answer["Access-Control-Allow-Origin"] == "https://page.example"
         assert (answer["Vary"], answer["Access-Control-Allow-Credentials"], answer["X-A"]) == ("Origin", "true", "all")
-        answer = await client.ask(message("OPTIONS", "/v1/a", *PREFLIGHT))
+        answer = await client.request(message("OPTIONS", "/v1/a", *PREFLIGHT))
         assert (answer.status, answer["Access-Control-Max-Age"], answer.body) == (200, "300", b"")
         assert "PUT" in answer["Access-Control-Allow-Methods"]
         assert "X-A" in answer["Access-Control-Allow-Headers"]
         assert answer["X-B"] == "fine"
-        assert (await client.ask(message("OPTIONS", "/v1/a", ORIGIN))).status == 405
+        assert (await client.request(message("OPTIONS", "/v1/a", ORIGIN))).status == 405
         assert (
-            await client.ask(message("OPTIONS", "/v1/a", ORIGIN, "Access-Control-Request-Method: EAT"))
+            await client.request(message("OPTIONS", "/v1/a", ORIGIN, "Access-Control-Request-Method: EAT"))
         ).status == 405
         before = len(node.core.requests)
         for origin in ("https://evil.example", "null", "https://page.example.evil", ""):
@@ -250,7 +250,7 @@ async def test_cors_off():
     async with edge() as node:
         client = await node.connect()
         assert "Access-Control-Allow-Origin" not in await client.get("/v1/a", ORIGIN)
-        assert (await client.ask(message("OPTIONS", "/v1/a", *PREFLIGHT))).status == 405
+        assert (await client.request(message("OPTIONS", "/v1/a", *PREFLIGHT))).status == 405
         node.core.settings.maps["cors"] = {**CORS, "allowed_origins": ["*"], "allow_credentials": False}
         answer = await client.get("/v1/a", "Origin: https://any.example")
         assert answer["Access-Control-Allow-Origin"] == "https://any.example"

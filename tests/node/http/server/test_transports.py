@@ -56,7 +56,7 @@ async def test_tls(authority, tls):
         assert client.writer.get_extra_info("ssl_object").version() == "TLSv1.3"
         client.send(message("POST", "/v1/a", body=b'{"a":"' + b"x" * (1 << 20) + b'"}') + message("LIST", "/v1/b"))
         assert [(await client.reply()).data["operation"] for _ in range(2)] == ["update", "list"]
-        assert (await client.ask(b"nonsense\r\n\r\n")).status == 400
+        assert (await client.request(b"nonsense\r\n\r\n")).status == 400
         node.sweep()
         assert await client.is_closed()
 
@@ -251,11 +251,11 @@ V6 = bytes(15) + b"\x01" + bytes(16) + (4711).to_bytes(2, "big") + bytes(2)
 async def test_sources(header, source):
     async with edge(proxy_protocol=ALWAYS) as node:
         client = await node.connect()
-        assert (await client.ask(header + message("GET", "/v1/a"))).status == 200
+        assert (await client.request(header + message("GET", "/v1/a"))).status == 200
         request = node.core.requests[0]
         assert source is None or (request.remote_address, request.remote_port) == source
         assert source is not None or request.remote_address == "127.0.0.1"
-        assert (await client.ask(V1 + message("GET", "/v1/b"))).status in {400, 405}  # only ever at the beginning
+        assert (await client.request(V1 + message("GET", "/v1/b"))).status in {400, 405}  # only ever at the beginning
         assert len(node.core.requests) == 1
 
 
@@ -350,7 +350,7 @@ async def test_trust(rule, address, header):
 async def test_without_the_protocol_its_header_is_nonsense():
     async with edge() as node:
         for header in (V1, v2()):
-            assert (await (await node.connect()).ask(header + message("GET", "/v1/a"))).status in {400, 405}
+            assert (await (await node.connect()).request(header + message("GET", "/v1/a"))).status in {400, 405}
         assert not node.core.requests
 
 
@@ -381,7 +381,7 @@ async def test_drain_behind_a_proxy():
     async with edge(proxy_protocol=ALWAYS) as node:
         waiting, idle = await node.connect(), await node.connect()
         waiting.send(b"PRO")
-        assert (await idle.ask(V1 + message("GET", "/v1/a"))).status == 200
+        assert (await idle.request(V1 + message("GET", "/v1/a"))).status == 200
         await asyncio.wait_for(node.listener.drain(60), 30)
         await until_ended(waiting)
         await until_ended(idle)
@@ -389,7 +389,7 @@ async def test_drain_behind_a_proxy():
 
 async def test_connections_max_behind_a_proxy():
     async with edge(proxy_protocol=ALWAYS, connections_max=1) as node:
-        assert (await (await node.connect()).ask(V1 + message("GET", "/v1/a"))).status == 200
+        assert (await (await node.connect()).request(V1 + message("GET", "/v1/a"))).status == 200
         other = await node.connect()
         other.send(V1 + message("GET", "/v1/b"))
         await until_ended(other)

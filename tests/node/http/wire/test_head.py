@@ -20,7 +20,7 @@ SMALL = {"request_bytes_max": 1000}
 async def test_unknown_verbs(verb):
     async with edge() as node:
         client = await node.connect()
-        answer = await client.ask(message(verb, "/v1/a"))
+        answer = await client.request(message(verb, "/v1/a"))
         assert answer.status in {400, 405}
         assert answer["Connection"] == "close"
         assert await client.is_closed()
@@ -116,13 +116,13 @@ async def test_smuggling(data):
 async def test_http_2_is_not_spoken():
     async with edge() as node:
         client = await node.connect()
-        assert (await client.ask(b"GET /v1/a HTTP/2.0\r\nHost: a\r\n\r\n")).status == 505
+        assert (await client.request(b"GET /v1/a HTTP/2.0\r\nHost: a\r\n\r\n")).status == 505
 
 
 async def test_later_versions_are_answered_as_the_latest_that_is_known():
     async with edge() as node:
         client = await node.connect()
-        assert (await client.ask(b"GET /v1/a HTTP/1.2\r\nHost: a\r\n\r\n")).status == 200
+        assert (await client.request(b"GET /v1/a HTTP/1.2\r\nHost: a\r\n\r\n")).status == 200
         assert await client.is_alive()
 
 
@@ -130,7 +130,7 @@ async def test_headers_of_others_may_be_in_any_encoding():
     """A proxy that adds a name with an umlaut breaks no request (RFC 9110, section 5.5)."""
     async with edge() as node:
         client = await node.connect()
-        answer = await client.ask(
+        answer = await client.request(
             b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-User: J\xfcrgen\r\nX-Other: J\xc3\xbcrgen\r\n\r\n"
         )
         assert answer.status == 200
@@ -142,7 +142,7 @@ async def test_headers_of_others_may_be_in_any_encoding():
 async def test_unknown_transfer_codings_are_named():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.ask(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n")
+        answer = await client.request(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n")
         assert answer.status == 501
         assert b"chunked" in answer.body
 
@@ -187,19 +187,21 @@ async def test_expect_continue():
     async with edge() as node:
         client = await node.connect()
         head = _POST + b"Content-Length: 2\r\nExpect: 100-continue\r\n\r\n"
-        assert (await client.ask(head)).status == 100
-        assert (await client.ask(b"{}")).status == 200
-        assert (await client.ask(head + b"{}")).status == 200  # nobody waits: no 100
-        assert (await client.ask(_POST + b"Content-Length: 9999999999\r\nExpect: 100-continue\r\n\r\n")).status == 413
+        assert (await client.request(head)).status == 100
+        assert (await client.request(b"{}")).status == 200
+        assert (await client.request(head + b"{}")).status == 200  # nobody waits: no 100
+        assert (
+            await client.request(_POST + b"Content-Length: 9999999999\r\nExpect: 100-continue\r\n\r\n")
+        ).status == 413
         other = await node.connect()
-        assert (await other.ask(_POST + b"Content-Length: 2\r\nExpect: tea\r\n\r\n")).status == 417
+        assert (await other.request(_POST + b"Content-Length: 2\r\nExpect: tea\r\n\r\n")).status == 417
 
 
 async def test_oversized_heads():
     async with edge(head_bytes_max=2000) as node:
         for data in (b"GET /v1/" + b"a" * 3000, message("GET", "/v1/a", "X: " + "b" * 3000)):
             client = await node.connect()
-            assert (await client.ask(data)).status == 431
+            assert (await client.request(data)).status == 431
             assert await client.is_closed()
 
 
@@ -223,7 +225,7 @@ async def test_many_headers():
 async def test_oversized_bodies(data):
     async with edge(**SMALL) as node:
         client = await node.connect()
-        answer = await client.ask(data)
+        answer = await client.request(data)
         assert (answer.status, answer.errors) == (413, ["http: request body too large"])
         client.send(b" " * 100_000)  # what is still on its way does not reset the answer away
         assert await client.is_closed()
@@ -232,14 +234,14 @@ async def test_oversized_bodies(data):
 async def test_bodies_at_the_limit():
     async with edge(**SMALL) as node:
         client = await node.connect()
-        assert (await client.ask(message("POST", "/v1/a", body=b"{}" + b" " * 998))).data["size"] == 1000
-        assert (await client.ask(_CHUNKED + b"3e8\r\n{}" + b" " * 998 + b"\r\n0\r\n\r\n")).data["size"] == 1000
+        assert (await client.request(message("POST", "/v1/a", body=b"{}" + b" " * 998))).data["size"] == 1000
+        assert (await client.request(_CHUNKED + b"3e8\r\n{}" + b" " * 998 + b"\r\n0\r\n\r\n")).data["size"] == 1000
 
 
 async def test_no_limit_for_bodies():
     async with edge(request_bytes_max=0) as node:
         client = await node.connect()
-        assert (await client.ask(_CHUNKED + b"2\r\n{}\r\n0\r\n\r\n")).status == 200
+        assert (await client.request(_CHUNKED + b"2\r\n{}\r\n0\r\n\r\n")).status == 200
 
 
 # --- a second reader ------------------------------------------------------------------------------

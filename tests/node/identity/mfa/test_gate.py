@@ -25,7 +25,7 @@ def duo(clock):
 
 @pytest.fixture
 def gate(mfa, clock, duo):
-    return MFAValidator(mfa, ServiceEnvironment(now=clock, ask=duo.ask))
+    return MFAValidator(mfa, ServiceEnvironment(now=clock, ask=duo.request))
 
 
 @pytest.fixture

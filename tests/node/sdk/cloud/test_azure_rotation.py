@@ -26,13 +26,13 @@ class Mount:
         await self.write(tenant_id=TENANT, resource="api://app", subscription_id="subscription", **credentials)
 
     async def write(self, **fields):
-        await self.node.ask("update", f"{self.path}/config", **fields)
+        await self.node.request("update", f"{self.path}/config", **fields)
 
     async def rotate(self):
-        return await self.node.ask("update", f"{self.path}/rotate-root")
+        return await self.node.request("update", f"{self.path}/rotate-root")
 
     async def disable(self):
-        await self.node.ask("delete", "sys/auth/azure" if "/" in self.path else "sys/mounts/azure")
+        await self.node.request("delete", "sys/auth/azure" if "/" in self.path else "sys/mounts/azure")
 
     @property
     def engine(self):
@@ -50,7 +50,7 @@ class Mount:
 async def mount(azure, request):
     async with running_node() as node:
         azure.clock.attach(node)
-        await node.ask("update", "sys/auth/azure" if "/" in request.param else "sys/mounts/azure", type="azure")
+        await node.request("update", "sys/auth/azure" if "/" in request.param else "sys/mounts/azure", type="azure")
         mount = Mount(node, azure, request.param)
         await mount.configure()
         yield mount
@@ -61,7 +61,7 @@ async def test_only_the_replaced_secret_is_removed_ten_minutes_later(mount):
     for expiry in ("2023-11-15T22:13:20Z", "2023-11-15T22:23:21Z"):
         old_secret = mount.secret
         assert await mount.rotate() is None
-        config = (await mount.node.ask("read", f"{mount.path}/config")).data
+        config = (await mount.node.request("read", f"{mount.path}/config")).data
         assert config["root_password_expiration_date"] == expiry
         assert mount.secret != old_secret
         assert mount.secret not in str(config)
@@ -164,7 +164,7 @@ async def test_a_period_rotates_the_secret(mount):
     await advance(mount.node, 3601, 601)
     assert mount.secret != mount.application.client_secret
     mount.assert_only_the_configured_and_the_foreign_secret_remain()
-    await mount.node.ask("delete", f"{mount.path}/config")
+    await mount.node.request("delete", f"{mount.path}/config")
     assert mount.engine.system.task("rotate-root-on-schedule", "root") is None
 
 

@@ -23,18 +23,18 @@ def account(gcp):
 @pytest.fixture
 async def node(gcp, account):
     async with running_gcp_node(gcp) as node:
-        await node.ask("update", "sys/auth/gcp", type="gcp")
-        await node.ask("update", CONFIG, credentials=gcp.iam.add_key(account).file)
+        await node.request("update", "sys/auth/gcp", type="gcp")
+        await node.request("update", CONFIG, credentials=gcp.iam.add_key(account).file)
         yield node
 
 
 async def read_key_id(node):
-    return (await node.ask("read", CONFIG)).data["private_key_id"]
+    return (await node.request("read", CONFIG)).data["private_key_id"]
 
 
 async def test_the_old_key_is_deleted_ten_minutes_after_the_switch(node, gcp, account):
     foreign, old = gcp.iam.add_key(account).id, await read_key_id(node)
-    new = (await node.ask("update", f"{CONFIG}/rotate-root")).data["private_key_id"]
+    new = (await node.request("update", f"{CONFIG}/rotate-root")).data["private_key_id"]
     assert await read_key_id(node) == new
     await run_due_work(node, 540)
     assert set(account.keys) == {foreign, old, new}
@@ -44,7 +44,7 @@ async def test_the_old_key_is_deleted_ten_minutes_after_the_switch(node, gcp, ac
 
 async def test_the_switch_waits_until_gcp_accepts_the_key(node, gcp, account):
     gcp.lag_seconds, gcp.throttle_every, old = 60, 3, await read_key_id(node)
-    response = await node.ask("update", f"{CONFIG}/rotate-root")
+    response = await node.request("update", f"{CONFIG}/rotate-root")
     assert "does not accept the new key yet" in response.warnings[0]
     assert await read_key_id(node) == old
     await run_due_work(node, 900)
@@ -58,7 +58,7 @@ async def test_the_mount_works_after_an_interruption_at_each_call(node, gcp, acc
         old, times = await read_key_id(node), 1 if call == "creation" else 2  # the others are repeated once
         fault = gcp.inject(is_after=is_after, skip=calls.index(call), times=times)
         with suppress(SystemUnreachable):
-            await node.ask("update", f"{CONFIG}/rotate-root")
+            await node.request("update", f"{CONFIG}/rotate-root")
         await run_due_work(node, 780)
         assert fault.hits
         configured = await read_key_id(node)
@@ -70,9 +70,9 @@ async def test_the_mount_works_after_an_interruption_at_each_call(node, gcp, acc
 
 async def test_the_new_key_is_deleted_if_an_operator_configures_another_account(node, gcp, account):
     gcp.lag_seconds, old = 60, await read_key_id(node)
-    await node.ask("update", f"{CONFIG}/rotate-root")
+    await node.request("update", f"{CONFIG}/rotate-root")
     other_key = gcp.iam.add_key(gcp.iam.add_account("other"))
-    await node.ask("update", CONFIG, credentials=other_key.file)
+    await node.request("update", CONFIG, credentials=other_key.file)
     await run_due_work(node, 780)
     assert (list(account.keys), await read_key_id(node)) == ([old], other_key.id)
 
@@ -80,29 +80,29 @@ async def test_the_new_key_is_deleted_if_an_operator_configures_another_account(
 @pytest.mark.parametrize(("mount", "path"), [("sys/auth/other", "auth/other"), ("sys/mounts/other", "other")])
 async def test_disabling_the_mount_deletes_the_replaced_key_at_once(node, gcp, account, mount, path):
     foreign = await read_key_id(node)
-    await node.ask("update", mount, type="gcp")
-    await node.ask("update", f"{path}/config", credentials=gcp.iam.add_key(account).file)
-    new = (await node.ask("update", f"{path}/config/rotate-root")).data["private_key_id"]
-    await node.ask("delete", mount)
+    await node.request("update", mount, type="gcp")
+    await node.request("update", f"{path}/config", credentials=gcp.iam.add_key(account).file)
+    new = (await node.request("update", f"{path}/config/rotate-root")).data["private_key_id"]
+    await node.request("delete", mount)
     assert set(account.keys) == {foreign, new}
 
 
 async def test_a_period_rotates_the_key_until_it_is_disabled(node, account):
     first = await read_key_id(node)
-    await node.ask("update", CONFIG, rotation_period="30m")
+    await node.request("update", CONFIG, rotation_period="30m")
     await run_due_work(node, 1200)
-    await node.ask("update", CONFIG, iam_alias="unique_id")
+    await node.request("update", CONFIG, iam_alias="unique_id")
     assert await read_key_id(node) == first
     await run_due_work(node, 600)
     second = await read_key_id(node)
-    await node.ask("update", CONFIG, disable_automated_rotation=True)
+    await node.request("update", CONFIG, disable_automated_rotation=True)
     await run_due_work(node, 3600)
     assert list(account.keys) == [await read_key_id(node)] == [second] != [first]
 
 
 async def test_a_rotation_that_missed_its_window_waits_for_the_next(node):
     first = await read_key_id(node)
-    await node.ask("update", CONFIG, rotation_schedule="0 0 * * *", rotation_window="1h")
+    await node.request("update", CONFIG, rotation_schedule="0 0 * * *", rotation_window="1h")
     midnight = node.time - node.time % 86400 + 86400
     node.time = midnight + 3600
     await run_due_work(node, 60)
@@ -115,14 +115,14 @@ async def test_a_rotation_that_missed_its_window_waits_for_the_next(node):
 async def test_another_endpoint_needs_the_credentials_again(node, gcp, account):
     proxy, key = {"iam": f"{gcp.url}/proxy"}, gcp.iam.add_key(account).file
     with pytest.raises(BadRequest, match="provide credentials too"):
-        await node.ask("update", CONFIG, custom_endpoint=proxy)
-    await node.ask("update", CONFIG, custom_endpoint=proxy, credentials=key)
-    await node.ask("update", CONFIG, custom_endpoint=proxy, iam_alias="unique_id")
+        await node.request("update", CONFIG, custom_endpoint=proxy)
+    await node.request("update", CONFIG, custom_endpoint=proxy, credentials=key)
+    await node.request("update", CONFIG, custom_endpoint=proxy, iam_alias="unique_id")
     with pytest.raises(BadRequest, match="provide credentials too"):
-        await node.ask("update", CONFIG, custom_endpoint={"crm": f"{gcp.url}/other"})
+        await node.request("update", CONFIG, custom_endpoint={"crm": f"{gcp.url}/other"})
     with pytest.raises(BadRequest, match="node's own identity"):
-        await node.ask("update", CONFIG, credentials="")
-    await node.ask("update", CONFIG, custom_endpoint={"iam": ""}, credentials="")
+        await node.request("update", CONFIG, credentials="")
+    await node.request("update", CONFIG, custom_endpoint={"iam": ""}, credentials="")
 
 
 @pytest.mark.parametrize("lag", [0, 60], ids=["switched", "pending"])
@@ -130,12 +130,12 @@ async def test_a_rotated_key_is_not_used_with_an_endpoint_of_other_credentials(n
     other = gcp.iam.add_account("other")
     key = SigningKey(material=1, account=other, id=await read_key_id(node) if lag else "another")
     gcp.lag_seconds = lag
-    await node.ask("update", f"{CONFIG}/rotate-root")
+    await node.request("update", f"{CONFIG}/rotate-root")
     gcp.inject("iam-vpc", status=403, times=1000)
     settings = {"custom_endpoint": {"iam": "https://iam-vpc.p.googleapis.com"}}
-    await node.ask("update", CONFIG, credentials=key.file, **settings)
+    await node.request("update", CONFIG, credentials=key.file, **settings)
     await run_due_work(node, 900)
-    assert (await node.ask("read", CONFIG)).data["client_email"] == other.email
+    assert (await node.request("read", CONFIG)).data["client_email"] == other.email
     assert (gcp.find_requests("iam-vpc"), len(account.keys)) == ([], 1)
 
 
@@ -145,36 +145,36 @@ PLACEHOLDER = {"type": "service_account", "client_email": "a@b.test", "private_k
 @pytest.mark.parametrize("fields", [PLACEHOLDER, {"hello": "world"}])
 @pytest.mark.parametrize(("table", "path"), [("auth", "auth/new/config"), ("mounts", "new/config")])
 async def test_placeholder_is_stored_until_a_key_replaces_it(node, gcp, account, table, path, fields):
-    await node.ask("update", f"sys/{table}/new", type="gcp")
+    await node.request("update", f"sys/{table}/new", type="gcp")
     for _ in range(2):
-        assert "calls to GCP fail" in (await node.ask("update", path, credentials=json.dumps(fields))).warnings[0]
-    assert await node.ask("read", path)
+        assert "calls to GCP fail" in (await node.request("update", path, credentials=json.dumps(fields))).warnings[0]
+    assert await node.request("read", path)
     with pytest.raises((BadRequest, SystemRejected), match=r"placeholder|resource name is empty"):
-        await node.ask("update", f"{path}/rotate-root")
+        await node.request("update", f"{path}/rotate-root")
     assert not gcp.requests, "the node's own identity is no fallback"
-    assert await node.ask("update", path, credentials=gcp.iam.add_key(account).file) is None
-    assert await node.ask("update", f"{path}/rotate-root")
+    assert await node.request("update", path, credentials=gcp.iam.add_key(account).file) is None
+    assert await node.request("update", f"{path}/rotate-root")
 
 
 async def test_placeholder_does_not_replace_a_key(node):
     before = await read_key_id(node)
     with pytest.raises(BadRequest, match="the configured key was kept"):
-        await node.ask("update", CONFIG, credentials=json.dumps(PLACEHOLDER))
+        await node.request("update", CONFIG, credentials=json.dumps(PLACEHOLDER))
     assert await read_key_id(node) == before
 
 
 @pytest.mark.parametrize("name", ["type", "token_uri", "universe_domain"])
 async def test_placeholder_must_be_of_a_google_service_account(node, name):
-    await node.ask("update", CONFIG, credentials="")
+    await node.request("update", CONFIG, credentials="")
     with pytest.raises(BadRequest, match=f"{name} must be"):
-        await node.ask("update", CONFIG, credentials=json.dumps(PLACEHOLDER | {name: "other"}))
+        await node.request("update", CONFIG, credentials=json.dumps(PLACEHOLDER | {name: "other"}))
 
 
 async def test_syntax_error_in_a_key_file_is_located_without_its_content(node):
-    error = await node.refusal("update", CONFIG, credentials='{\n  "private_key": "marked" // a comment\n}')
+    error = await node.expect_error("update", CONFIG, credentials='{\n  "private_key": "marked" // a comment\n}')
     assert error.messages == ("invalid credentials: the key file is not valid JSON at line 2, column 27",)
 
 
 async def test_rotation_policy_is_ignored_with_a_warning(node):
-    assert "rotation_policy" in (await node.ask("update", CONFIG, rotation_policy="a")).warnings[0]
-    assert (await node.ask("read", CONFIG)).data["rotation_policy"] == ""
+    assert "rotation_policy" in (await node.request("update", CONFIG, rotation_policy="a")).warnings[0]
+    assert (await node.request("read", CONFIG)).data["rotation_policy"] == ""

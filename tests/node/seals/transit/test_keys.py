@@ -66,7 +66,7 @@ async def test_the_key_id_tells_mount_key_and_version(transit_server, transit_ke
 async def test_a_version_that_may_not_decrypt_any_more_is_refused(transit_server, transit_key, seal):
     blob = await seal.wrap(KEY)
     transit_server.rotate(transit_key)
-    transit_server.ask("POST", f"transit/keys/{transit_key}/config", {"min_decryption_version": 2})
+    transit_server.request("POST", f"transit/keys/{transit_key}/config", {"min_decryption_version": 2})
     with pytest.raises(UnwrapFailed, match=r"400.*too old"):
         await seal.unwrap(blob)
 
@@ -98,16 +98,16 @@ async def test_a_token_that_has_expired_is_refused(transit_server, transit_key, 
     token = transit_server.make_token(transit_key, ttl="1h")
     seal = create_seal("transit", {**given, "token": token})
     blob = await seal.wrap(KEY)
-    transit_server.ask("POST", "auth/token/revoke", {"token": token})
+    transit_server.request("POST", "auth/token/revoke", {"token": token})
     with pytest.raises(SealRefused, match="the token has expired"):
         await seal.unwrap(blob)
 
 
 @pytest.mark.parametrize("transit_server", ["openbao"], indirect=True)  # we have no namespaces
 async def test_a_namespace_is_asked_for_by_header(transit_server, transit_key, given):
-    transit_server.ask("POST", "sys/namespaces/team")
-    transit_server.ask("POST", "team/sys/mounts/transit", {"type": "transit"})
-    transit_server.ask("POST", f"team/transit/keys/{transit_key}")
+    transit_server.request("POST", "sys/namespaces/team")
+    transit_server.request("POST", "team/sys/mounts/transit", {"type": "transit"})
+    transit_server.request("POST", f"team/transit/keys/{transit_key}")
     there = create_seal("transit", {**given, "token": transit_server.token, "namespace": "team/"})
     blob = await there.wrap(KEY)
     assert (await there.unwrap(blob)).reveal() == KEY
@@ -122,7 +122,7 @@ async def test_the_token_is_renewed_until_the_server_refuses(transit_server, tra
     async def pause(seconds):
         pauses.append(seconds)
         if len(pauses) == 2:
-            transit_server.ask("POST", "auth/token/revoke", {"token": token})
+            transit_server.request("POST", "auth/token/revoke", {"token": token})
 
     client = TransitClient(read_settings(SealStanza("transit", {**given, "token": token})))
     with capture_logs() as logs:

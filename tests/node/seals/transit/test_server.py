@@ -61,7 +61,7 @@ def test_a_server_outlives_the_absence_of_its_key_service(tmp_path, own_server):
         assert "seal.unreachable.time" in operator.run("read", "-format=json", "sys/metrics")
         assert token not in server.log
 
-    own_server.ask("POST", "transit/keys/unseal/config", {"min_decryption_version": 2})
+    own_server.request("POST", "transit/keys/unseal/config", {"min_decryption_version": 2})
     with running_production(tmp_path, seal) as server:
         Operator(server, root).wait_until_open()
 

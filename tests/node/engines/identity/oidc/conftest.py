@@ -14,24 +14,24 @@ class ProviderHarness:
     async def move_in(self):
         node = self.node
         await node.policy("user", 'path "identity/oidc/*" { capabilities = ["read", "update"] }')
-        await node.ask("update", "sys/auth/userpass", type="userpass")
+        await node.request("update", "sys/auth/userpass", type="userpass")
         self.ann, self.ann_id = await self.user("ann")
 
     async def user(self, name):
         node = self.node
-        await node.ask("update", f"auth/userpass/users/{name}", password="password", token_policies="user")
-        auth = (await node.ask("update", f"auth/userpass/login/{name}", "", password="password")).auth
+        await node.request("update", f"auth/userpass/users/{name}", password="password", token_policies="user")
+        auth = (await node.request("update", f"auth/userpass/login/{name}", "", password="password")).auth
         return auth.client_token, auth.entity_id
 
     async def write(self, path, **fields):
-        return await self.node.ask("update", f"identity/oidc/{path}", **fields)
+        return await self.node.request("update", f"identity/oidc/{path}", **fields)
 
     async def read(self, path, token="root", **fields):
-        return (await self.node.ask("read", f"identity/oidc/{path}", token, **fields)).data
+        return (await self.node.request("read", f"identity/oidc/{path}", token, **fields)).data
 
     async def plain(self, operation, path, token="", /, **fields):
         """Status and JSON of an answer without an envelope."""
-        raw = (await self.node.ask(operation, f"identity/oidc/{path}", token, **fields)).raw
+        raw = (await self.node.request(operation, f"identity/oidc/{path}", token, **fields)).raw
         return raw.status, msgspec.json.decode(raw.body)
 
     async def key_ids(self, path=".well-known/keys"):

@@ -47,7 +47,7 @@ async def test_a_key_rotates_by_itself(key):
     await sweep()
     await sweep()
     assert len(await key.key_ids()) == 3, "once after a long time away"
-    await key.node.ask("delete", "identity/oidc/key/k")
+    await key.node.request("delete", "identity/oidc/key/k")
     key.node.time += 10 * 3600
     await sweep()
     assert await key.key_ids() == []
@@ -88,7 +88,7 @@ async def test_no_private_number_is_published(harness):
 )
 async def test_settings_that_are_refused(key, fields, told):
     await key.write("role/r", key="k", ttl="1h")
-    refused = await key.node.refusal("update", "identity/oidc/key/k", **fields)
+    refused = await key.node.expect_error("update", "identity/oidc/key/k", **fields)
     assert isinstance(refused, errors.BadRequest)
     assert told in refused.messages[0]
 
@@ -98,4 +98,4 @@ async def test_the_default_key_is_made_when_it_is_needed(harness):
     assert (await harness.read("key/default"))["allowed_client_ids"] == ("*",)
     await harness.write("role/r", key="default")
     assert len(await harness.key_ids()) == 2
-    assert (await harness.node.ask("list", "identity/oidc/key")).data["keys"] == ["default"]
+    assert (await harness.node.request("list", "identity/oidc/key")).data["keys"] == ["default"]

@@ -80,7 +80,7 @@ async def test_codes_and_access_tokens_are_not_each_other(shop):
     assert (await shop.tokens(access))[0] == 400
     assert (await shop.claims(shop.harness.ann))[0] == 401, "a token of ours is no access token"
     assert (await shop.claims(access, "default"))[0] == 401
-    refused = await shop.harness.node.refusal("read", "identity/oidc/token/r", access)
+    refused = await shop.harness.node.expect_error("read", "identity/oidc/token/r", access)
     assert "invalid token" in refused.messages[0], "nor is an access token one of ours"
 
 
@@ -96,7 +96,7 @@ async def test_an_access_token_ends_with_all_that_it_stands_for(shop):
     harness.node.time += 3600
     assert (await shop.claims(access))[0] == 401
     access = (await shop.tokens(await shop.code()))[1]["access_token"]
-    await harness.node.ask("delete", "identity/oidc/client/app")
+    await harness.node.request("delete", "identity/oidc/client/app")
     assert (await shop.claims(access))[0] == 401
 
 
@@ -160,7 +160,7 @@ async def test_what_is_not_authorized(shop, fields, error):
 async def test_who_may_log_in(shop):
     harness = shop.harness
     bob, bob_id = await harness.user("bob")
-    group = (await harness.node.ask("update", "identity/group", name="g", member_entity_ids=[bob_id])).data["id"]
+    group = (await harness.node.request("update", "identity/group", name="g", member_entity_ids=[bob_id])).data["id"]
     await harness.write("assignment/a", group_ids=group)
     await harness.write("client/app", assignments="a")
     assert await shop.code() == "access_denied"
@@ -204,8 +204,10 @@ async def test_what_is_referred_to_stays(shop):
     await harness.write("client/app", assignments="a")
     await harness.write("provider/p", scopes_supported="s")
     for path in ("scope/s", "assignment/a", "key/k"):
-        assert "currently referenced" in (await harness.node.refusal("delete", f"identity/oidc/{path}")).messages[0]
-    listed = await harness.node.ask("list", "identity/oidc/provider", allowed_client_id="x")
+        assert (
+            "currently referenced" in (await harness.node.expect_error("delete", f"identity/oidc/{path}")).messages[0]
+        )
+    listed = await harness.node.request("list", "identity/oidc/provider", allowed_client_id="x")
     assert listed.data["keys"] == ["default", "p"]
 
 
@@ -219,7 +221,7 @@ async def test_the_jwks_omits_a_key_that_is_deleted_during_the_read(shop, monkey
         async for item in pace(items):
             yield item
         for kind in ("client", "key"):
-            await harness.node.ask("delete", f"identity/oidc/{kind}/old")
+            await harness.node.request("delete", f"identity/oidc/{kind}/old")
 
     monkeypatch.setattr(providers, "pace", delete_between_slices)
     assert await harness.key_ids(path) == expected

@@ -34,7 +34,9 @@ async def claims_of(harness, text):
 
 
 async def test_a_token_tells_who_its_holder_is(role):
-    await role.node.ask("update", f"identity/entity/id/{role.ann_id}", metadata={"team": "a"}, name='x", "sub": "root')
+    await role.node.request(
+        "update", f"identity/entity/id/{role.ann_id}", metadata={"team": "a"}, name='x", "sub": "root'
+    )
     template = '{"name": {{identity.entity.name}}, "team": {{ identity.entity.metadata.team }}}'
     await role.write("role/r", template=template)
     now = int(role.node.time)
@@ -64,9 +66,9 @@ async def test_what_counts(role):
 
 async def test_a_token_ends_with_its_entity(role):
     text = await token(role)
-    await role.node.ask("update", f"identity/entity/id/{role.ann_id}", disabled=True)
+    await role.node.request("update", f"identity/entity/id/{role.ann_id}", disabled=True)
     assert not await is_active(role, text)
-    assert isinstance(await role.node.refusal("read", "identity/oidc/token/r", role.ann), errors.PermissionDenied)
+    assert isinstance(await role.node.expect_error("read", "identity/oidc/token/r", role.ann), errors.PermissionDenied)
 
 
 async def test_made_up_tokens(role):
@@ -89,17 +91,17 @@ async def test_who_gets_none(role):
         ("other", role.ann, "does not list the client ID"),
     ):
         await role.write("role/other", key="k", client_id="another")
-        refused = await role.node.refusal("read", f"identity/oidc/token/{name}", caller)
+        refused = await role.node.expect_error("read", f"identity/oidc/token/{name}", caller)
         assert told in refused.messages[0]
 
 
 async def test_a_token_has_a_size(role):
-    await role.node.ask(
+    await role.node.request(
         "update", f"identity/entity/id/{role.ann_id}", metadata={f"k{number}": "x" * 500 for number in range(64)}
     )
     everything = ", ".join(f'"c{number}": {{{{identity.entity.metadata}}}}' for number in range(3))
     await role.write("role/r", template=f"{{{everything}}}")
-    assert "bytes" in (await role.node.refusal("read", "identity/oidc/token/r", role.ann)).messages[0]
+    assert "bytes" in (await role.node.expect_error("read", "identity/oidc/token/r", role.ann)).messages[0]
 
 
 async def test_roles(role):
@@ -113,14 +115,17 @@ async def test_roles(role):
         ({"key": "k", "ttl": "25h"}, "cannot be longer than the verification_ttl"),
         ({"key": "k", "template": '{"iss": "x"}'}, 'top level key "iss" not allowed'),
     ):
-        assert told in (await role.node.refusal("update", "identity/oidc/role/x", **fields)).messages[0]
+        assert told in (await role.node.expect_error("update", "identity/oidc/role/x", **fields)).messages[0]
 
 
 @pytest.mark.parametrize(
     "issuer", ["x", "ftp://a", "https://a/b", "https://a?b", "https://u@a", "https://a:x", "https://"]
 )
 async def test_an_issuer_is_scheme_host_and_port(harness, issuer):
-    assert "invalid issuer" in (await harness.node.refusal("update", "identity/oidc/config", issuer=issuer)).messages[0]
+    assert (
+        "invalid issuer"
+        in (await harness.node.expect_error("update", "identity/oidc/config", issuer=issuer)).messages[0]
+    )
 
 
 async def test_rsa_signs_off_the_event_loop(harness, monkeypatch):

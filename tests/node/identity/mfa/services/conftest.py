@@ -18,7 +18,7 @@ def outside(clock):
     async def sleep(seconds):
         clock.advance(seconds)
 
-    return lambda fake: ServiceEnvironment(now=clock, ask=fake.ask, sleep=sleep)
+    return lambda fake: ServiceEnvironment(now=clock, ask=fake.request, sleep=sleep)
 
 
 @pytest.fixture
