@@ -114,7 +114,7 @@ CONDA_VENV := $(VENV)/python-3.14
 
 .PHONY: test-conda
 test-conda: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda-forge's Python 3.14 (needs micromamba)
-	@python=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.conda import *; print(find_program("python-3.14", "python"))'); \
+	@python=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.servers.conda import *; print(find_program("python-3.14", "python"))'); \
 	  $(MAKE) install VENV=$(CONDA_VENV) PYTHON="$$python"
 	@$(CONDA_VENV)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
 	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from support.browser import API, Tab, running_chromium
-from support.server import running_dev
-from support.ui_sample import create_sample
+from support.harness.browser import API, Tab, running_chromium
+from support.samples.ui import create_sample
+from support.servers.server import running_dev
 
 IMAGE = Path(__file__).with_name("web-ui.png")
 

@@ -8,17 +8,17 @@ from collections.abc import Iterator
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
-from support.debian import PROGRAMS, fetch
-from support.fake_azure import FakeAzure, running_azure
-from support.freeradius import RADIUSServer, running_freeradius
-from support.gcp import FakeGCP, build_google_environment, running_gcp
-from support.mariadb import MariaDB, running_mariadb
-from support.postgres import Postgres, running_postgres
-from support.process_tracker import ProcessTracker
-from support.server import Server, running_dev
-from support.slapd import Directory, running_slapd
+from support.fakes.azure.tenant import FakeAzure, running_azure
+from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
+from support.harness.process_tracker import ProcessTracker
+from support.servers.databases.mariadb import MariaDB, running_mariadb
+from support.servers.databases.postgres import Postgres, running_postgres
+from support.servers.debian import PROGRAMS, fetch
+from support.servers.freeradius import RADIUSServer, running_freeradius
+from support.servers.server import Server, running_dev
+from support.servers.slapd import Directory, running_slapd
 
-pytest.register_assert_rewrite("support.client_suite", "support.import_suite")
+pytest.register_assert_rewrite("support.suites.client_suite", "support.suites.import_suite")
 
 # Wall-clock deadlines fail on a busy machine, not on a slow function.
 settings.register_profile("default", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -28,7 +28,7 @@ settings.load_profile("default")
 SERVER_FIXTURES = frozenset({"dev_server", "slapd", "freeradius", "postgres", "mariadb", "database_server"})
 
 
-# Servers of tests are one process each, but for those that are about workers (`support.working`).
+# Servers of tests are one process each, but for those that are about workers (`support.harness.clusters.workers`).
 os.environ["VAULT_WORKERS"] = "0"
 
 # The default opener would keep the proxy of whichever test calls `urlopen` first, such as that of a fake cloud.

@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from support.agents import Application, add_leased_secret, agent_process
-from support.tls_cluster import TLSCluster, running_tls_cluster
+from support.harness.agents import Application, add_leased_secret, agent_process
+from support.harness.clusters.tls_cluster import TLSCluster, running_tls_cluster
 
 from benchmarks import processes, results
 from benchmarks.figures import report_figures

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from cryptography import x509
-from support.mounted import Clock, Mounted, a_mount
+from support.harness.mounted import Clock, Mounted, a_mount
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

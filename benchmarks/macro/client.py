@@ -9,8 +9,8 @@ import sys
 import time
 from collections.abc import Sequence
 
-from support.client_clock import wait_until
-from support.server import Server, running_dev
+from support.harness.clocks import wait_until
+from support.servers.server import Server, running_dev
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

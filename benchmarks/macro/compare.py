@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from support.conda import ENVIRONMENTS
+from support.servers.conda import ENVIRONMENTS
 
 from benchmarks import processes, results
 from benchmarks.macro import cases, rounds

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import psycopg2
 import pytest
-from support.database_server import ADMIN, ADMIN_PASSWORD
-from support.postgres import Postgres, running_postgres
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
+from support.servers.databases.postgres import Postgres, running_postgres
 
 from benchmarks import results
 from benchmarks.macro.peers import OURS, THEIRS, Peer, start_peers

@@ -12,7 +12,7 @@ from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any
 
-from support.cluster import Node, Unanswered
+from support.harness.clusters.cluster import Node, Unanswered
 
 from benchmarks import results
 from benchmarks.macro.peers import OURS, THEIRS, Peer, running

@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from support.node import running_node
+from support.harness.node import running_node
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from support.cluster import PATIENT, Cluster, running_cluster
+from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 
 from benchmarks import processes, results
 from benchmarks.figures import Figure, report_figures

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import uvloop
-from support.server import free_port, stop
+from support.servers.server import free_port, stop
 
 from benchmarks import processes, results
 from benchmarks.macro import flame, rounds, steps

@@ -14,8 +14,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from drills.load import Connection
-from support.cluster import Cluster, Node
-from support.sites import Sites, running_sites
+from support.harness.clusters.cluster import Cluster, Node
+from support.harness.clusters.sites import Sites, running_sites
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

@@ -15,7 +15,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from msgspec import msgpack
-from support.sites import DR
+from support.harness.clusters.sites import DR
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

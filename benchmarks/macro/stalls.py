@@ -6,9 +6,9 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from support.crowds import CROWDS, send
-from support.node import running_node
-from support.pauses import pauses
+from support.harness.faults.pauses import pauses
+from support.harness.node import running_node
+from support.samples.crowds import CROWDS, send
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

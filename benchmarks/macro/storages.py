@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from support.database_cluster import DATABASES, running_database
+from support.harness.clusters.database_cluster import DATABASES, running_database
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

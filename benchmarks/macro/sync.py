@@ -14,9 +14,9 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from support.cluster import running_cluster
-from support.node import running_node
-from support.sync_clouds import running_stores_for_servers
+from support.fakes.sync_clouds import running_stores_for_servers
+from support.harness.clusters.cluster import running_cluster
+from support.harness.node import running_node
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

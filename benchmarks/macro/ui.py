@@ -8,9 +8,9 @@ from pathlib import Path
 from statistics import median
 
 from playwright.sync_api import Browser
-from support.browser import API, Tab, running_chromium
-from support.server import running_dev
-from support.ui_cluster import running_ui_cluster, unseal_together, wait_for_new_leader
+from support.harness.browser import API, Tab, running_chromium
+from support.harness.clusters.ui_cluster import running_ui_cluster, unseal_together, wait_for_new_leader
+from support.servers.server import running_dev
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

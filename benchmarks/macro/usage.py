@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from support.node import running_node
-from support.usage import pass_time
+from support.harness.node import running_node
+from support.harness.usage import pass_time
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures

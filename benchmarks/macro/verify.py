@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
-from support.raft_node import running_raft_node
-from support.sample_snapshot import SEAL_KEY, create_static_seal
+from support.harness.raft_node import running_raft_node
+from support.samples.snapshot import SEAL_KEY, create_static_seal
 
 from benchmarks import results
 from benchmarks.figures import report_figures

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.node import Node
+from support.harness.node import Node
 
 ROUNDS = 7
 ROUND_SECONDS = 0.03

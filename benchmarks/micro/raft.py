@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from support.server import free_port
+from support.servers.server import free_port
 
 from benchmarks.micro.case import Place, Work, case
 from strongroom_cluster.membership import Members

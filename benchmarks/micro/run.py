@@ -8,7 +8,7 @@ from typing import Any
 
 import structlog
 import uvloop
-from support.node import running_node
+from support.harness.node import running_node
 
 from benchmarks import results
 from benchmarks.micro import parts, raft

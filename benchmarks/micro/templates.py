@@ -3,8 +3,8 @@
 import argparse
 import time
 
-from support.template_generator import generate_damaged_template, generate_template
-from support.template_values import render_or_fail
+from support.samples.template_generator import generate_damaged_template, generate_template
+from support.suites.template_values import render_or_fail
 
 from benchmarks import results
 from benchmarks.figures import report_figures

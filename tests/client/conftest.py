@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support.client_clock import ManualClock
-from support.fake_vault import FakeVault, running_fake
-from support.scripted_http import ScriptedServer
-from support.server import Server, running_dev
+from support.fakes.scripted_http import ScriptedServer
+from support.fakes.vault import FakeVault, running_fake
+from support.harness.clocks import ManualClock
+from support.servers.server import Server, running_dev
 
 from strongroom_client import Client, token
 from strongroom_client.session import Session

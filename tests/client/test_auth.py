@@ -4,7 +4,7 @@ import base64
 import json
 
 import pytest
-from support.scripted_http import respond
+from support.fakes.scripted_http import respond
 
 from strongroom_client import auth
 from strongroom_client.errors import CredentialsUnavailable, SettingsInvalid

@@ -7,10 +7,10 @@ import random
 from urllib.parse import urlsplit
 
 import pytest
-from support.client_clock import InstantClock, ManualClock, wait_until
-from support.client_suite import ClientSuite
-from support.loopback import HOST, LoopbackServer
-from support.scripted_http import DISCONNECT, fail, hang, read_request, respond
+from support.fakes.scripted_http import DISCONNECT, fail, hang, read_request, respond
+from support.harness.clocks import InstantClock, ManualClock, wait_until
+from support.servers.loopback import HOST, LoopbackServer
+from support.suites.client_suite import ClientSuite
 
 from strongroom_client import Client, OutcomeUnknown, RequestRejected, token
 

@@ -6,10 +6,10 @@ import resource
 
 import pytest
 import trustme
-from support.client_clock import wait_until
-from support.client_suite import ClientSuite
-from support.secured_nodes import SecuredNodes
-from support.server import Server
+from support.harness.clocks import wait_until
+from support.harness.clusters.secured_nodes import SecuredNodes
+from support.servers.server import Server
+from support.suites.client_suite import ClientSuite
 
 from strongroom_client import Client, OutcomeUnknown, RequestRejected, token
 from strongroom_client.watcher import Watcher

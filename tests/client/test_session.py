@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.client_clock import InstantClock
-from support.scripted_http import DISCONNECT, ScriptedServer, fail, hang, respond
-from support.server import free_port
+from support.fakes.scripted_http import DISCONNECT, ScriptedServer, fail, hang, respond
+from support.harness.clocks import InstantClock
+from support.servers.server import free_port
 
 from strongroom_client import Client, NotFound, OutcomeUnknown, RequestRejected, token
 from strongroom_client.backoff import LOGIN_BACKOFF, REQUEST_BACKOFF

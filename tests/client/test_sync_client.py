@@ -9,7 +9,7 @@ from http.server import ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault, running_fake
+from support.fakes.vault import FakeVault, running_fake
 
 from strongroom_client.errors import APIError, ConnectionFailed, ResponseInvalid, SettingsInvalid
 from strongroom_client.request import format_curl_command

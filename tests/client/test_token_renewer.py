@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.client_clock import wait_until
-from support.scripted_http import DISCONNECT, fail, hang, respond
+from support.fakes.scripted_http import DISCONNECT, fail, hang, respond
+from support.harness.clocks import wait_until
 
 from strongroom_client import RequestRejected, approle
 from strongroom_client.token_renewer import TokenRenewer

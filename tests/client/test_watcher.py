@@ -3,9 +3,9 @@
 import asyncio
 
 import pytest
-from support.client_clock import wait_until
-from support.client_suite import create_approle, create_leasing_role
-from support.scripted_http import DISCONNECT, fail, hang, respond
+from support.fakes.scripted_http import DISCONNECT, fail, hang, respond
+from support.harness.clocks import wait_until
+from support.suites.client_suite import create_approle, create_leasing_role
 
 from strongroom_client import Client, approle
 from strongroom_client.token_renewer import TokenRenewer

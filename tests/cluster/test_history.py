@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 from uuid import uuid4
 
 import pytest
-from support.database_cluster import build_storage_settings
-from support.server import free_port
+from support.harness.clusters.database_cluster import build_storage_settings
+from support.servers.server import free_port
 
 from strongroom_cluster import history as history_module
 from strongroom_cluster.command import encode_write

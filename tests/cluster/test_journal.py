@@ -10,7 +10,7 @@ from zlib import crc32
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.full_disk import FullDisk
+from support.harness.faults.full_disk import FullDisk
 
 from strongroom_cluster import record
 from strongroom_cluster.errors import JournalCorrupt, JournalFull

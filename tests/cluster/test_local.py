@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.full_disk import FullDisk
+from support.harness.faults.full_disk import FullDisk
 
 from strongroom_cluster import local, sync_speed
 from strongroom_cluster.command import encode_write

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.tiny_disk import tiny_disks
+from support.harness.faults.tiny_disk import tiny_disks
 
 from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.store import LocalStore, open_store

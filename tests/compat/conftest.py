@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 
 import hvac
 import pytest
-from support.server import Server
+from support.servers.server import Server
 
 _numbers = itertools.count(1)
 

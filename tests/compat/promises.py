@@ -15,8 +15,8 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from support import debian
-from support.postgres import running_postgres
+from support.servers import debian
+from support.servers.databases.postgres import running_postgres
 
 BINARY = Path(sys.executable).with_name("strongroom")
 

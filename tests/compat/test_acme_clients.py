@@ -18,10 +18,10 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession, web
 from cryptography import x509
-from support.acme import Web, running_names
-from support.cluster import SHAMIR, Cluster, Node, running_cluster
-from support.loopback import LoopbackServer
-from support.server import clean_environment
+from support.fakes.acme import Web, running_names
+from support.harness.clusters.cluster import SHAMIR, Cluster, Node, running_cluster
+from support.servers.loopback import LoopbackServer
+from support.servers.server import clean_environment
 
 from strongroom_node.server.development import CA_FILE, CERTIFICATE_FILE, KEY_FILE, generate_certificates
 

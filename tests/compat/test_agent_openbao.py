@@ -6,11 +6,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.agent_configs import INVALID
-from support.agent_suite import AgentSuite
-from support.agents import Application, agent_process
-from support.server import BINARY, running_dev
-from support.sink_recipient import Recipient
+from support.harness.agents import Application, agent_process
+from support.harness.sink_recipient import Recipient
+from support.samples.agent_configs import INVALID
+from support.servers.server import BINARY, running_dev
+from support.suites.agent_suite import AgentSuite
 
 pytestmark = pytest.mark.slow
 

@@ -1,9 +1,9 @@
 """Our agent and `bao agent` render the same files from the same server, and fail with the same errors."""
 
 import pytest
-from support.server import BINARY, running_dev
-from support.template_corpus import load_cases, write_secrets
-from support.template_runs import BAO, assert_generated_match, assert_same_error, assert_same_files
+from support.samples.template_corpus import load_cases, write_secrets
+from support.servers.server import BINARY, running_dev
+from support.suites.template_runs import BAO, assert_generated_match, assert_same_error, assert_same_files
 
 pytestmark = pytest.mark.integration
 

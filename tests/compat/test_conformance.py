@@ -14,13 +14,13 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
-from support.cluster import PATIENT, SHAMIR, Cluster, running_cluster
-from support.namespaces import with_small_cache
-from support.postgres import running_postgres
-from support.server import DEV_COMMAND, ROOT_TOKEN, clean_environment, running_dev
-from support.slapd import running_slapd
-from support.upstream import RECORDINGS, running_upstream
-from support.working import only_workers, workers
+from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, running_cluster
+from support.harness.clusters.workers import only_workers, workers
+from support.harness.namespaces import with_small_cache
+from support.servers.databases.postgres import running_postgres
+from support.servers.server import DEV_COMMAND, ROOT_TOKEN, clean_environment, running_dev
+from support.servers.slapd import running_slapd
+from support.servers.upstream import RECORDINGS, running_upstream
 
 pytestmark = pytest.mark.slow
 

@@ -6,8 +6,8 @@ import hvac
 import hvac.exceptions as errors
 import pytest
 import trustme
-from support.cluster import Cluster
-from support.server import free_port
+from support.harness.clusters.cluster import Cluster
+from support.servers.server import free_port
 
 TLS_LISTENER = """
 listener "tcp" {{

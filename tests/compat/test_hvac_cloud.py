@@ -6,9 +6,9 @@ from urllib.error import HTTPError
 import hvac
 import hvac.exceptions as errors
 import pytest
-from support.fake_github import running_github
-from support.fake_kubernetes import REVIEWER, running_cluster_api
-from support.moto import Moto, running_moto
+from support.fakes.github import running_github
+from support.fakes.kubernetes import REVIEWER, running_cluster_api
+from support.servers.moto import Moto, running_moto
 
 from strongroom_node.sdk.aws_signature import AWSKeys
 

@@ -6,8 +6,8 @@ import hvac
 import hvac.exceptions as errors
 import psycopg2
 import pytest
-from support.database_server import ADMIN, ADMIN_PASSWORD
-from support.postgres import Postgres
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
+from support.servers.databases.postgres import Postgres
 
 CREATION = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 ROTATION = "ALTER ROLE \"{{name}}\" PASSWORD '{{password}}'"

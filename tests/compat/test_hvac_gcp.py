@@ -8,12 +8,12 @@ from contextlib import closing
 import hvac
 import hvac.exceptions as errors
 import pytest
-from support.fake_cloud import CloudClock
-from support.gcp import PROJECT, running_gcp
-from support.gcp.mounts import PROJECT_NAME, SCOPE
-from support.manual import PROJECT as REPOSITORY
-from support.manual import read_steps, run_steps
-from support.server import BINARY, clean_environment, running_dev
+from support.fakes.cloud import CloudClock
+from support.fakes.gcp import PROJECT, running_gcp
+from support.fakes.gcp.mounts import PROJECT_NAME, SCOPE
+from support.harness.manual import PROJECT as REPOSITORY
+from support.harness.manual import read_steps, run_steps
+from support.servers.server import BINARY, clean_environment, running_dev
 
 pytestmark = pytest.mark.integration
 

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 import hvac
 import hvac.exceptions as errors
 import pytest
-from support.authenticator import Authenticator
-from support.server import Server
+from support.fakes.authenticator import Authenticator
+from support.servers.server import Server
 
 Open = Callable[..., hvac.Client]
 Unique = Callable[[str], str]

@@ -6,7 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 import hvac
 import hvac.exceptions as errors
 import pytest
-from support.openid import CLIENT_ID, CLIENT_SECRET, OpenIDProvider, running_provider
+from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, OpenIDProvider, running_provider
 
 Open = Callable[..., hvac.Client]
 BACK = "http://localhost:8250/oidc/callback"

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 import hvac
 import hvac.exceptions as errors
 import pytest
-from support.slapd import ADMIN, ADMIN_PASSWORD, GROUPS, PEOPLE, Directory
+from support.servers.slapd import ADMIN, ADMIN_PASSWORD, GROUPS, PEOPLE, Directory
 
 Open = Callable[..., hvac.Client]
 

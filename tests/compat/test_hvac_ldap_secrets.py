@@ -2,8 +2,8 @@
 
 import hvac.exceptions as errors
 import pytest
-from support.managed_directory import MANAGER_PASSWORD, create_managed_tree
-from support.manual import PROJECT, Step, read_steps, run_on_dev_server
+from support.harness.manual import PROJECT, Step, read_steps, run_on_dev_server
+from support.servers.managed_directory import MANAGER_PASSWORD, create_managed_tree
 
 
 async def test_every_call_of_hvac(root, unique, slapd):

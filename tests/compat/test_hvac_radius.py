@@ -5,7 +5,7 @@ from collections.abc import Callable
 import hvac
 import hvac.exceptions as errors
 import pytest
-from support.freeradius import RADIUSServer
+from support.servers.freeradius import RADIUSServer
 
 
 def test_people(

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.server import Server, clean_environment
+from support.servers.server import Server, clean_environment
 
 PROJECT = Path(__file__).resolve().parents[2]
 SOURCES = Path(__file__).with_name("node")

@@ -9,7 +9,7 @@ import hvac
 import pytest
 import requests
 from authlib.integrations.flask_client import OAuth
-from support.server import Server
+from support.servers.server import Server
 
 OIDC = "identity/oidc"
 HOME = "http://app.example"

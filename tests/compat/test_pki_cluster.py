@@ -15,8 +15,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.cluster import SHAMIR, running_cluster
-from support.server import running_dev
+from support.harness.clusters.cluster import SHAMIR, running_cluster
+from support.servers.server import running_dev
 
 from strongroom_node.sdk.encoding import encode_base64
 

@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.pki import ENGINE
 from strongroom_node.sdk.certificates import encode_der

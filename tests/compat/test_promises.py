@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 from compat import promises
-from support import debian
+from support.servers import debian
 
 
 def test_a_missing_postgresql_fails_only_in_ci(monkeypatch):

@@ -14,12 +14,12 @@ from pathlib import Path
 
 import hvac
 import pytest
-from support.server import Server, clean_environment, running_dev
+from support.servers.server import Server, clean_environment, running_dev
 
 FUZZ_SECONDS = int(os.environ.get("STRONGROOM_FUZZ_SECONDS") or 120)
 FUZZ_SEED = os.environ.get("STRONGROOM_FUZZ_SEED")
 ANSWER_SECONDS_MAX = 10
-HOOKS = Path(__file__).parents[1] / "support" / "schemathesis_hooks.py"
+HOOKS = Path(__file__).parents[1] / "support" / "suites" / "schemathesis_hooks.py"
 
 # What would end the run rather than test it: it seals, revokes the token in use, throttles everybody, or lets the caller choose the status.
 LEFT_OUT = (

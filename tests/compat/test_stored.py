@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_cluster.autopilot import AutopilotConfig
 from strongroom_node.audit.anchors import Anchor

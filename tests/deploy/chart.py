@@ -19,9 +19,9 @@ from typing import ClassVar
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from cryptography import x509
-from support.certificates import SERVER, Authority
-from support.pods import GATEWAY, Manifests, Pod, make_network
-from support.postgres import running_postgres
+from support.samples.certificates import SERVER, Authority
+from support.servers.databases.postgres import running_postgres
+from support.servers.pods import GATEWAY, Manifests, Pod, make_network
 
 WAIT_SECONDS_MAX = 120
 API_PORT = 6443

@@ -4,9 +4,9 @@ import json
 import signal
 
 import pytest
-from support.postgres import running_postgres
-from support.server import free_port, stop
-from support.watched import MONITORING, Prometheus, WatchedNodes, make_credentials, small_disk
+from support.harness.clusters.monitored import MONITORING, Prometheus, WatchedNodes, make_credentials, small_disk
+from support.servers.databases.postgres import running_postgres
+from support.servers.server import free_port, stop
 
 
 @pytest.fixture

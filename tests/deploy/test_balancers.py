@@ -11,9 +11,9 @@ import time
 from pathlib import Path
 
 import pytest
-from support.debian import package
-from support.secured_nodes import SecuredNodes
-from support.server import free_port, stop
+from support.harness.clusters.secured_nodes import SecuredNodes
+from support.servers.debian import package
+from support.servers.server import free_port, stop
 
 BALANCERS = Path(__file__).resolve().parents[2] / "deploy" / "balancers"
 CLIENTS = 8

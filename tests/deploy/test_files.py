@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.debian import package
+from support.servers.debian import package
 
 from strongroom_node.config.load import merge_sources
 from strongroom_node.config.sources import ConfigSource, parse_source

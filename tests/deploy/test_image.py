@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.debian import fetch
-from support.image import built_image, missing
+from support.servers.debian import fetch
+from support.servers.image import built_image, missing
 
 HELM = Path(__file__).resolve().parents[2] / "deploy" / "helm"
 OWN = {

@@ -1,11 +1,11 @@
 """The commands of Vault's injector and CSI provider work unchanged. `make image-check` repeats them in the image."""
 
 import pytest
-from support.agents import Application
-from support.fake_kubernetes import running_cluster_api
-from support.image import build_launcher, built_image, missing
-from support.injector import ANNOTATION_SETS, VOLUMES, Pod, create_host_pod, mount_kubernetes_auth
-from support.server import BINARY
+from support.fakes.kubernetes import running_cluster_api
+from support.harness.agents import Application
+from support.servers.image import build_launcher, built_image, missing
+from support.servers.injector import ANNOTATION_SETS, VOLUMES, Pod, create_host_pod, mount_kubernetes_auth
+from support.servers.server import BINARY
 
 pytestmark = pytest.mark.integration
 

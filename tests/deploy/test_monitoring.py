@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.debian import package
+from support.servers.debian import package
 
 from strongroom_node.cli.command import CommandEntry, CommandGroup
 from strongroom_node.cli.commands.debug import POLLED_PATHS

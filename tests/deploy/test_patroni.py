@@ -13,9 +13,9 @@ from pathlib import Path
 import asyncpg
 import pytest
 import yaml
-from support.database_server import ADMIN, ADMIN_PASSWORD, folder
-from support.debian import package, without_root
-from support.server import free_port, stop
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, folder
+from support.servers.debian import package, without_root
+from support.servers.server import free_port, stop
 
 FILE = Path(__file__).resolve().parents[2] / "deploy" / "postgresql" / "patroni.yml"
 START_SECONDS_MAX = 150

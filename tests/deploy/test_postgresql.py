@@ -4,8 +4,8 @@ from pathlib import Path
 
 import asyncpg
 import pytest
-from support.database_cluster import running_database_cluster
-from support.postgres import running_postgres
+from support.harness.clusters.database_cluster import running_database_cluster
+from support.servers.databases.postgres import running_postgres
 
 from strongroom_cluster.postgresql.schema import build_statements
 

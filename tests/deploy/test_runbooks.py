@@ -14,11 +14,11 @@ import psycopg2
 import pytest
 from drills.clocks import prepare
 from drills.stage import Drill, Skipped
-from support.cluster import Cluster
-from support.postgres import running_postgres
-from support.server import BINARY, clean_environment, free_port, stop
-from support.transit_server import running_transit_server
-from support.watched import Prometheus, WatchedNodes, make_credentials, small_disk
+from support.harness.clusters.cluster import Cluster
+from support.harness.clusters.monitored import Prometheus, WatchedNodes, make_credentials, small_disk
+from support.servers.databases.postgres import running_postgres
+from support.servers.server import BINARY, clean_environment, free_port, stop
+from support.servers.transit_server import running_transit_server
 
 from strongroom_node.expiration.schedule import ATTEMPTS_MAX
 

@@ -7,8 +7,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.kv_cluster import running_kv_cluster
-from support.server import BINARY, clean_environment
+from support.harness.clusters.kv_cluster import running_kv_cluster
+from support.servers.server import BINARY, clean_environment
 
 pytestmark = pytest.mark.integration
 

@@ -21,8 +21,8 @@ import pytest
 from drills.scenarios import DRILLS as RAFT_DRILLS
 from drills.shared_database import DATABASE_DRILLS, list_possible_drills
 from drills.stage import Drill, Report, Skipped
-from support.cluster import Cluster
-from support.database_cluster import DATABASES, DatabaseCluster, running_database
+from support.harness.clusters.cluster import Cluster
+from support.harness.clusters.database_cluster import DATABASES, DatabaseCluster, running_database
 
 DRILLS = RAFT_DRILLS | DATABASE_DRILLS
 LEFT_OUT = "LEFT OUT"

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from cryptography import x509
 from drills.load import REFUSED_PAUSE_SECONDS, Connection
 from drills.stage import REST_SECONDS, Drill
-from support.cluster import Cluster, Node
+from support.harness.clusters.cluster import Cluster, Node
 
 CLIENTS = 32
 PAGE = 1000

@@ -10,7 +10,7 @@ from pathlib import Path
 from drills.history import Fate
 from drills.load import Connection, loaded
 from drills.stage import REST_SECONDS, Drill, Skipped
-from support.cluster import PATIENT, Node
+from support.harness.clusters.cluster import PATIENT, Node
 
 HOUR = 3600
 LEAPS = (HOUR, -HOUR, 0)  # seconds off the machine's clock

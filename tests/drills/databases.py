@@ -12,10 +12,10 @@ import aiomysql
 import asyncpg
 from drills.load import Connection
 from drills.stage import Drill
-from support.cluster import Cluster, Node
-from support.database_server import ADMIN, ADMIN_PASSWORD, DatabaseServer
-from support.mariadb import running_mariadb
-from support.postgres import running_postgres
+from support.harness.clusters.cluster import Cluster, Node
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DatabaseServer
+from support.servers.databases.mariadb import running_mariadb
+from support.servers.databases.postgres import running_postgres
 
 CLIENTS = 8
 PAUSE_SECONDS_MIN = 0.5

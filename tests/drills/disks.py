@@ -6,9 +6,9 @@ from pathlib import Path
 
 from drills.load import MOUNT, Connection, loaded
 from drills.stage import REST_SECONDS, Drill, Skipped
-from support.cluster import Node
-from support.tiny_disk import TinyDisk, Unmountable
-from support.torn import cut as cut_written
+from support.harness.clusters.cluster import Node
+from support.harness.faults.tiny_disk import TinyDisk, Unmountable
+from support.harness.faults.torn_journal import cut as cut_written
 
 from strongroom_cluster import record
 from strongroom_cluster.segment import HEADER_BYTES

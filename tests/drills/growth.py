@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import asyncpg
 from drills.load import MOUNT
 from drills.stage import Drill
-from support.cluster import Cluster, Node
-from support.mysql_server import MySQLServer
-from support.postgres import Postgres
+from support.harness.clusters.cluster import Cluster, Node
+from support.servers.databases.mysql_server import MySQLServer
+from support.servers.databases.postgres import Postgres
 
 from benchmarks.macro import generator
 

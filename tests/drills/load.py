@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from drills.history import Fate, History, Operation, Violation
-from support.cluster import Cluster, Node
+from support.harness.clusters.cluster import Cluster, Node
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "demo"))
 from balancer import Balancer

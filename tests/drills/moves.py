@@ -7,9 +7,9 @@ from pathlib import Path
 from drills.load import MOUNT
 from drills.snapshots import transfer
 from drills.stage import Drill
-from support.cluster import STATIC_SEAL, Cluster
-from support.moto import REGION, running_moto
-from support.transit_server import running_transit_server
+from support.harness.clusters.cluster import STATIC_SEAL, Cluster
+from support.servers.moto import REGION, running_moto
+from support.servers.transit_server import running_transit_server
 
 SERVING_SECONDS_MAX = 10.0
 TRANSIT_SEAL = """

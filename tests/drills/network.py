@@ -7,7 +7,7 @@ import os
 import shutil
 import subprocess
 
-from support.cluster import Cluster, Node
+from support.harness.clusters.cluster import Cluster, Node
 
 API_PORT, CLUSTER_PORT = 8200, 8201
 

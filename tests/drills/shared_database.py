@@ -7,10 +7,10 @@ import asyncpg
 from drills.growth import grow
 from drills.load import loaded
 from drills.stage import REST_SECONDS, Drill, Plan
-from support.database_cluster import DatabaseCluster
-from support.mysql_server import MySQLServer
-from support.postgres import Postgres
-from support.standby import Standby, standby_of
+from support.harness.clusters.database_cluster import DatabaseCluster
+from support.servers.databases.mysql_server import MySQLServer
+from support.servers.databases.postgres import Postgres
+from support.servers.databases.standby import Standby, standby_of
 
 STANDBYS: dict[int, Standby] = {}
 """By the port of their primary."""

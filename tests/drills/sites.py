@@ -8,8 +8,8 @@ from contextlib import suppress
 from drills.history import Violation
 from drills.load import MOUNT, REFUSED_PAUSE_SECONDS, Connection, Load
 from drills.stage import REST_SECONDS, Drill
-from support.cluster import Cluster, Node
-from support.sites import DR, Sites
+from support.harness.clusters.cluster import Cluster, Node
+from support.harness.clusters.sites import DR, Sites
 
 LOST_WRITES_MIN = 20
 """Writes that the primary acknowledges during the partition, before it is killed."""

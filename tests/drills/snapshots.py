@@ -8,7 +8,7 @@ import time
 from drills.history import Fate, Violation
 from drills.load import MOUNT, Load, loaded, seen
 from drills.stage import REST_SECONDS, Drill
-from support.cluster import Cluster, Node
+from support.harness.clusters.cluster import Cluster, Node
 
 STORAGE = "/v1/sys/storage/raft/"
 FILLER = 40  # secrets of 100 kB each, so that the archive is more than a moment's work

@@ -12,10 +12,10 @@ from itertools import takewhile
 from drills.history import Fate, Operation
 from drills.load import Load
 from drills.network import Network
-from support.cluster import Cluster, Node
-from support.mysql_server import MySQLServer
-from support.postgres import Postgres
-from support.tiny_disk import TinyDisk
+from support.harness.clusters.cluster import Cluster, Node
+from support.harness.faults.tiny_disk import TinyDisk
+from support.servers.databases.mysql_server import MySQLServer
+from support.servers.databases.postgres import Postgres
 
 REST_SECONDS = 0.7  # between two blows
 

@@ -7,8 +7,8 @@ import time
 from drills.history import Fate
 from drills.load import loaded
 from drills.stage import REST_SECONDS, Drill
-from support.cluster import Node
-from support.stalls import enable_stalls, stall
+from support.harness.clusters.cluster import Node
+from support.harness.faults.stalls import enable_stalls, stall
 
 SHORT_STALL_SECONDS = 3
 LONG_STALL_SECONDS = 30

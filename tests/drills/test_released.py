@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.released import FIRST, ReleaseMissing, unpack
+from support.servers.released import FIRST, ReleaseMissing, unpack
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 

@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from drills.load import fronted
 from drills.stage import REST_SECONDS, Drill, Skipped
-from support.cluster import Node
-from support.released import ReleaseMissing, unpack
-from support.server import BINARY
+from support.harness.clusters.cluster import Node
+from support.servers.released import ReleaseMissing, unpack
+from support.servers.server import BINARY
 
 
 def prepare(drill: Drill) -> None:

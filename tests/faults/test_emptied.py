@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.cluster import running_cluster
+from support.harness.clusters.cluster import running_cluster
 
 
 @pytest.mark.slow

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Self
 
 import pytest
-from support.cluster import Cluster, Node, Unanswered
-from support.tiny_disk import tiny_disks
+from support.harness.clusters.cluster import Cluster, Node, Unanswered
+from support.harness.faults.tiny_disk import tiny_disks
 
 WRITERS = 6
 VALUE = "v" * 40_000

@@ -10,8 +10,8 @@ from typing import Self
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.certificates import Authority
-from support.cluster import PATIENT, running_cluster
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.samples.certificates import Authority
 
 from strongroom_node.engines import registry as engine_registry
 

@@ -8,11 +8,11 @@ import subprocess
 from contextlib import ExitStack, closing
 
 import pytest
-from support.cluster import PATIENT, STATIC_SEAL, Cluster
-from support.database_cluster import DatabaseCluster
-from support.postgres import running_postgres
-from support.server import BINARY, clean_environment
-from support.transit_server import running_transit_server
+from support.harness.clusters.cluster import PATIENT, STATIC_SEAL, Cluster
+from support.harness.clusters.database_cluster import DatabaseCluster
+from support.servers.databases.postgres import running_postgres
+from support.servers.server import BINARY, clean_environment
+from support.servers.transit_server import running_transit_server
 
 pytestmark = pytest.mark.slow
 

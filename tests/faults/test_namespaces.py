@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-from support.cluster import running_cluster
-from support.namespace_suite import check_namespaces
-from support.working import only_workers, workers
+from support.harness.clusters.cluster import running_cluster
+from support.harness.clusters.workers import only_workers, workers
+from support.suites.namespace_suite import check_namespaces
 
 
 def test_namespaces_work_on_every_node_and_survive_the_leader(tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.cluster import running_cluster
+from support.harness.clusters.cluster import running_cluster
 
 # For so long the active node would still tell it, by its log.
 TOLD_SECONDS = 11

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import hvac
 import pytest
-from support.server import Server, ended_within, running_production
+from support.servers.server import Server, ended_within, running_production
 
 pytestmark = pytest.mark.integration
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.cluster import PATIENT, STATIC_SEAL
-from support.kv_cluster import KVCluster, running_kv_cluster
-from support.server import BINARY, clean_environment
+from support.harness.clusters.cluster import PATIENT, STATIC_SEAL
+from support.harness.clusters.kv_cluster import KVCluster, running_kv_cluster
+from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
 

@@ -6,9 +6,9 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.cluster import PATIENT, Cluster, running_cluster
-from support.sites import DR, running_sites
-from support.sync_clouds import running_stores_for_servers
+from support.fakes.sync_clouds import running_stores_for_servers
+from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
+from support.harness.clusters.sites import DR, running_sites
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

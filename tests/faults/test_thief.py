@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from msgspec import msgpack
-from support.cluster import SHAMIR, Cluster, Node, running_cluster
-from support.server import free_port
-from support.thief import Thief
+from support.harness.clusters.cluster import SHAMIR, Cluster, Node, running_cluster
+from support.harness.faults.former_member import Thief
+from support.servers.server import free_port
 
 from strongroom_cluster.command import decode_write
 from strongroom_cluster.errors import ClusterError

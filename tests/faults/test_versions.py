@@ -6,9 +6,9 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from support.cluster import Cluster, Node
-from support.released import ReleaseMissing, unpack
-from support.server import BINARY, ServerDidNotStart
+from support.harness.clusters.cluster import Cluster, Node
+from support.servers.released import ReleaseMissing, unpack
+from support.servers.server import BINARY, ServerDidNotStart
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 

@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from support.spellings import World, running_world
+from support.suites.spellings import World, running_world
 
 PAIRS = 100_000
 """Policies and requests; a minute and a half of one processor."""

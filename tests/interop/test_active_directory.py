@@ -4,9 +4,9 @@ import asyncio
 import uuid
 
 import pytest
-from support.managed_directory import move_entry
-from support.node import running_node
-from support.samba import BASE, LOCKOUT_THRESHOLD, PASSWORD, Unit, running_samba
+from support.harness.node import running_node
+from support.servers.managed_directory import move_entry
+from support.servers.samba import BASE, LOCKOUT_THRESHOLD, PASSWORD, Unit, running_samba
 
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected, Modification, ModifyOperation
 from strongroom_node.sdk.ldap.entries import find_domain_accounts

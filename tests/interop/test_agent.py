@@ -1,9 +1,9 @@
 """Our agent against a Vault server."""
 
 import pytest
-from support.agent_suite import AgentSuite
-from support.conda import find_program
-from support.server import running_dev
+from support.servers.conda import find_program
+from support.servers.server import running_dev
+from support.suites.agent_suite import AgentSuite
 
 pytestmark = pytest.mark.interop
 

@@ -1,10 +1,10 @@
 """Our agent and `vault agent` render the same files from the same server, and fail with the same errors."""
 
 import pytest
-from support.conda import find_program
-from support.server import BINARY, running_dev
-from support.template_corpus import load_cases, write_secrets
-from support.template_runs import assert_generated_match, assert_same_error, assert_same_files
+from support.samples.template_corpus import load_cases, write_secrets
+from support.servers.conda import find_program
+from support.servers.server import BINARY, running_dev
+from support.suites.template_runs import assert_generated_match, assert_same_error, assert_same_files
 
 pytestmark = pytest.mark.interop
 

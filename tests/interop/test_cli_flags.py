@@ -4,8 +4,8 @@ import re
 import subprocess
 
 import pytest
-from support.conda import find_program
-from support.server import clean_environment
+from support.servers.conda import find_program
+from support.servers.server import clean_environment
 
 from strongroom_node.cli.command import CommandGroup
 from strongroom_node.cli.lookup import load_command

@@ -4,9 +4,9 @@ import os
 import secrets
 
 import pytest
-from support.client_suite import ClientSuite
-from support.conda import find_program
-from support.server import running_dev
+from support.servers.conda import find_program
+from support.servers.server import running_dev
+from support.suites.client_suite import ClientSuite
 
 from strongroom_client import Client, token
 

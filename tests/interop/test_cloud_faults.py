@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.cloud_faults.scenarios import SCENARIOS
+from support.suites.cloud_faults.scenarios import SCENARIOS
 
 pytestmark = [pytest.mark.interop, pytest.mark.reference]
 
@@ -16,7 +16,7 @@ TIMEOUT_SECONDS = 1200
 @pytest.mark.timeout(TIMEOUT_SECONDS + 60)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_injected_errors_that_vault_survives_are_survived(scenario):
-    command = [sys.executable, "-m", "support.cloud_faults", scenario]
+    command = [sys.executable, "-m", "support.suites.cloud_faults", scenario]
     result = subprocess.run(
         command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False
     )

@@ -5,14 +5,14 @@ import secrets
 import time
 
 import pytest
-from support.cluster import STATIC_SEAL
-from support.conda import find_program
-from support.database_cluster import running_database_cluster
-from support.fake_consul import FakeConsul
-from support.fake_vault import running_fake
-from support.postgres import running_postgres
-from support.real_services import ADMIN_TOKEN, Consul, request_json, running_consul, running_program, wait_until
-from support.server import free_port
+from support.fakes.consul import FakeConsul
+from support.fakes.vault import running_fake
+from support.harness.clusters.cluster import STATIC_SEAL
+from support.harness.clusters.database_cluster import running_database_cluster
+from support.servers.conda import find_program
+from support.servers.databases.postgres import running_postgres
+from support.servers.real_services import ADMIN_TOKEN, Consul, request_json, running_consul, running_program, wait_until
+from support.servers.server import free_port
 
 from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState, create_registration
 

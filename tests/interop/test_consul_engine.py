@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import hvac
 import pytest
-from support.cluster import PATIENT, running_cluster
-from support.manual import PROJECT, read_steps, run_on_dev_server
-from support.node import running_node
-from support.real_services import running_consul, wait_until
-from support.redis import running_redis
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.manual import PROJECT, read_steps, run_on_dev_server
+from support.harness.node import running_node
+from support.servers.databases.redis import running_redis
+from support.servers.real_services import running_consul, wait_until
 
 from strongroom_node.engines.consul import credentials
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable

@@ -8,7 +8,7 @@ import pymysql
 import pytest
 from node.engines.database.conftest import creation_waits
 from node.engines.database.test_mysql import *
-from support.mysql import MySQL, running_mysql
+from support.servers.databases.mysql import MySQL, running_mysql
 
 pytestmark = pytest.mark.interop
 

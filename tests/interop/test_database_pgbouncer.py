@@ -18,8 +18,8 @@ from node.engines.database.test_static_roles import (
     test_two_users_take_turns,
     user,
 )
-from support.pgbouncer import PgBouncer, running_pgbouncer
-from support.postgres import Postgres, running_postgres
+from support.servers.databases.pgbouncer import PgBouncer, running_pgbouncer
+from support.servers.databases.postgres import Postgres, running_postgres
 
 from strongroom_node.sdk.errors import SystemRejected, Unavailable
 

@@ -11,7 +11,7 @@ from node.engines.database.test_credentials import *
 from node.engines.database.test_revocation import *
 from node.engines.database.test_root import *
 from node.engines.database.test_static_roles import *
-from support.postgres import Postgres, running_postgres
+from support.servers.databases.postgres import Postgres, running_postgres
 
 pytestmark = pytest.mark.interop
 
@@ -19,7 +19,10 @@ pytestmark = pytest.mark.interop
 @pytest.fixture(scope="module", params=[13, 18], ids="postgresql-{}".format, autouse=True)
 def postgres(request: pytest.FixtureRequest) -> Iterator[Postgres]:
     """Run the shared server, and give tests that start their own the same version."""
-    with running_postgres(request.param) as server, patch("support.postgres.package", lambda _name: server._server):
+    with (
+        running_postgres(request.param) as server,
+        patch("support.servers.databases.postgres.package", lambda _name: server._server),
+    ):
         yield server
 
 

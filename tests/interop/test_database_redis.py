@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 import trustme
-from support.manual import PROJECT, read_steps, run_on_dev_server
-from support.node import running_node
-from support.redis import running_redis
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.scripted_auth import log_in, mount_scripted
+from support.harness.manual import PROJECT, read_steps, run_on_dev_server
+from support.harness.node import running_node
+from support.servers.databases.redis import running_redis
 
 from strongroom_node.engines.database.plugins.redis import Redis as RedisPlugin
 from strongroom_node.engines.database.plugins.resp import RedisConnection, RedisError

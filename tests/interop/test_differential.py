@@ -1,11 +1,11 @@
-"""Configuration and role paths behave as in Vault. `support/differential` has the cases and the expected differences."""
+"""Configuration and role paths behave as in Vault. `support/suites/differential` has the cases and the expected differences."""
 
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from support.differential import areas
+from support.suites.differential import areas
 
 pytestmark = pytest.mark.interop
 
@@ -15,7 +15,7 @@ TIMEOUT_SECONDS = 900
 @pytest.mark.timeout(TIMEOUT_SECONDS + 60)
 @pytest.mark.parametrize("area", areas.NAMES)
 def test_area_has_only_the_expected_differences(area):
-    command = [sys.executable, "-m", "support.differential", area]
+    command = [sys.executable, "-m", "support.suites.differential", area]
     result = subprocess.run(
         command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False
     )

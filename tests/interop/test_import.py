@@ -1,8 +1,8 @@
 """`operator import` from a real Vault server."""
 
 import pytest
-from support.conda import find_program
-from support.import_suite import MARKED, Importer, ImportSuite, list_paths, running_api
+from support.servers.conda import find_program
+from support.suites.import_suite import MARKED, Importer, ImportSuite, list_paths, running_api
 
 from strongroom_node.cli.importer import catalog
 

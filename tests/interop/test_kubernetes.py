@@ -7,11 +7,11 @@ import secrets
 import signal
 
 import pytest
-from support.agents import Application
-from support.conda import find_program
-from support.injector import ANNOTATION_SETS, create_host_pod
-from support.real_services import request_json, running_kubernetes
-from support.server import BINARY, ROOT_TOKEN, running_dev
+from support.harness.agents import Application
+from support.servers.conda import find_program
+from support.servers.injector import ANNOTATION_SETS, create_host_pod
+from support.servers.real_services import request_json, running_kubernetes
+from support.servers.server import BINARY, ROOT_TOKEN, running_dev
 
 from strongroom_node.registration import kubernetes
 from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState

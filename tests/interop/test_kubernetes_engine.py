@@ -8,9 +8,9 @@ import hvac
 import pytest
 from node.engines.kubernetes.test_credentials import *
 from node.engines.kubernetes.test_credentials import RBAC, RULES, list_objects
-from support.cluster import PATIENT, running_cluster
-from support.manual import PROJECT, Step, read_steps, run_on_dev_server
-from support.real_services import running_kubernetes, wait_until
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.manual import PROJECT, Step, read_steps, run_on_dev_server
+from support.servers.real_services import running_kubernetes, wait_until
 
 pytestmark = pytest.mark.interop
 

@@ -7,8 +7,8 @@ import time
 import hvac
 import hvac.exceptions
 import pytest
-from support.conda import find_program
-from support.server import BINARY, POLL_SECONDS, START_SECONDS_MAX, clean_environment, running_dev
+from support.servers.conda import find_program
+from support.servers.server import BINARY, POLL_SECONDS, START_SECONDS_MAX, clean_environment, running_dev
 
 pytestmark = pytest.mark.interop
 

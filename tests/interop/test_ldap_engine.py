@@ -3,11 +3,11 @@
 import asyncio
 
 import pytest
-from support.cluster import PATIENT, running_cluster
-from support.managed_directory import create_managed_tree
-from support.real_services import POLL_INTERVAL_SECONDS
-from support.server import START_SECONDS_MAX
-from support.terraform import Terraform
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.servers.managed_directory import create_managed_tree
+from support.servers.real_services import POLL_INTERVAL_SECONDS
+from support.servers.server import START_SECONDS_MAX
+from support.servers.terraform import Terraform
 
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult
 

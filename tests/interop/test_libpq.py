@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from storage.test_conninfo import LIBPQ
-from support.conda import install_environment
+from support.servers.conda import install_environment
 
 from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
 

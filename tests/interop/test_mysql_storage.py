@@ -24,7 +24,7 @@ from node.storages.test_mysql import (
     test_diagnose_names_unsafe_settings_and_an_unreachable_server,
     test_the_stanza_of_a_vault_works_unchanged_and_leaves_its_table_alone,
 )
-from support.mysql import MySQL, running_mysql
+from support.servers.databases.mysql import MySQL, running_mysql
 
 pytestmark = pytest.mark.interop
 

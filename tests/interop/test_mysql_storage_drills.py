@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from support.debian import PROJECT
+from support.servers.debian import PROJECT
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from cluster.database.conftest import DatabaseHarness, until, write
 from structlog.testing import capture_logs
-from support.database_server import ADMIN, ADMIN_PASSWORD
-from support.debian import package
-from support.mariadb import running_mariadb
-from support.mysql import running_mysql
-from support.mysql_server import MySQLServer
-from support.server import free_port
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
+from support.servers.databases.mariadb import running_mariadb
+from support.servers.databases.mysql import running_mysql
+from support.servers.databases.mysql_server import MySQLServer
+from support.servers.debian import package
+from support.servers.server import free_port
 
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_storage.errors import StorageError

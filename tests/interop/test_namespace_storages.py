@@ -1,9 +1,9 @@
 """Namespaces on each database storage: through standbys and workers, across a restore and a failover."""
 
 import pytest
-from support.database_cluster import DATABASES, running_database, running_database_cluster
-from support.namespace_suite import check_namespaces
-from support.working import only_workers, workers
+from support.harness.clusters.database_cluster import DATABASES, running_database, running_database_cluster
+from support.harness.clusters.workers import only_workers, workers
+from support.suites.namespace_suite import check_namespaces
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

@@ -4,8 +4,8 @@ import re
 
 import hvac
 import pytest
-from support.conda import find_program
-from support.server import running_dev
+from support.servers.conda import find_program
+from support.servers.server import running_dev
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry

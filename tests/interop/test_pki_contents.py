@@ -13,13 +13,13 @@ from random import Random
 import pytest
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID, NameOID
-from support.conda import find_program
-from support.csrs import build_csr
-from support.lax_der import CA_VARIANTS, CSR_VARIANTS, build_ca, build_lax_csr
-from support.mounted import Clock, Mounted, a_mount, open_memory
-from support.pki import create_issuer, set_up_mount
-from support.pki_peer import NAMES, Peer, random_request, random_role, some
-from support.server import running_dev
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.samples.csrs import build_csr
+from support.samples.lax_der import CA_VARIANTS, CSR_VARIANTS, build_ca, build_lax_csr
+from support.samples.pki import create_issuer, set_up_mount
+from support.servers.conda import find_program
+from support.servers.server import running_dev
+from support.suites.pki_peer import NAMES, Peer, random_request, random_role, some
 
 from strongroom_node.engines.pki import ENGINE
 from strongroom_node.sdk.errors import RequestError

@@ -16,7 +16,7 @@ from cluster.postgresql.conftest import database_server  # noqa: F401
 from cluster.postgresql.test_database import *
 from deploy.test_postgresql import test_a_server_needs_no_other_rights  # noqa: F401
 from node.storages.test_database import test_three_nodes_over_one_database  # noqa: F401
-from support.postgres import Postgres, running_postgres
+from support.servers.databases.postgres import Postgres, running_postgres
 
 pytestmark = pytest.mark.interop
 
@@ -24,7 +24,10 @@ pytestmark = pytest.mark.interop
 @pytest.fixture(scope="module", params=[13, 18], ids="postgresql-{}".format)
 def postgres(request: pytest.FixtureRequest) -> Iterator[Postgres]:
     """Run the shared server, and give tests that start their own the same version."""
-    with running_postgres(request.param) as server, patch("support.postgres.package", lambda _name: server._server):
+    with (
+        running_postgres(request.param) as server,
+        patch("support.servers.databases.postgres.package", lambda _name: server._server),
+    ):
         yield server
 
 

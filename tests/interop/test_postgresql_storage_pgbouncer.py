@@ -19,8 +19,8 @@ from cluster.postgresql.test_database import (
     test_no_function_or_operator_of_another_user_is_called,
 )
 from node.storages.test_database import test_three_nodes_over_one_database
-from support.pgbouncer import PgBouncer, running_pgbouncer
-from support.postgres import Postgres, running_postgres
+from support.servers.databases.pgbouncer import PgBouncer, running_pgbouncer
+from support.servers.databases.postgres import Postgres, running_postgres
 
 from strongroom_storage.errors import StorageError
 

@@ -1,11 +1,11 @@
 """`strongroom proxy` behaves like `vault proxy`, and works in front of Vault."""
 
 import pytest
-from support.agents import Application
-from support.conda import find_program
-from support.fake_rabbitmq import running_rabbitmq
-from support.proxies import EXPECTED_RESULTS, run_scenario
-from support.server import BINARY, running_dev
+from support.fakes.rabbitmq import running_rabbitmq
+from support.harness.agents import Application
+from support.servers.conda import find_program
+from support.servers.proxies import EXPECTED_RESULTS, run_scenario
+from support.servers.server import BINARY, running_dev
 
 pytestmark = pytest.mark.interop
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pkcs11
 import pytest
-from support.cluster import PATIENT, running_cluster
-from support.debian import package
-from support.seal_suite import KEY, SealSuite
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.servers.debian import package
+from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.seals.pkcs11 import keys
 from strongroom_node.seals.registry import create_seal

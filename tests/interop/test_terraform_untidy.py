@@ -2,9 +2,9 @@
 
 import hvac
 import pytest
-from support.differential.values import SSH_PRIVATE_KEY, SSH_PUBLIC_KEY
-from support.server import create_offline_environment, running_dev
-from support.terraform import Terraform
+from support.servers.server import create_offline_environment, running_dev
+from support.servers.terraform import Terraform
+from support.suites.differential.values import SSH_PRIVATE_KEY, SSH_PUBLIC_KEY
 
 pytestmark = pytest.mark.interop
 

@@ -5,8 +5,8 @@ import json
 
 import hvac
 import pytest
-from support.cluster import SHAMIR, running_cluster
-from support.conda import find_program
+from support.harness.clusters.cluster import SHAMIR, running_cluster
+from support.servers.conda import find_program
 
 from strongroom_node.audit.devices.file import AllowedDirectories, create_sink
 from strongroom_node.engines.transit.key_types import KEY_TYPES

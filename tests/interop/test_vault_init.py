@@ -4,9 +4,9 @@ import re
 import subprocess
 
 import pytest
-from support.cluster import STATIC_SEAL
-from support.conda import find_program
-from support.server import clean_environment, running_production
+from support.harness.clusters.cluster import STATIC_SEAL
+from support.servers.conda import find_program
+from support.servers.server import clean_environment, running_production
 
 pytestmark = pytest.mark.interop
 

@@ -5,8 +5,8 @@ import subprocess
 
 import hvac
 import pytest
-from support.conda import find_program
-from support.server import clean_environment, running_dev
+from support.servers.conda import find_program
+from support.servers.server import clean_environment, running_dev
 
 pytestmark = pytest.mark.interop
 

@@ -9,7 +9,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from support.server import clean_environment
+from support.servers.server import clean_environment
 
 import strongroom_client
 

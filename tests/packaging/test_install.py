@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.manual import PROJECT, Step, read_quick_start, run_steps
-from support.server import clean_environment
+from support.harness.manual import PROJECT, Step, read_quick_start, run_steps
+from support.servers.server import clean_environment
 
 PLACEHOLDER = "git+https://HOST/strongroom.git"
 SECONDS_MAX = 900

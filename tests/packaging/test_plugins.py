@@ -6,9 +6,9 @@ import subprocess
 import sys
 
 import pytest
-from support.cluster import PATIENT, running_cluster
-from support.manual import PROJECT, read_steps, run_steps
-from support.server import BINARY
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.manual import PROJECT, read_steps, run_steps
+from support.servers.server import BINARY
 
 PAGE = PROJECT / "docs" / "writing-an-engine.md"
 

@@ -5,11 +5,11 @@ import re
 import shutil
 
 import pytest
-from support.database_server import ADMIN, ADMIN_PASSWORD
-from support.debian import package
-from support.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_start, read_steps, run_steps
-from support.postgres import running_postgres
-from support.server import BINARY
+from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_start, read_steps, run_steps
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
+from support.servers.databases.postgres import running_postgres
+from support.servers.debian import package
+from support.servers.server import BINARY
 
 TUTORIALS = PROJECT / "docs" / "tutorials"
 

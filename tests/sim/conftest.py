@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from support.simulated import real_world_after
+from support.harness.simulated import real_world_after
 
 
 @pytest.fixture(autouse=True)

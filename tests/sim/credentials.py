@@ -17,7 +17,7 @@ from collections import Counter
 from unittest.mock import patch
 
 import structlog
-from support.token_harness import DAY, LIMITS, Clock, TokenHarness
+from support.harness.tokens import DAY, LIMITS, Clock, TokenHarness
 
 from strongroom_node.expiration import lease as lease_module
 from strongroom_node.expiration import time_slices

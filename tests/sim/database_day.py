@@ -19,7 +19,7 @@ from contextlib import AsyncExitStack, suppress
 
 import structlog
 from sim.outside import Outside, leases_of, running_outsides
-from support.node import Node, running_node
+from support.harness.node import Node, running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.sdk.errors import RequestError

@@ -11,11 +11,11 @@ from typing import Protocol
 from unittest.mock import patch
 
 import asyncpg
-from support.moto import Moto, running_moto
-from support.node import Node
-from support.postgres import Postgres, running_postgres
-from support.relay import Relay
-from support.strict_aws import keys_of
+from support.fakes.strict_aws import keys_of
+from support.harness.node import Node
+from support.servers.databases.postgres import Postgres, running_postgres
+from support.servers.moto import Moto, running_moto
+from support.servers.relay import Relay
 
 from strongroom_node.engines.aws import users as aws_users
 from strongroom_node.engines.database.plugins import postgresql

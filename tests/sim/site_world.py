@@ -15,8 +15,8 @@ from contextlib import ExitStack
 from unittest.mock import patch
 
 from sim.history import Violation
-from support.raft_node import Body, RaftNode
-from support.server import free_port
+from support.harness.raft_node import Body, RaftNode
+from support.servers.server import free_port
 
 from strongroom_cluster import history
 from strongroom_cluster.journal import FileJournal

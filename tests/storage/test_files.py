@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 
 import pytest
-from support.full_disk import FullDisk
+from support.harness.faults.full_disk import FullDisk
 
 from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import free_bytes, has_space_for, is_disk_full_error, replace_file

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser
-from support import notes_engine
-from support.browser import API, CHROMIUM, Tab, running_chromium
-from support.server import Server, running_dev
-from support.ui_sample import create_sample
+from support.fakes import notes_engine
+from support.harness.browser import API, CHROMIUM, Tab, running_chromium
+from support.samples.ui import create_sample
+from support.servers.server import Server, running_dev
 
 # Dismiss what a test left open, and return the token. A new session after every test would take much longer.
 RESET = """async () => {

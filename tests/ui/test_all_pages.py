@@ -2,8 +2,8 @@
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from support.browser import Tab, limit_cases
-from support.ui_sample import MARKED_SECRET
+from support.harness.browser import Tab, limit_cases
+from support.samples.ui import MARKED_SECRET
 
 LIST_ROUTES = """async () => {
   const { PAGES, isAvailable } = await import("/ui/pages/registry.js");

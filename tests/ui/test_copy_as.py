@@ -4,9 +4,9 @@ import json
 from functools import partial
 
 import pytest
-from support.browser import limit_cases, unique
-from support.ui_commands import copy_as, run_command
-from support.ui_sample import MARKED_SECRET
+from support.harness.browser import limit_cases, unique
+from support.harness.ui_commands import copy_as, run_command
+from support.samples.ui import MARKED_SECRET
 
 # A route, and a text that both the page and the commands must show.
 READS = {

@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import trustme
 from playwright.sync_api import expect
-from support.browser import limit_cases, unique
-from support.fake_rabbitmq import running_rabbitmq
-from support.managed_directory import create_managed_tree
+from support.fakes.rabbitmq import running_rabbitmq
+from support.harness.browser import limit_cases, unique
+from support.servers.managed_directory import create_managed_tree
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry

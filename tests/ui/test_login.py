@@ -5,11 +5,11 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 
 import pytest
 from playwright.sync_api import expect
-from support.authenticator import Authenticator
-from support.browser import API, unique
-from support.namespaces import EVERYTHING
-from support.openid import CLIENT_ID, CLIENT_SECRET, running_provider
-from support.slapd import ADMIN, ADMIN_PASSWORD, PEOPLE
+from support.fakes.authenticator import Authenticator
+from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, running_provider
+from support.harness.browser import API, unique
+from support.harness.namespaces import EVERYTHING
+from support.servers.slapd import ADMIN, ADMIN_PASSWORD, PEOPLE
 
 READ_TOKEN = "import('/ui/api.js').then((api) => api.getToken())"
 

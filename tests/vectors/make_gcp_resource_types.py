@@ -7,7 +7,7 @@ import json
 import re
 from pathlib import Path
 
-from support.gcp.discovery import REGIONAL_SERVICES, iterate_methods, locate_documents
+from support.fakes.gcp.discovery import REGIONAL_SERVICES, iterate_methods, locate_documents
 
 TABLE = Path(__file__).parents[2] / "node/strongroom_node/engines/gcp/resource_types.txt"
 HEADER = """\

@@ -19,7 +19,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from support import released
+from support.servers import released
 
 NOW = 1_700_000_000.0
 POLICY = 'path "two/data/*" { capabilities = ["create", "read"] }'

@@ -30,7 +30,7 @@ This declares two paths: `roles` lists names with pagination, and `roles/<name>`
   first and finishes with `await ROLES.change(engine, request, decide)`. Other handlers can be replaced too.
 - Dependent writes, and checks that can veto a change, belong in `on_change`, which runs in the transaction.
 - A new field of a stored record needs a default, because every later version must decode what this one stored.
-- `tests/support/record_suite.py` has an example of each record type, and tests them all.
+- `tests/support/suites/record_suite.py` has an example of each record type, and tests them all.
 """
 
 from bisect import bisect_right

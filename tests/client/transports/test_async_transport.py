@@ -5,9 +5,9 @@ import ssl
 
 import pytest
 import trustme
-from support.client_clock import InstantClock, wait_until
-from support.loopback import HOST, LoopbackServer
-from support.scripted_http import ScriptedServer, hang, read_request, respond
+from support.fakes.scripted_http import ScriptedServer, hang, read_request, respond
+from support.harness.clocks import InstantClock, wait_until
+from support.servers.loopback import HOST, LoopbackServer
 
 from strongroom_client import Client, RequestRejected
 from strongroom_client.errors import ConnectionFailed, SettingsInvalid

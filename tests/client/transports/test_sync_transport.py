@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 import pytest
 import trustme
-from support.fake_vault import FakeVault, running_fake
-from support.server import free_port
+from support.fakes.vault import FakeVault, running_fake
+from support.servers.server import free_port
 
 from strongroom_client.errors import ConnectionFailed, SettingsInvalid
 from strongroom_client.settings import Settings

@@ -10,9 +10,9 @@ from uuid import uuid4
 
 import asyncpg
 import pytest
-from support.database_cluster import build_storage_settings
-from support.mysql_server import MySQLServer, run_sql
-from support.postgres import Postgres
+from support.harness.clusters.database_cluster import build_storage_settings
+from support.servers.databases.mysql_server import MySQLServer, run_sql
+from support.servers.databases.postgres import Postgres
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, open_database_store

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from cluster.database.conftest import DatabaseHarness, until
-from support.standby import create_database
+from support.servers.databases.standby import create_database
 
 from strongroom_cluster.database import connector
 from strongroom_cluster.formats import LATEST_FORMAT

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 from structlog.testing import capture_logs
-from support.loopback import LoopbackServer
+from support.servers.loopback import LoopbackServer
 
 from strongroom_cluster.forwarding import frames, link, receiver, sender
 from strongroom_cluster.forwarding.frames import RequestFrame, ResponseFrame, WelcomeFrame, encode

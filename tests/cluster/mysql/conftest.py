@@ -2,7 +2,7 @@
 
 import pytest
 from cluster.database.conftest import harness  # noqa: F401
-from support.mariadb import MariaDB, running_mariadb
+from support.servers.databases.mariadb import MariaDB, running_mariadb
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from support.certificates import Authority
+from support.samples.certificates import Authority
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.mysql.address import MySQLAddress, MySQLSettingInvalid, load_tls_context, split_server_address

@@ -11,9 +11,9 @@ from cluster.database.conftest import DatabaseHarness, write
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
-from support.certificates import Authority
-from support.database_cluster import running_database_cluster
-from support.mariadb import MariaDB
+from support.harness.clusters.database_cluster import running_database_cluster
+from support.samples.certificates import Authority
+from support.servers.databases.mariadb import MariaDB
 
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.mysql.address import MySQLAddress, load_tls_context

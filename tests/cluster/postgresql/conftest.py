@@ -2,7 +2,7 @@
 
 import pytest
 from cluster.database.conftest import harness  # noqa: F401
-from support.postgres import Postgres
+from support.servers.databases.postgres import Postgres
 
 
 @pytest.fixture

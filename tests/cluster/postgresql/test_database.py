@@ -11,13 +11,13 @@ from cluster.database.test_format import own_harness, upgrade_format  # noqa: F4
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
-from support.certificates import Authority
-from support.database_cluster import DatabaseCluster
-from support.database_server import ADMIN, ADMIN_PASSWORD
-from support.postgres import Postgres, running_postgres
-from support.released import PROJECT, ReleaseMissing, unpack
-from support.server import free_port
-from support.standby import ask, create_database, standby_of
+from support.harness.clusters.database_cluster import DatabaseCluster
+from support.samples.certificates import Authority
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
+from support.servers.databases.postgres import Postgres, running_postgres
+from support.servers.databases.standby import ask, create_database, standby_of
+from support.servers.released import PROJECT, ReleaseMissing, unpack
+from support.servers.server import free_port
 
 from strongroom_cluster.database import connector
 from strongroom_cluster.database.port import DatabaseUnreachable

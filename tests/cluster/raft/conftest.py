@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support.simulated import real_world_after
+from support.harness.simulated import real_world_after
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members

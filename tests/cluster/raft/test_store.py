@@ -6,7 +6,7 @@ import shutil
 from dataclasses import replace
 
 import pytest
-from support.full_disk import FullDisk
+from support.harness.faults.full_disk import FullDisk
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.group_commit import BATCH_WRITES_MAX

@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from support.tiny_disk import tiny_disks
+from support.harness.faults.tiny_disk import tiny_disks
 
 from strongroom_cluster.checkpoint import create_checkpoint, list_checkpoints
 from strongroom_cluster.errors import JournalCorrupt

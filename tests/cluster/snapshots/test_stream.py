@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.memory_snapshots import MemorySnapshots
+from support.harness.memory_snapshots import MemorySnapshots
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine

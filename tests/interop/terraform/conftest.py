@@ -14,21 +14,23 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from support import fake_rabbitmq, moto, openid
-from support import slapd as directory
-from support.certificates import Authority, subject
-from support.cluster import PATIENT, SHAMIR, Cluster, Node, running_cluster
-from support.conda import find_program
-from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE
-from support.fake_github import running_github
-from support.gcp import FakeGCP
-from support.managed_directory import create_managed_tree
-from support.mariadb import running_mariadb
-from support.postgres import running_postgres
-from support.real_services import running_kubernetes
-from support.server import create_offline_environment
-from support.sync_clouds import running_stores_for_servers
-from support.terraform import Terraform
+from support.fakes import openid
+from support.fakes import rabbitmq as fake_rabbitmq
+from support.fakes.gcp import FakeGCP
+from support.fakes.github import running_github
+from support.fakes.sync_clouds import running_stores_for_servers
+from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, Node, running_cluster
+from support.samples.certificates import Authority, subject
+from support.servers import moto
+from support.servers import slapd as directory
+from support.servers.conda import find_program
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DATABASE
+from support.servers.databases.mariadb import running_mariadb
+from support.servers.databases.postgres import running_postgres
+from support.servers.managed_directory import create_managed_tree
+from support.servers.real_services import running_kubernetes
+from support.servers.server import create_offline_environment
+from support.servers.terraform import Terraform
 
 
 @dataclass(frozen=True)

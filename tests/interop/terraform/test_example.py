@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.terraform import Terraform
+from support.servers.terraform import Terraform
 
 pytestmark = pytest.mark.interop
 

@@ -4,8 +4,8 @@ import io
 from urllib.parse import urlsplit
 
 import pytest
-from support.agents import Application
-from support.relay import Relay
+from support.harness.agents import Application
+from support.servers.relay import Relay
 
 from strongroom_node.telemetry.log import LogSettings, ServerLog
 

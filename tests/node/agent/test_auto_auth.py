@@ -5,8 +5,8 @@ import time
 import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey
-from support.agents import running_agent
-from support.client_clock import ManualClock
+from support.harness.agents import running_agent
+from support.harness.clocks import ManualClock
 
 from strongroom_node.agent.config.methods import METHODS
 from strongroom_node.agent.config.schema import MethodConfig

@@ -6,9 +6,9 @@ import time
 from contextlib import AsyncExitStack, suppress
 
 import pytest
-from support.agents import Application, running_agent
-from support.relay import Relay
-from support.tls_cluster import running_tls_cluster
+from support.harness.agents import Application, running_agent
+from support.harness.clusters.tls_cluster import running_tls_cluster
+from support.servers.relay import Relay
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("log")]
 

@@ -6,8 +6,8 @@ import subprocess
 import time
 
 import pytest
-from support.agents import AgentProcess, agent_process
-from support.tiny_disk import tiny_disks
+from support.harness.agents import AgentProcess, agent_process
+from support.harness.faults.tiny_disk import tiny_disks
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root to set owners and to mount")]
 

@@ -5,10 +5,10 @@ import time
 from collections import Counter
 
 import pytest
-from support.agents import add_leased_secret, running_agent
-from support.client_clock import ManualClock
-from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE
-from support.loopback import LoopbackServer
+from support.harness.agents import add_leased_secret, running_agent
+from support.harness.clocks import ManualClock
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DATABASE
+from support.servers.loopback import LoopbackServer
 
 from strongroom_client.backoff import REQUEST_BACKOFF
 from strongroom_client.clock import SystemClock

@@ -4,8 +4,8 @@ import asyncio
 import secrets
 
 import pytest
-from support.agents import Application, add_leased_secret, running_agent
-from support.proxies import is_hit, running_proxy
+from support.harness.agents import Application, add_leased_secret, running_agent
+from support.servers.proxies import is_hit, running_proxy
 
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings

@@ -5,8 +5,8 @@ import os
 import stat
 
 import pytest
-from support.agents import running_agent
-from support.client_clock import ManualClock
+from support.harness.agents import running_agent
+from support.harness.clocks import ManualClock
 
 from strongroom_node.agent.errors import AgentFailed
 

@@ -6,8 +6,8 @@ import signal
 import sys
 
 import pytest
-from support.agents import agent_process
-from support.server import BINARY, free_port
+from support.harness.agents import agent_process
+from support.servers.server import BINARY, free_port
 
 pytestmark = pytest.mark.integration
 

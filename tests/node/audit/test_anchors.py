@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.audit import anchors
 from strongroom_node.audit.anchors import ReportedLink

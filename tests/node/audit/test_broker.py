@@ -5,7 +5,7 @@ import gc
 import json
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.sdk import errors

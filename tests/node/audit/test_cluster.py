@@ -4,9 +4,9 @@ import json
 import subprocess
 
 import pytest
-from support.audit import entries_in
-from support.cluster import SHAMIR, running_cluster
-from support.server import BINARY, clean_environment
+from support.harness.audit import entries_in
+from support.harness.clusters.cluster import SHAMIR, running_cluster
+from support.servers.server import BINARY, clean_environment
 
 pytestmark = pytest.mark.integration
 

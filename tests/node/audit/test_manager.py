@@ -6,9 +6,9 @@ import socket
 from pathlib import Path
 
 import pytest
-from support.loopback import LoopbackServer
-from support.node import running_node
-from support.server import free_port
+from support.harness.node import running_node
+from support.servers.loopback import LoopbackServer
+from support.servers.server import free_port
 
 from strongroom_node.audit import delivery, manager
 from strongroom_node.audit.devices.file import AllowedDirectories

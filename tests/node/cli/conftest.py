@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault, running_fake
+from support.fakes.vault import FakeVault, running_fake
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

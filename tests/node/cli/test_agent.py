@@ -1,8 +1,8 @@
 """`agent -check` and `agent generate-config`."""
 
 import pytest
-from support.agent_configs import AUTH, TEMPLATE
-from support.agents import Application, running_agent
+from support.harness.agents import Application, running_agent
+from support.samples.agent_configs import AUTH, TEMPLATE
 
 from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import load_plan

@@ -1,7 +1,7 @@
 """read, write, delete, list, patch, unwrap: output to the letter."""
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 ENVELOPE = {"request_id": "r1", "lease_id": "", "lease_duration": 0, "renewable": False, "warnings": None}
 

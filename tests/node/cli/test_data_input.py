@@ -2,7 +2,7 @@ import io
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 from strongroom_node.cli.data_input import parse_data, parse_strings
 from strongroom_node.cli.errors import UsageFailed

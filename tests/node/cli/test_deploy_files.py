@@ -2,7 +2,7 @@
 
 import os
 
-from support.manual import PROJECT
+from support.harness.manual import PROJECT
 
 
 def read_tree(root):

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.fake_vault import Answer, Asked, FakeVault, running_fake
+from support.fakes.vault import Answer, Asked, FakeVault, running_fake
 
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient

@@ -1,7 +1,7 @@
 """The kv commands, both versions of the engine."""
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 METADATA = {
     "created_time": "2026-11-23T19:34:06Z",

@@ -8,7 +8,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 from strongroom_node.auth.aws.caller import parse_signed_request
 from strongroom_node.auth.aws.engine import ClientConfig

@@ -3,7 +3,7 @@
 import io
 from pathlib import Path
 
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

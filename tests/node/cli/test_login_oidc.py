@@ -6,8 +6,8 @@ from pathlib import Path
 
 import hvac
 import pytest
-from support.openid import CLIENT_ID, CLIENT_SECRET, running_provider
-from support.server import Server, free_port
+from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, running_provider
+from support.servers.server import Server, free_port
 
 from strongroom_node.cli.commands import login_oidc
 

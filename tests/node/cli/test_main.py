@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
 from strongroom_node.cli.help import format_command_help

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 MOUNTS = {
     "sys/": {"type": "system", "accessor": "system_1", "description": "system", "config": {}, "options": None},

@@ -7,7 +7,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 from strongroom_node.cli.commands.generate_root import decode_token
 from strongroom_node.cli.main import run

@@ -6,7 +6,7 @@ from ipaddress import ip_network
 
 import pytest
 from cryptography import x509
-from support.csrs import extension_of
+from support.samples.csrs import extension_of
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 from strongroom_node.cli.engines import CAPABILITIES
 from strongroom_node.policy import capability

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
 from strongroom_cluster.archive.writer import ArchiveWriter

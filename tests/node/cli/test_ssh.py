@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 pytestmark = pytest.mark.integration
 

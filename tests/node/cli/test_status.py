@@ -1,7 +1,7 @@
 """status and operator unseal: the two tables of the seal."""
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 SEALED = {
     "type": "shamir",

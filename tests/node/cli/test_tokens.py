@@ -1,7 +1,7 @@
 """token and lease commands."""
 
 import pytest
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 
 def test_create(strongroom, vault: FakeVault) -> None:

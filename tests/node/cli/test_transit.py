@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.keywrap import aes_key_unwrap_with_padding
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 KEY = bytes(range(32))
 

@@ -1,6 +1,6 @@
 """operator unseal, where no share helps."""
 
-from support.fake_vault import FakeVault
+from support.fakes.vault import FakeVault
 
 SEAL = {"type": "shamir", "initialized": True, "sealed": True, "t": 2, "n": 3, "nonce": "x", "version": "1"}
 

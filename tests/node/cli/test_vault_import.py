@@ -9,8 +9,8 @@ import time
 
 import pytest
 from cryptography import x509
-from support.certificates import SERVER, Authority
-from support.scripted_http import ScriptedServer, fail, respond
+from support.fakes.scripted_http import ScriptedServer, fail, respond
+from support.samples.certificates import SERVER, Authority
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

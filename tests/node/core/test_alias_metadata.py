@@ -1,7 +1,7 @@
 """`alias_metadata` of a role becomes custom metadata of the caller's alias."""
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 
 @pytest.mark.integration

@@ -15,9 +15,9 @@ from random import Random
 
 import pytest
 import structlog
-from support.mounted import Clock
-from support.onlookers import Copied, Mapped, Onlooker, answer_of
-from support.raft_node import Body, running_raft_node
+from support.harness.mounted import Clock
+from support.harness.observers import Copied, Mapped, Onlooker, answer_of
+from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.sdk.errors import RequestError

@@ -2,7 +2,7 @@ import asyncio
 import ssl
 
 import pytest
-from support.mounted import Clock, a_mount
+from support.harness.mounted import Clock, a_mount
 
 from strongroom_node.core.connections import PROBE_TIMEOUT_SECONDS, QUEUED_MAX, ExternalSystems
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable

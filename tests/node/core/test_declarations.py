@@ -4,8 +4,8 @@ import json
 from contextlib import asynccontextmanager
 
 import pytest
-from support.edge import edge, message
-from support.node import running_node
+from support.harness.edge import edge, message
+from support.harness.node import running_node
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.fields import Text

@@ -1,8 +1,8 @@
 """Every field has a size limit that is checked before the value is parsed."""
 
 import pytest
-from support.catalog import PLACEHOLDER, list_paths, mount_everything
-from support.node import running_node
+from support.harness.catalog import PLACEHOLDER, list_paths, mount_everything
+from support.harness.node import running_node
 
 from strongroom_node.policy.parameters import find_violation
 from strongroom_node.sdk.errors import BadRequest

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from msgspec.structs import replace
-from support.namespaces import Accounts
+from support.harness.namespaces import Accounts
 
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable

@@ -4,8 +4,8 @@ import base64
 
 import pytest
 from multidict import CIMultiDict, CIMultiDictProxy
-from support.authenticator import Authenticator
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.authenticator import Authenticator
+from support.fakes.scripted_auth import log_in, mount_scripted
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request

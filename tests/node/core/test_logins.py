@@ -2,7 +2,7 @@
 
 import asyncio
 
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.scripted_auth import log_in, mount_scripted
 
 
 async def external_group(node, accessor, name):

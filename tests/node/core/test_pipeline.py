@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.pauses import pauses
+from support.harness.faults.pauses import pauses
 
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType

@@ -4,7 +4,7 @@ import inspect
 import re
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk.path import Where
 

@@ -1,7 +1,7 @@
 """Where two spellings lead to the same thing, neither gets more than the other."""
 
 import pytest
-from support.spellings import World, running_world
+from support.suites.spellings import World, running_world
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, PolicyDenied, TooManyRequests
 

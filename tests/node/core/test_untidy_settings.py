@@ -1,8 +1,8 @@
 """Values that Vault accepts, and what a read returns afterwards. `tests/interop/test_differential.py` found them."""
 
 import pytest
-from support.differential.values import PUBLIC_KEY_PEM, RSA_CERTIFICATE_PEM
-from support.node import running_node
+from support.harness.node import running_node
+from support.suites.differential.values import PUBLIC_KEY_PEM, RSA_CERTIFICATE_PEM
 
 OTP = {"key_type": "otp", "default_user": "u"}
 CA = {"key_type": "CA", "allow_user_certificates": True}

@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests

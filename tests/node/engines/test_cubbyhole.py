@@ -1,7 +1,7 @@
 """Each token's own storage."""
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk import errors
 from strongroom_storage.errors import InputRefused

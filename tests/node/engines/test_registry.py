@@ -1,7 +1,7 @@
 """The registries of secrets engines and auth methods."""
 
 import pytest
-from support.mounted import a_mount
+from support.harness.mounted import a_mount
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.expiration.reachability import Reachability

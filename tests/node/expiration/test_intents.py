@@ -1,7 +1,7 @@
 """Secrets that are noted before they are made."""
 
 import pytest
-from support.token_harness import DAY, LIMITS, MOUNT
+from support.harness.tokens import DAY, LIMITS, MOUNT
 
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.lease import PendingCreation

@@ -1,4 +1,4 @@
-from support.token_harness import Stretches
+from support.harness.tokens import Stretches
 
 from strongroom_node.expiration import key_scan
 

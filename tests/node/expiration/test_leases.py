@@ -2,7 +2,7 @@ import asyncio
 import hashlib
 
 import pytest
-from support.token_harness import LIMITS, Stretches
+from support.harness.tokens import LIMITS, Stretches
 
 from strongroom_node.expiration import intents
 from strongroom_node.expiration.revocation import SLICE_SIZE

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from structlog.testing import capture_logs
-from support.token_harness import DAY, Stretches
+from support.harness.tokens import DAY, Stretches
 
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import schedule

@@ -5,7 +5,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.token_harness import DAY, LIMITS, Stretches, TokenHarness
+from support.harness.tokens import DAY, LIMITS, Stretches, TokenHarness
 
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import schedule

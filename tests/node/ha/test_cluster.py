@@ -5,9 +5,9 @@ import concurrent.futures
 import time
 
 import pytest
-from support.authenticator import Authenticator
-from support.cluster import CONFIGURATION, PATIENT, SHAMIR, Cluster, running_cluster
-from support.server import free_port
+from support.fakes.authenticator import Authenticator
+from support.harness.clusters.cluster import CONFIGURATION, PATIENT, SHAMIR, Cluster, running_cluster
+from support.servers.server import free_port
 
 pytestmark = pytest.mark.integration
 
@@ -518,7 +518,7 @@ def test_joining_by_hand_and_what_is_refused(tmp_path) -> None:
 
 
 def test_members_have_no_scheme_in_their_address_whatever_cluster_addr_has(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr("support.cluster.CONFIGURATION", CONFIGURATION.replace("https://", "http://"))
+    monkeypatch.setattr("support.harness.clusters.cluster.CONFIGURATION", CONFIGURATION.replace("https://", "http://"))
     with running_cluster(tmp_path) as cluster:
         expected = {node.name: f"127.0.0.1:{node.cluster_port}" for node in cluster}
 

@@ -5,7 +5,7 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.ha import drill
 from strongroom_node.ha.drill import Drills

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import msgspec
 import pytest
-from support.raft_node import running_raft_node
+from support.harness.raft_node import running_raft_node
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
 from strongroom_node.ha import gateway as module

@@ -4,8 +4,8 @@ import asyncio
 import time
 
 import pytest
-from support.cluster import running_cluster
-from support.edge import edge, message
+from support.harness.clusters.cluster import running_cluster
+from support.harness.edge import edge, message
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_node.ha import readiness

@@ -9,8 +9,8 @@ import random
 from dataclasses import dataclass
 
 import pytest
-from support.node import running_node
-from support.raft_node import running_raft_node
+from support.harness.node import running_node
+from support.harness.raft_node import running_raft_node
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
 from strongroom_node.sdk.errors import RequestError

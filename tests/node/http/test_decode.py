@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from multidict import CIMultiDict, CIMultiDictProxy
-from support.edge import edge, message
-from support.node import running_node
+from support.harness.edge import edge, message
+from support.harness.node import running_node
 
 from strongroom_node.http.decode import build_request, extract_token, parse_query, split_target
 from strongroom_node.http.errors import WireError

@@ -2,7 +2,7 @@
 
 import pytest
 from structlog.testing import capture_logs
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.http.error_response import build_exception_response
 

@@ -1,8 +1,8 @@
 """What failures of the core become."""
 
 import pytest
-from support.edge import FakeCore, edge, message
-from support.node import running_node
+from support.harness.edge import FakeCore, edge, message
+from support.harness.node import running_node
 
 from strongroom_node.sdk import errors as sdk
 from strongroom_node.sdk.response import EncodedResponse, Response

@@ -3,7 +3,7 @@
 from ipaddress import ip_network
 
 import pytest
-from support.edge import edge, message
+from support.harness.edge import edge, message
 
 from strongroom_node.http.settings import ForwardedFor
 

@@ -8,7 +8,7 @@ import pytest
 import uvloop
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.edge import FakeCore, message
+from support.harness.edge import FakeCore, message
 
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.connection import HTTPConnection

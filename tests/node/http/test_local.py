@@ -1,8 +1,8 @@
 """What a node answers for itself, with its keys or without."""
 
 import pytest
-from support.edge import edge, message
-from support.raft_node import running_raft_node
+from support.harness.edge import edge, message
+from support.harness.raft_node import running_raft_node
 
 JOIN = message("POST", "/v1/sys/storage/raft/join", body=b'{"leader_api_addr": "http://127.0.0.1:1"}')
 

@@ -5,7 +5,7 @@ import re
 import socket
 
 import pytest
-from support.edge import FakeCore, edge, message
+from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.response import encode_response
 from strongroom_node.http.settings import Timeouts

@@ -6,8 +6,8 @@ import hashlib
 import re
 
 import pytest
-from support.edge import edge, message
-from support.node import running_node
+from support.harness.edge import edge, message
+from support.harness.node import running_node
 
 from strongroom_node.http import ui
 from strongroom_node.http.settings import CORSSettings

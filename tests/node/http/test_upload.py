@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.edge import FakeCore, edge, message
+from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.upload import is_upload
 from strongroom_node.http.wire import states

@@ -1,7 +1,7 @@
 """An identity store in memory."""
 
 import pytest
-from support.mounted import Clock, open_memory
+from support.harness.mounted import Clock, open_memory
 
 from strongroom_node.identity.store import IdentityStore
 

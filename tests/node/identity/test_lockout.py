@@ -1,7 +1,7 @@
 """User lockout."""
 
 import pytest
-from support.mounted import Clock, a_mount
+from support.harness.mounted import Clock, a_mount
 
 from strongroom_node.identity import lockout as module
 from strongroom_node.identity.lockout import LockoutRule, LoginFailures, UserLockout, count_failure

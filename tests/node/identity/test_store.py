@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 import pytest
-from support.mounted import a_mount
+from support.harness.mounted import a_mount
 
 from strongroom_node.identity import entities, groups
 from strongroom_node.identity.store import IdentityStore

@@ -1,6 +1,6 @@
 import pytest
-from support.namespaces import Accounts, create_namespaces
-from support.node import running_node
+from support.harness.namespaces import Accounts, create_namespaces
+from support.harness.node import running_node
 
 
 @pytest.fixture(params=[1024, 2], ids=["open", "evicted"])

@@ -3,7 +3,7 @@
 import json
 from types import SimpleNamespace
 
-from support.acme import Client
+from support.fakes.acme import Client
 
 BASE = "https://pki.example/v1/a/c/pki"
 

@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.namespaces import ask_in, create_token, list_keys
+from support.harness.namespaces import ask_in, create_token, list_keys
 
 from strongroom_node.sdk.errors import (
     BadRequest,

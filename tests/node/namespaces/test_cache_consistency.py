@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 import structlog
-from support.namespaces import create_namespaces
-from support.onlookers import Copied, Mapped, Onlooker, answer_of
-from support.raft_node import Body, running_raft_node
+from support.harness.namespaces import create_namespaces
+from support.harness.observers import Copied, Mapped, Onlooker, answer_of
+from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_node.sdk.errors import RequestError
 

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
 
 from strongroom_node.namespaces import deletion, descendants
 from strongroom_node.sdk.errors import NotFound, PermissionDenied

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
 
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound
 

@@ -6,9 +6,9 @@ import socket
 from collections import Counter
 
 import pytest
-from support.catalog import PLACEHOLDER, mount_everything
-from support.namespaces import Accounts, create_namespaces, create_token
-from support.node import running_node
+from support.harness.catalog import PLACEHOLDER, mount_everything
+from support.harness.namespaces import Accounts, create_namespaces, create_token
+from support.harness.node import running_node
 
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response

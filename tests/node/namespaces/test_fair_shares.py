@@ -5,8 +5,8 @@ import threading
 
 import msgspec
 import pytest
-from support.namespaces import create_namespaces, create_token
-from support.node import running_node
+from support.harness.namespaces import create_namespaces, create_token
+from support.harness.node import running_node
 
 from strongroom_node.core.thread_pool import ENGINE_THREADS, TENANT_QUEUED_MAX, ThreadPool
 from strongroom_node.sdk import pacing

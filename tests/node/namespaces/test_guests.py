@@ -1,7 +1,7 @@
 """Groups whose members are entities and groups of an ancestor."""
 
 import pytest
-from support.namespaces import EVERYTHING, create_token
+from support.harness.namespaces import EVERYTHING, create_token
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 

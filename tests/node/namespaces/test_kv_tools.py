@@ -1,9 +1,9 @@
 """`sys/move`, `sys/undo` and the trash work within a namespace, and reach nothing outside it."""
 
 import pytest
-from support.kv_tools import build_policy
-from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
-from support.node import running_node
+from support.harness.kv_tools import build_policy
+from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
 from strongroom_node.sdk.timestamps import format_micros, micros

@@ -5,7 +5,7 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
 
 from strongroom_node.namespaces import descendants, ledger
 from strongroom_node.sdk.errors import RequestError, TooManyRequests

@@ -1,5 +1,5 @@
 import pytest
-from support.manual import PROJECT, read_steps, run_on_dev_server
+from support.harness.manual import PROJECT, read_steps, run_on_dev_server
 
 
 @pytest.mark.integration

@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from support.edge import edge
-from support.namespaces import create_namespaces, create_token
+from support.harness.edge import edge
+from support.harness.namespaces import create_namespaces, create_token
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.write_future import WriteFuture

@@ -4,8 +4,8 @@ import asyncio
 import os
 
 import pytest
-from support.namespaces import Accounts, create_namespaces, list_keys, run_due_work
-from support.node import running_node
+from support.harness.namespaces import Accounts, create_namespaces, list_keys, run_due_work
+from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.sdk.errors import NotFound

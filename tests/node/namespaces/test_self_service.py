@@ -4,8 +4,8 @@ import asyncio
 
 import msgspec
 import pytest
-from support.kv_tools import build_policy
-from support.namespaces import create_namespaces, create_token
+from support.harness.kv_tools import build_policy
+from support.harness.namespaces import create_namespaces, create_token
 
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, TooManyRequests
 from strongroom_node.system.watch import NAMESPACES_MAX

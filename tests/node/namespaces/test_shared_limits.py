@@ -4,8 +4,8 @@ import asyncio
 from functools import partial
 
 import pytest
-from support.namespaces import create_namespaces, run_due_work
-from support.node import running_node
+from support.harness.namespaces import create_namespaces, run_due_work
+from support.harness.node import running_node
 
 from strongroom_node.engines.pki.acme import challenges
 from strongroom_node.engines.pki.acme.challenges import ACMEProblem, Config, Identifier

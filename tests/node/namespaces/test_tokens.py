@@ -1,7 +1,7 @@
 """What an ancestor's token may create in a descendant, and how that ends with the token."""
 
 import pytest
-from support.namespaces import create_token, list_keys, run_due_work
+from support.harness.namespaces import create_token, list_keys, run_due_work
 
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
 

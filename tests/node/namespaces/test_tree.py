@@ -4,7 +4,7 @@ import gc
 import weakref
 
 import pytest
-from support.namespaces import create_namespaces, create_token
+from support.harness.namespaces import create_namespaces, create_token
 
 from strongroom_node.identity import lockout
 from strongroom_node.sdk.errors import NotFound, PermissionDenied

@@ -5,7 +5,7 @@ import sys
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from support.acl_oracle import oracle_capabilities
+from support.suites.acl_oracle import oracle_capabilities
 
 from strongroom_node.policy import capability, segments
 from strongroom_node.policy.acl import PolicySet, compile_policies

@@ -5,8 +5,8 @@ import threading
 import tracemalloc
 
 import pytest
-from support.namespaces import create_namespaces, create_token
-from support.node import running_node
+from support.harness.namespaces import create_namespaces, create_token
+from support.harness.node import running_node
 
 from strongroom_node.policy import acl_cache
 from strongroom_node.policy.acl_cache import ACLCache, PolicyCacheBudgets, PolicyNotCompiled, StoredPolicy

@@ -4,7 +4,7 @@ import io
 import json
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

@@ -2,7 +2,7 @@ import asyncio
 import re
 
 import pytest
-from support.pauses import pauses
+from support.harness.faults.pauses import pauses
 
 from strongroom_cluster.store import open_store
 from strongroom_node.policy.parse import PolicyInvalid

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy

@@ -1,7 +1,7 @@
 """`list_changes` names the keys of a folder that differ from an earlier state."""
 
-from support.crowds import put_all
-from support.node import running_node
+from support.harness.node import running_node
+from support.samples.crowds import put_all
 
 
 async def test_written_and_deleted_keys_are_listed_once():

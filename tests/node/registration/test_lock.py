@@ -5,8 +5,8 @@ import time
 from itertools import product
 
 import pytest
-from support.fake_consul import FakeConsul
-from support.fake_vault import running_fake
+from support.fakes.consul import FakeConsul
+from support.fakes.vault import running_fake
 
 from strongroom_node.registration import lock
 from strongroom_node.registration.agent import ConsulAgent

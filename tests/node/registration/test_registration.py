@@ -7,8 +7,8 @@ from socketserver import ThreadingUnixStreamServer
 
 import pytest
 from structlog.testing import capture_logs
-from support.fake_consul import FakeConsul
-from support.fake_vault import Answer, FakeVault, running_fake
+from support.fakes.consul import FakeConsul
+from support.fakes.vault import Answer, FakeVault, running_fake
 
 from strongroom_node.registration import kubernetes, publisher
 from strongroom_node.registration.agent import create_consul_agent

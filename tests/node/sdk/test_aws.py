@@ -1,9 +1,9 @@
 """Calls of AWS' APIs, and what their answers mean."""
 
 import pytest
-from support.fake_vault import running_fake
-from support.moto import ANYBODY
-from support.server import free_port
+from support.fakes.vault import running_fake
+from support.servers.moto import ANYBODY
+from support.servers.server import free_port
 
 from strongroom_node.sdk.aws import AWS, AWSErrorResponse, AWSUnavailable, parse_temporary_credentials
 

@@ -5,8 +5,8 @@ import ssl
 import pytest
 import trustme
 from cryptography import x509
-from support.certificates import Authority, unknown
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.samples.certificates import Authority, unknown
 
 from strongroom_node.auth.aws import ENGINE as AWS
 from strongroom_node.auth.kubernetes.account import load_public_key

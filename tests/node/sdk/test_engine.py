@@ -1,10 +1,10 @@
 """The example engine, mounted in a node, with its server."""
 
 import pytest
-from support import example_engine
-from support.example_engine import ENGINE
-from support.fake_accounts import KEY, FakeAccounts
-from support.node import running_node
+from support.fakes import example_engine
+from support.fakes.accounts import KEY, FakeAccounts
+from support.fakes.example_engine import ENGINE
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 

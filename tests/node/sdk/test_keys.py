@@ -6,8 +6,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support import keys
-from support.certificates import Authority
+from support.samples import keys
+from support.samples.certificates import Authority
 
 from strongroom_node.sdk.certificates import (
     encode_pem,

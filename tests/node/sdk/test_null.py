@@ -4,9 +4,9 @@ import json
 from contextlib import suppress
 
 import pytest
-from support.catalog import list_paths, mount_everything
-from support.differential.areas.null import ACCEPTED, REJECTED, SAMPLES, TYPES_WITHOUT_SAMPLE
-from support.node import running_node
+from support.harness.catalog import list_paths, mount_everything
+from support.harness.node import running_node
+from support.suites.differential.areas.null import ACCEPTED, REJECTED, SAMPLES, TYPES_WITHOUT_SAMPLE
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.request import Operation
@@ -42,7 +42,9 @@ async def test_every_declared_type_has_a_sample(node):
         route = node.core.parts.router.find(url)
         path, _ = route.table.match(url.removeprefix(route.mount.path), Operation.UPDATE)
         sampled.add(type(path.fields[sample.field]).__name__)
-    assert declared - sampled == TYPES_WITHOUT_SAMPLE.keys(), "add a sample to support/differential/areas/null.py"
+    assert declared - sampled == TYPES_WITHOUT_SAMPLE.keys(), (
+        "add a sample to support/suites/differential/areas/null.py"
+    )
 
 
 async def observe_null(node, sample):

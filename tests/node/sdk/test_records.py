@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
-from support.record_suite import EXAMPLES, NAMES, check_records, record_paths
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.suites.record_suite import EXAMPLES, NAMES, check_records, record_paths
 
 from strongroom_node.auth import registry as auth
 from strongroom_node.engines import registry as engines

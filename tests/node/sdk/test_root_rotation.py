@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.sdk import root_rotation
 from strongroom_node.sdk.engine import Engine, EngineType

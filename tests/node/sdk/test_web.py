@@ -7,9 +7,9 @@ import ssl
 
 import pytest
 import trustme
-from support.fake_vault import running_fake
-from support.reach import reach_only
-from support.server import free_port
+from support.fakes.vault import running_fake
+from support.harness.connection_guard import reach_only
+from support.servers.server import free_port
 
 from strongroom_node.sdk import web
 from strongroom_node.sdk.web_answer import is_public

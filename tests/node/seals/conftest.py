@@ -3,8 +3,8 @@
 import itertools
 
 import pytest
-from support.moto import running_moto
-from support.transit_server import BINARIES, running_transit_server
+from support.servers.moto import running_moto
+from support.servers.transit_server import BINARIES, running_transit_server
 
 _numbers = itertools.count(1)
 

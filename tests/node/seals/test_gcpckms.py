@@ -4,10 +4,10 @@ import re
 import time
 
 import pytest
-from support.gcp import PROJECT
-from support.operator import Operator
-from support.seal_suite import KEY, SealSuite
-from support.server import running_production
+from support.fakes.gcp import PROJECT
+from support.harness.operator import Operator
+from support.servers.server import running_production
+from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.seal_environment import with_environment

@@ -1,8 +1,8 @@
 """A counted seal is the seal it counts, and loses no call."""
 
 import pytest
-from support.fake_kms import FakeKMS
-from support.seal_suite import KEY, SealSuite
+from support.fakes.kms import FakeKMS
+from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.seals.metered import MeteredSeal
 from strongroom_storage.seal.errors import SealUnavailable

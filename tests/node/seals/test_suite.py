@@ -1,8 +1,8 @@
 """Seals that need no service, and the envelope of those that do, keep the promises of every seal."""
 
 import pytest
-from support.fake_kms import FakeKMS
-from support.seal_suite import SealSuite
+from support.fakes.kms import FakeKMS
+from support.suites.seal_suite import SealSuite
 
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.seals.shamir import ShamirSeal

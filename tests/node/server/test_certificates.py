@@ -18,9 +18,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from structlog.testing import capture_logs
-from support.node import running_node
-from support.pki import HIERARCHIES, create_issuer
-from support.server import START_SECONDS_MAX, free_port, running_production
+from support.harness.node import running_node
+from support.samples.pki import HIERARCHIES, create_issuer
+from support.servers.server import START_SECONDS_MAX, free_port, running_production
 
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.options import ServerOptions

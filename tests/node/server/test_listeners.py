@@ -4,7 +4,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from structlog.testing import capture_logs
-from support.certificates import DAY, Authority
+from support.samples.certificates import DAY, Authority
 
 from strongroom_node.config.listener import ListenerConfig, ListenerTelemetry
 from strongroom_node.http.server.tls import create_tls_context, load_certificates

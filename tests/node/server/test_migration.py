@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from uuid import uuid4
 
 import pytest
-from support.cluster import SHAMIR, Cluster
-from support.database_cluster import DatabaseCluster, format_stanza
-from support.server import BINARY, clean_environment
+from support.harness.clusters.cluster import SHAMIR, Cluster
+from support.harness.clusters.database_cluster import DatabaseCluster, format_stanza
+from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import hold_leadership

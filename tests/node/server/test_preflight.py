@@ -5,7 +5,7 @@ import socket
 import subprocess
 
 import pytest
-from support.server import BINARY, PRODUCTION_CONFIGURATION, START_SECONDS_MAX, clean_environment, free_port
+from support.servers.server import BINARY, PRODUCTION_CONFIGURATION, START_SECONDS_MAX, clean_environment, free_port
 
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.report import ConfigInvalid

@@ -1,7 +1,7 @@
 """The seals of a configuration: which one is used, which one is left."""
 
 import pytest
-from support.ceremonies import CeremonyHarness
+from support.harness.ceremonies import CeremonyHarness
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.server.seals import SealReloader, create_seals

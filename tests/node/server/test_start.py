@@ -13,9 +13,9 @@ import threading
 import urllib.request
 
 import pytest
-from support.fake_consul import FakeConsul
-from support.fake_vault import running_fake
-from support.server import clean_environment
+from support.fakes.consul import FakeConsul
+from support.fakes.vault import running_fake
+from support.servers.server import clean_environment
 
 from strongroom_node.server.start import start_unless_stopped
 

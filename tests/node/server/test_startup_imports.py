@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from support.cluster import running_cluster
+from support.harness.clusters.cluster import running_cluster
 
 pytestmark = pytest.mark.integration
 

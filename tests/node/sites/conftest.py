@@ -6,10 +6,10 @@ import time
 
 import msgspec
 import pytest
-from support.edge import listener_over
-from support.namespaces import Accounts
-from support.raft_node import RaftNode
-from support.server import free_port
+from support.harness.edge import listener_over
+from support.harness.namespaces import Accounts
+from support.harness.raft_node import RaftNode
+from support.servers.server import free_port
 
 from strongroom_cluster.shipping.local_keys import is_shared_key
 from strongroom_node.cli.commands.generate_root import decode_token

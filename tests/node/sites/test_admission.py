@@ -6,8 +6,8 @@ import socket
 from contextlib import suppress
 
 import pytest
-from support.catalog import list_paths, mount_everything
-from support.fake_rabbitmq import running_rabbitmq
+from support.fakes.rabbitmq import running_rabbitmq
+from support.harness.catalog import list_paths, mount_everything
 
 from strongroom_node.ha.index_header import format_index_header
 from strongroom_node.sdk.errors import (

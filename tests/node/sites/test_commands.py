@@ -3,8 +3,8 @@
 import re
 
 import pytest
-from support.in_process_cli import run_command
-from support.manual import PROJECT
+from support.harness.in_process_cli import run_command
+from support.harness.manual import PROJECT
 
 from strongroom_node.cli.commands import replication_site
 from strongroom_node.sdk.errors import Unavailable

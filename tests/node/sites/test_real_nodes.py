@@ -10,12 +10,12 @@ from uuid import uuid4
 
 import pytest
 from cryptography import x509
-from support.certificates import SERVER, Authority
-from support.cluster import PATIENT, SHAMIR, Cluster
-from support.conda import find_program
-from support.database_cluster import DatabaseCluster, running_database
-from support.server import BINARY, clean_environment, free_port
-from support.sites import DR, running_sites
+from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster
+from support.harness.clusters.database_cluster import DatabaseCluster, running_database
+from support.harness.clusters.sites import DR, running_sites
+from support.samples.certificates import SERVER, Authority
+from support.servers.conda import find_program
+from support.servers.server import BINARY, clean_environment, free_port
 
 pytestmark = pytest.mark.integration
 

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.raft_node import Body
+from support.harness.raft_node import Body
 
 from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_node.sdk.errors import BadRequest

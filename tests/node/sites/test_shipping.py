@@ -5,7 +5,7 @@ import base64
 import shutil
 
 import pytest
-from support.raft_node import Body
+from support.harness.raft_node import Body
 
 from strongroom_cluster.shipping.timelines import build_position
 from strongroom_node.sites import announcer, sender

@@ -6,9 +6,9 @@ import time
 
 import pytest
 from drills.snapshots import transfer
-from support.cluster import SHAMIR, Cluster, Node
-from support.database_cluster import DatabaseCluster, running_database_cluster
-from support.postgres import running_postgres
+from support.harness.clusters.cluster import SHAMIR, Cluster, Node
+from support.harness.clusters.database_cluster import DatabaseCluster, running_database_cluster
+from support.servers.databases.postgres import running_postgres
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig

@@ -1,9 +1,9 @@
 """`storage "mysql"` with Vault's stanzas, and what operators see of it."""
 
 import pytest
-from support.cluster import SHAMIR
-from support.database_cluster import DatabaseCluster, format_stanza
-from support.server import free_port
+from support.harness.clusters.cluster import SHAMIR
+from support.harness.clusters.database_cluster import DatabaseCluster, format_stanza
+from support.servers.server import free_port
 
 from strongroom_node.config.load import merge_sources
 from strongroom_node.config.sources import ConfigSource, parse_source

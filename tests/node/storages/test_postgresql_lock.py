@@ -3,11 +3,11 @@
 import time
 
 import pytest
-from support.cluster import STATIC_SEAL
-from support.database_cluster import running_database_cluster
-from support.fake_consul import FakeConsul
-from support.fake_vault import running_fake
-from support.postgres import running_postgres
+from support.fakes.consul import FakeConsul
+from support.fakes.vault import running_fake
+from support.harness.clusters.cluster import STATIC_SEAL
+from support.harness.clusters.database_cluster import running_database_cluster
+from support.servers.databases.postgres import running_postgres
 
 KEY = "vault/core/lock"
 

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.server import free_port
+from support.servers.server import free_port
 
 from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_node.config.options import ServerOptions

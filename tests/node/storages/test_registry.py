@@ -5,7 +5,7 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-from support.database_cluster import format_stanza
+from support.harness.clusters.database_cluster import format_stanza
 
 from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.store import open_store

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 import pytest
-from support.moto import running_moto
-from support.node import Node, running_node
-from support.sync_clouds import TYPES, running_stores
+from support.fakes.sync_clouds import TYPES, running_stores
+from support.harness.node import Node, running_node
+from support.servers.moto import running_moto
 
 from strongroom_node.expiration.tasks import TAKEOVER_DELAY_SECONDS
 

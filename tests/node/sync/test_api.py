@@ -5,7 +5,7 @@ import math
 from dataclasses import replace
 
 import pytest
-from support.namespaces import create_namespaces
+from support.harness.namespaces import create_namespaces
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
 

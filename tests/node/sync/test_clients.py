@@ -5,10 +5,10 @@ import subprocess
 import sys
 
 import pytest
-from support.fake_azure import TENANT
-from support.manual import PROJECT, read_steps, run_steps
-from support.server import BINARY, running_dev
-from support.sync_clouds import running_stores_for_servers
+from support.fakes.azure.tenant import TENANT
+from support.fakes.sync_clouds import running_stores_for_servers
+from support.harness.manual import PROJECT, read_steps, run_steps
+from support.servers.server import BINARY, running_dev
 
 pytestmark = pytest.mark.integration
 

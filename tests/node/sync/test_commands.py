@@ -1,9 +1,9 @@
 """The `sync` commands against a node and a fake cloud."""
 
 import pytest
-from support.edge import listener_over
-from support.in_process_cli import run_command
-from support.server import free_port
+from support.harness.edge import listener_over
+from support.harness.in_process_cli import run_command
+from support.servers.server import free_port
 
 from strongroom_node.cli.commands import sync_destinations
 from strongroom_node.sync.destination_types import DESTINATION_TYPES

@@ -1,5 +1,5 @@
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 
 @pytest.fixture

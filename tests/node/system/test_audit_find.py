@@ -2,9 +2,9 @@
 
 import msgspec
 import pytest
-from support.audit import run_audited_node, wait_for_entries
-from support.kv_tools import build_policy, create_token
-from support.namespaces import ask_in, create_namespaces
+from support.harness.audit import run_audited_node, wait_for_entries
+from support.harness.kv_tools import build_policy, create_token
+from support.harness.namespaces import ask_in, create_namespaces
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.audit import search

@@ -4,7 +4,7 @@ import base64
 import json
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions

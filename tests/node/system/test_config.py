@@ -1,7 +1,7 @@
 """`sys/config/`, beyond what the recorded answers tell."""
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import msgspec
 import pytest
-from support.example_engine import ENGINE
-from support.fake_accounts import KEY, FakeAccounts
-from support.node import running_node
+from support.fakes.accounts import KEY, FakeAccounts
+from support.fakes.example_engine import ENGINE
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.telemetry.metrics import Metrics

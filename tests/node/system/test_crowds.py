@@ -8,8 +8,8 @@ import asyncio
 import sys
 
 import pytest
-from support.crowds import CROWDS, send
-from support.node import running_node
+from support.harness.node import running_node
+from support.samples.crowds import CROWDS, send
 
 from strongroom_node.engines.identity import group
 from strongroom_node.http.response import encode_response

@@ -14,13 +14,13 @@ from uuid import uuid4
 
 import pytest
 from cryptography import x509
-from support.certificates import SERVER, Authority
-from support.cluster import Cluster, Node, Unanswered
-from support.database_cluster import DatabaseCluster
-from support.manual import drop_progress
-from support.node import running_node
-from support.raft_node import running_raft_node
-from support.server import BINARY, clean_environment, free_port, stop
+from support.harness.clusters.cluster import Cluster, Node, Unanswered
+from support.harness.clusters.database_cluster import DatabaseCluster
+from support.harness.manual import drop_progress
+from support.harness.node import running_node
+from support.harness.raft_node import running_raft_node
+from support.samples.certificates import SERVER, Authority
+from support.servers.server import BINARY, clean_environment, free_port, stop
 
 from strongroom_node.cli.commands.drill import POLICY
 

@@ -4,7 +4,7 @@ import hashlib
 
 import msgspec
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.engines.kv.engine import VERSIONS

@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk import errors
 from strongroom_storage.errors import KeyInvalid

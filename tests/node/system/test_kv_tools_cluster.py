@@ -9,11 +9,11 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 import pytest
-from support.cluster import Unanswered, running_cluster
-from support.kv_tools import build_policy
-from support.manual import PROJECT, read_steps, run_steps
-from support.server import BINARY
-from support.working import only_workers, workers
+from support.harness.clusters.cluster import Unanswered, running_cluster
+from support.harness.clusters.workers import only_workers, workers
+from support.harness.kv_tools import build_policy
+from support.harness.manual import PROJECT, read_steps, run_steps
+from support.servers.server import BINARY
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

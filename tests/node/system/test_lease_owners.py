@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.kv_tools import create_token
+from support.harness.kv_tools import create_token
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.system import lease_owners

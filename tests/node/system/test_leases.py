@@ -1,7 +1,7 @@
 """`sys/leases/`, beyond what the recorded answers tell."""
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk import errors
 from strongroom_node.system.leases import PATHS

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.kv_tools import build_policy, create_token, dump_folder, get, list_records, put
+from support.harness.kv_tools import build_policy, create_token, dump_folder, get, list_records, put
 
 from strongroom_node.audit.broker import AuditFailed
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, RequestError

@@ -5,9 +5,9 @@ import re
 
 import msgspec
 import pytest
-from support.catalog import mount_everything
-from support.mounted import a_mount
-from support.node import running_node
+from support.harness.catalog import mount_everything
+from support.harness.mounted import a_mount
+from support.harness.node import running_node
 
 from strongroom_node.cli.output_policy import is_sudo_path
 from strongroom_node.http import local

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry

@@ -4,9 +4,9 @@ import io
 import json
 
 import pytest
-from support.cluster import SHAMIR, running_cluster
-from support.kv_tools import build_policy
-from support.working import only_workers, workers
+from support.harness.clusters.cluster import SHAMIR, running_cluster
+from support.harness.clusters.workers import only_workers, workers
+from support.harness.kv_tools import build_policy
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

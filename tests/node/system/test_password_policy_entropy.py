@@ -1,6 +1,6 @@
 """`entropy_source` of a password policy has no effect, but is read back, so that Terraform's plan is empty."""
 
-from support.node import running_node
+from support.harness.node import running_node
 
 PATH = "sys/policies/password/a"
 POLICY = 'length = 20\nrule "charset" {\n  charset = "abc"\n}\n'

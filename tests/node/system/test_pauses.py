@@ -9,8 +9,8 @@ import re
 import socket
 
 import pytest
-from support.node import running_node
-from support.pauses import pauses
+from support.harness.faults.pauses import pauses
+from support.harness.node import running_node
 
 from strongroom_node.sdk import fields
 from strongroom_node.sdk.errors import PolicyDenied, RequestError

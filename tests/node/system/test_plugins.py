@@ -1,6 +1,6 @@
 """`sys/plugins/`, beyond what the recorded answers tell."""
 
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest
 

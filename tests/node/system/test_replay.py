@@ -4,8 +4,8 @@ import random
 from collections import Counter
 
 import pytest
-from support.node import running_node
-from support.usage import create_operator, log_in, pass_time, rule, send
+from support.harness.node import running_node
+from support.harness.usage import create_operator, log_in, pass_time, rule, send
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.usage import counting

@@ -1,8 +1,8 @@
 """Who may call `sys/seal-change`, and what a request can decide."""
 
 import pytest
-from support.ceremonies import STATIC
-from support.node import running_node
+from support.harness.ceremonies import STATIC
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.seals.registry import create_seal

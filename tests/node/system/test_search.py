@@ -6,8 +6,8 @@ import itertools
 import random
 
 import pytest
-from support.acl_oracle import oracle_capabilities, oracle_deciding_pattern
-from support.kv_tools import create_token, put
+from support.harness.kv_tools import create_token, put
+from support.suites.acl_oracle import oracle_capabilities, oracle_deciding_pattern
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.system import search as search_module

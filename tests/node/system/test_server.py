@@ -1,7 +1,7 @@
 """What a node tells about itself."""
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.core.host import HostServices
 

@@ -3,8 +3,8 @@
 import threading
 
 import pytest
-from support.node import running_node
-from support.record_suite import EXAMPLES, NAMES
+from support.harness.node import running_node
+from support.suites.record_suite import EXAMPLES, NAMES
 
 from strongroom_node.auth import registry as auth
 from strongroom_node.policy.table import RuleTable

@@ -8,11 +8,11 @@ import random
 from collections import Counter
 
 import pytest
-from support.acl_oracle import oracle_deciding_pattern
-from support.audit import run_audited_node, wait_for_entries
-from support.kv_tools import dump_folder, put
-from support.namespaces import create_namespaces
-from support.node import running_node
+from support.harness.audit import run_audited_node, wait_for_entries
+from support.harness.kv_tools import dump_folder, put
+from support.harness.namespaces import create_namespaces
+from support.harness.node import running_node
+from support.suites.acl_oracle import oracle_deciding_pattern
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.timestamps import format_micros, micros

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.kv_tools import create_token, dump_folder, get, list_records, put
-from support.node import running_node
+from support.harness.kv_tools import create_token, dump_folder, get, list_records, put
+from support.harness.node import running_node
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, SystemUnreachable

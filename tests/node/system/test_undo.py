@@ -4,8 +4,8 @@ import asyncio
 import random
 
 import pytest
-from support.kv_tools import create_token, dump_folder, get, put
-from support.node import running_node
+from support.harness.kv_tools import create_token, dump_folder, get, put
+from support.harness.node import running_node
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.undo import SecretUndoer

@@ -4,9 +4,9 @@ import time
 
 import msgspec
 import pytest
-from support.kv_tools import create_token, dump_folder, get, put
-from support.raft_node import Body, running_raft_node
-from support.sample_snapshot import save_snapshot
+from support.harness.kv_tools import create_token, dump_folder, get, put
+from support.harness.raft_node import Body, running_raft_node
+from support.samples.snapshot import save_snapshot
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request

@@ -1,8 +1,8 @@
 """`sys/usage/{callers,growth,stale,counters}`."""
 
 import pytest
-from support.node import running_node
-from support.usage import create_operator, log_in, pass_time, rule, send
+from support.harness.node import running_node
+from support.harness.usage import create_operator, log_in, pass_time, rule, send
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.system import usage_reports

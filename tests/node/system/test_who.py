@@ -1,8 +1,8 @@
 """`sys/who` lists the policies that allow a request, their holders, and the callers that sent it."""
 
 import pytest
-from support.node import running_node
-from support.usage import create_operator, log_in, rule, send
+from support.harness.node import running_node
+from support.harness.usage import create_operator, log_in, rule, send
 
 from strongroom_node.sdk.errors import PermissionDenied
 

@@ -4,8 +4,8 @@ import logging
 
 import pytest
 import structlog
-from support.namespaces import create_namespaces
-from support.node import running_node
+from support.harness.namespaces import create_namespaces
+from support.harness.node import running_node
 
 from strongroom_node.sdk.namespace import get_tenant_id
 from strongroom_node.telemetry.log import LEVELS, NAMES, LogSettings, ServerLog, get_display_name

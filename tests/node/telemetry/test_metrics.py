@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.telemetry.declared import DECLARED
 from strongroom_node.telemetry.metrics import MetricReading, Metrics, MetricsSettings, choose_ttl_bucket

@@ -1,5 +1,5 @@
-from support.fake_kms import FakeKMS
-from support.node import START, running_node
+from support.fakes.kms import FakeKMS
+from support.harness.node import START, running_node
 
 from strongroom_cluster.store import open_store
 from strongroom_node.assembly import create_core

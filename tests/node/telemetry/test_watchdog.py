@@ -6,8 +6,8 @@ import time
 
 import pytest
 from structlog.testing import capture_logs
-from support.namespaces import create_namespaces
-from support.node import running_node
+from support.harness.namespaces import create_namespaces
+from support.harness.node import running_node
 
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.telemetry import watchdog

@@ -1,5 +1,5 @@
 import pytest
-from support.token_harness import TokenHarness
+from support.harness.tokens import TokenHarness
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.node import running_node
-from support.pauses import pauses
+from support.harness.faults.pauses import pauses
+from support.harness.node import running_node
 
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.token import TokenEntry

@@ -3,7 +3,7 @@ import asyncio
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.token_harness import Stretches, TokenHarness
+from support.harness.tokens import Stretches, TokenHarness
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.tokens import revocation

@@ -54,7 +54,7 @@ async def test_lookup_works_in_a_new_process_and_after_seal_and_unseal(harness):
     harness.attach()
     assert harness.tokens.lookup(token) == entry
     harness.barrier.seal()
-    from support.token_harness import ROOT_KEY
+    from support.harness.tokens import ROOT_KEY
 
     harness.barrier.unseal(ROOT_KEY)
     assert harness.tokens.lookup(token) == entry

@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from support.cluster import running_cluster
-from support.usage import rule
-from support.working import only_workers, workers
+from support.harness.clusters.cluster import running_cluster
+from support.harness.clusters.workers import only_workers, workers
+from support.harness.usage import rule
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

@@ -1,7 +1,7 @@
 """The examples on the pages of the usage tools run as printed."""
 
 import pytest
-from support.manual import PROJECT, read_steps, run_on_dev_server
+from support.harness.manual import PROJECT, read_steps, run_on_dev_server
 
 PAGES = ("who-has-access", "try-policies", "test-policies", "heavy-callers", "growth", "stale-secrets")
 

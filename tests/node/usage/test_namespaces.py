@@ -1,9 +1,9 @@
 """A namespace's usage tools see only that namespace, and its counters go with it."""
 
 import pytest
-from support.namespaces import Accounts, create_namespaces, create_token, list_keys, run_due_work
-from support.node import running_node
-from support.usage import pass_time, rule, send
+from support.harness.namespaces import Accounts, create_namespaces, create_token, list_keys, run_due_work
+from support.harness.node import running_node
+from support.harness.usage import pass_time, rule, send
 
 from strongroom_node.usage.rollup import DAY
 

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.usage import counting, store
 from strongroom_node.usage.rollup import DAY, HOUR

@@ -11,9 +11,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support.namespaces import create_namespaces
-from support.raft_node import RaftNode, running_raft_node
-from support.sample_snapshot import MARKER, SEAL_KEY, SampleSnapshot, create_sample, create_static_seal, save_snapshot
+from support.harness.namespaces import create_namespaces
+from support.harness.raft_node import RaftNode, running_raft_node
+from support.samples.snapshot import MARKER, SEAL_KEY, SampleSnapshot, create_sample, create_static_seal, save_snapshot
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.system import watch as endpoint
 from strongroom_node.watch import indexes

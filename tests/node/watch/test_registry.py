@@ -5,7 +5,7 @@ import weakref
 
 import msgspec
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestTooLarge, TooManyRequests

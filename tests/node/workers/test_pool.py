@@ -14,9 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.audit import entries_in
-from support.kv_cluster import KVCluster, KVNode, running_kv_cluster
-from support.working import lives, only_workers, workers
+from support.harness.audit import entries_in
+from support.harness.clusters.kv_cluster import KVCluster, KVNode, running_kv_cluster
+from support.harness.clusters.workers import lives, only_workers, workers
 
 pytestmark = pytest.mark.integration
 

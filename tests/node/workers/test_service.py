@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.kv_cluster import KVCluster
-from support.server import free_port
-from support.working import only_workers, workers
+from support.harness.clusters.kv_cluster import KVCluster
+from support.harness.clusters.workers import only_workers, workers
+from support.servers.server import free_port
 
 from strongroom_node.server.development import generate_certificates
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import lmdb
 import pytest
-from support.tiny_disk import tiny_disks
+from support.harness.faults.tiny_disk import tiny_disks
 
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file

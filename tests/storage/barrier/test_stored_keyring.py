@@ -5,7 +5,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 import pytest
-from support.thief import Thief
+from support.harness.faults.former_member import Thief
 
 from strongroom_storage.barrier.keyring import OPERATIONS_MAX_DEFAULT, Keyring, KeyTerm, RotationConfig
 from strongroom_storage.crypto.secret import SecretBytes

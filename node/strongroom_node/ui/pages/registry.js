@@ -7,7 +7,7 @@
 //   menu       `{group, title, icon}` of the sidebar entry, shown if the token has `needs`: `[path, ...capabilities]`.
 //   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
 //   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
-//   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/ui_sample.py creates their data.
+//   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/samples/ui.py creates their data.
 
 import { catalog, findMount, hasEndpoint } from "../catalog.js";
 import { link } from "../router.js";

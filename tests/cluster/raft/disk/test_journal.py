@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from support.full_disk import FullDisk
+from support.harness.faults.full_disk import FullDisk
 
 from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_cluster.journal import FileJournal

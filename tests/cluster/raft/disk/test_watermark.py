@@ -9,7 +9,7 @@ import msgpack
 import pytest
 from cluster.raft.test_store import fill, read, started
 from sim.calm import calm, elected
-from support.torn import cut
+from support.harness.faults.torn_journal import cut
 
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.disk.ballot import FileBallot

@@ -4,7 +4,7 @@ import json
 import signal
 
 import pytest
-from support.agent_configs import AUTH, EXEC, INVALID, LISTENER, TEMPLATE, VARIABLE, with_sink, with_template
+from support.samples.agent_configs import AUTH, EXEC, INVALID, LISTENER, TEMPLATE, VARIABLE, with_sink, with_template
 
 from strongroom_node.agent.config.load import load_config
 from strongroom_node.agent.config.schema import Wait

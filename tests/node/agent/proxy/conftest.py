@@ -1,8 +1,8 @@
 """Fixtures for proxies."""
 
 import pytest
-from support.fake_rabbitmq import running_rabbitmq
-from support.scripted_http import ScriptedServer
+from support.fakes.rabbitmq import running_rabbitmq
+from support.fakes.scripted_http import ScriptedServer
 
 
 @pytest.fixture(scope="module")

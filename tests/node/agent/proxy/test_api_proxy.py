@@ -3,9 +3,9 @@
 import base64
 
 import pytest
-from support.client_clock import ManualClock
-from support.proxies import AUTO_TOKEN, running_proxy
-from support.scripted_http import DISCONNECT, fail, respond
+from support.fakes.scripted_http import DISCONNECT, fail, respond
+from support.harness.clocks import ManualClock
+from support.servers.proxies import AUTO_TOKEN, running_proxy
 
 pytestmark = pytest.mark.integration
 

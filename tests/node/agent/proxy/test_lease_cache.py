@@ -3,9 +3,9 @@
 import asyncio
 
 import pytest
-from support.client_clock import ManualClock, wait_until
-from support.proxies import AUTO_TOKEN, CACHE, get_token, is_hit, mount_leases, running_proxy
-from support.scripted_http import fail, respond
+from support.fakes.scripted_http import fail, respond
+from support.harness.clocks import ManualClock, wait_until
+from support.servers.proxies import AUTO_TOKEN, CACHE, get_token, is_hit, mount_leases, running_proxy
 
 from strongroom_node.agent.proxy import lease_cache
 

@@ -6,12 +6,12 @@ import stat
 
 import pytest
 import trustme
-from support.agents import running_agent
-from support.client_clock import wait_until
-from support.loopback import LoopbackServer
-from support.proxies import ProxyClient, build_listener, running_proxy
-from support.scripted_http import respond
-from support.server import free_port
+from support.fakes.scripted_http import respond
+from support.harness.agents import running_agent
+from support.harness.clocks import wait_until
+from support.servers.loopback import LoopbackServer
+from support.servers.proxies import ProxyClient, build_listener, running_proxy
+from support.servers.server import free_port
 
 from strongroom_client.errors import ConnectionFailed
 from strongroom_node.agent.config.load import load_config

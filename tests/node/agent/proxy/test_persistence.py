@@ -3,7 +3,7 @@
 import stat
 
 import pytest
-from support.proxies import AUTO_TOKEN, is_hit, mount_leases, running_proxy
+from support.servers.proxies import AUTO_TOKEN, is_hit, mount_leases, running_proxy
 
 from strongroom_node.agent.errors import AgentFailed
 from strongroom_node.agent.proxy.persistence import FILE_NAME

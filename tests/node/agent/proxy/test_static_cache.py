@@ -1,8 +1,8 @@
 """`cache_static_secrets`: an entry is served only to the token that read it, and only under an open watch."""
 
 import pytest
-from support.client_clock import ManualClock
-from support.proxies import AUTO_TOKEN, is_hit, running_proxy
+from support.harness.clocks import ManualClock
+from support.servers.proxies import AUTO_TOKEN, is_hit, running_proxy
 
 from strongroom_node.agent.proxy import static_cache
 

@@ -4,7 +4,7 @@ import bcrypt
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from support.template_values import render, render_or_fail
+from support.suites.template_values import render, render_or_fail
 
 pytestmark = pytest.mark.integration
 

@@ -1,7 +1,7 @@
 """Evaluation reports dependencies and file writes, and performs no I/O."""
 
 import pytest
-from support.template_values import INPUTS, build_secret, render
+from support.suites.template_values import INPUTS, build_secret, render
 
 from strongroom_node.agent.template import (
     FileWrite,

@@ -6,10 +6,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.template_corpus import load_cases
-from support.template_generator import generate_damaged_template, generate_template
-from support.template_runs import normalize_error
-from support.template_values import build_secret, render, render_or_fail
+from support.samples.template_corpus import load_cases
+from support.samples.template_generator import generate_damaged_template, generate_template
+from support.suites.template_runs import normalize_error
+from support.suites.template_values import build_secret, render, render_or_fail
 
 from strongroom_node.agent.template import SecretRead, TemplateError
 from strongroom_node.agent.template.functions import EXTERNAL_FUNCTIONS, FUNCTION_NAMES, PURE_FUNCTIONS

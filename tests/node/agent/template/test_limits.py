@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from support.template_values import INPUTS, render
+from support.suites.template_values import INPUTS, render
 
 from strongroom_node.agent.template import TemplateError, parse_template
 from strongroom_node.agent.template.functions import PURE_FUNCTIONS

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 import trustme
-from support.template_values import build_secret
+from support.suites.template_values import build_secret
 
 from strongroom_node.agent.template import FileContents, HostAddress, PluginOutput
 from strongroom_node.agent.template.certificates import bundle_from_secret, parse_bundle

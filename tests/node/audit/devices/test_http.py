@@ -5,7 +5,7 @@ import json
 from contextlib import nullcontext
 
 import pytest
-from support.fake_vault import running_fake
+from support.fakes.vault import running_fake
 
 from strongroom_node.audit.devices import http
 from strongroom_node.audit.devices.file import AllowedDirectories

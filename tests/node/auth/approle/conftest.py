@@ -1,7 +1,7 @@
 """An approle mount."""
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.approle import ENGINE
 

@@ -1,8 +1,8 @@
 """An aws mount that asks a stand-in for AWS, which checks signatures."""
 
 import pytest
-from support.moto import running_moto
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.servers.moto import running_moto
 
 from strongroom_node.auth.aws import ENGINE
 

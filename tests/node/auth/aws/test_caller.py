@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.moto import ANYBODY, encoded, proof
+from support.servers.moto import ANYBODY, encoded, proof
 
 from strongroom_node.auth.aws.caller import STS, parse_signed_request
 from strongroom_node.auth.aws.engine import ClientConfig

@@ -1,7 +1,7 @@
 """Logging in as a principal of IAM."""
 
 import pytest
-from support.moto import ANYBODY, proof
+from support.servers.moto import ANYBODY, proof
 
 from strongroom_node.auth.aws import ENGINE
 from strongroom_node.auth.aws import login as login_module

@@ -1,8 +1,8 @@
 """A node with the Azure auth method, whose application has only the permissions that a test grants."""
 
 import pytest
-from support.fake_azure import ARM, TENANT
-from support.node import running_node
+from support.fakes.azure.tenant import ARM, TENANT
+from support.harness.node import running_node
 
 
 @pytest.fixture

@@ -4,10 +4,10 @@ import time
 
 import hvac
 import pytest
-from support.agents import read, running_agent
-from support.fake_azure import ARM, SUBSCRIPTION, TENANT, running_azure
-from support.operator import Operator
-from support.server import running_dev
+from support.fakes.azure.tenant import ARM, SUBSCRIPTION, TENANT, running_azure
+from support.harness.agents import read, running_agent
+from support.harness.operator import Operator
+from support.servers.server import running_dev
 
 from strongroom_client import auth
 from strongroom_client.errors import SettingsInvalid

@@ -4,7 +4,7 @@ import math
 
 import pytest
 from joserfc.jwk import RSAKey
-from support.fake_azure import SUBSCRIPTION, TENANT
+from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
 

@@ -1,8 +1,8 @@
 """A cert mount, and an authority that it may be told of."""
 
 import pytest
-from support.certificates import Authority
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.samples.certificates import Authority
 
 from strongroom_node.auth.cert import ENGINE
 

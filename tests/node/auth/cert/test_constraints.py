@@ -2,7 +2,7 @@
 
 import pytest
 from cryptography import x509
-from support.certificates import unknown
+from support.samples.certificates import unknown
 
 from strongroom_node.auth.cert.constraints import decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.records import Role

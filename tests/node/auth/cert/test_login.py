@@ -2,7 +2,7 @@
 
 import pytest
 from cryptography import x509
-from support.certificates import Authority, unknown
+from support.samples.certificates import Authority, unknown
 
 from strongroom_node.auth.cert import ENGINE
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied

@@ -4,8 +4,8 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.certificates import Authority, asks_at
-from support.fake_vault import running_fake
+from support.fakes.vault import running_fake
+from support.samples.certificates import Authority, asks_at
 
 from strongroom_node.sdk.errors import BadRequest
 

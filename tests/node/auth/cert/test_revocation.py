@@ -4,8 +4,8 @@ import ssl
 
 import pytest
 from cryptography import x509
-from support.certificates import Authority, subject, unknown
-from support.fake_vault import running_fake
+from support.fakes.vault import running_fake
+from support.samples.certificates import Authority, subject, unknown
 
 from strongroom_node.auth.cert import ENGINE, revocation
 from strongroom_node.sdk.errors import BadRequest

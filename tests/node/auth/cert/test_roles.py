@@ -1,7 +1,7 @@
 """Managing roles and the configuration."""
 
 import pytest
-from support.certificates import SERVER
+from support.samples.certificates import SERVER
 
 from strongroom_node.sdk.errors import BadRequest
 

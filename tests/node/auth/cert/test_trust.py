@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from support.certificates import SERVER, Authority, unknown
+from support.samples.certificates import SERVER, Authority, unknown
 
 from strongroom_node.auth.cert.trust import CertificateUntrusted, TrustAnchors
 

@@ -2,9 +2,9 @@
 
 import pytest
 from joserfc import jwt
-from support.gcp import PROJECT
-from support.gcp.iam import SigningKey
-from support.gcp.mounts import running_gcp_node
+from support.fakes.gcp import PROJECT
+from support.fakes.gcp.iam import SigningKey
+from support.fakes.gcp.mounts import running_gcp_node
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
 

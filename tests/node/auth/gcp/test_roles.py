@@ -1,7 +1,7 @@
 """The configuration and the roles of a gcp mount."""
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.gcp import ENGINE
 from strongroom_node.sdk.errors import BadRequest

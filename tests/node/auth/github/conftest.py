@@ -1,8 +1,8 @@
 """A github mount for the organization `acme` of a fake GitHub."""
 
 import pytest
-from support.fake_github import running_github
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.fakes.github import running_github
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.github import ENGINE
 

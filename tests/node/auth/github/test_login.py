@@ -1,7 +1,7 @@
 """Logging in with tokens of members, and of others."""
 
 import pytest
-from support.fake_vault import Answer, running_fake
+from support.fakes.vault import Answer, running_fake
 
 from strongroom_node.auth.github import ENGINE
 from strongroom_node.auth.github import login as login_module

@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
-from support.openid import CLIENT_ID, CLIENT_SECRET, running_provider
+from support.fakes.openid import CLIENT_ID, CLIENT_SECRET, running_provider
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.jwt import ENGINE
 

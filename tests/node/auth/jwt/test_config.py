@@ -2,7 +2,7 @@
 
 import pytest
 from joserfc.jwk import ECKey
-from support.openid import running_provider
+from support.fakes.openid import running_provider
 
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 

@@ -1,8 +1,8 @@
 """Groups from Microsoft Graph."""
 
 import pytest
-from support.fake_directories import FakeGraph
-from support.fake_vault import TLSServer, running_fake
+from support.fakes.directories import FakeGraph
+from support.fakes.vault import TLSServer, running_fake
 
 from strongroom_node.auth.jwt import entra
 from strongroom_node.sdk.errors import BadRequest

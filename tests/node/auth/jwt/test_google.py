@@ -1,8 +1,8 @@
 """Groups and custom schemas from Google's Directory API."""
 
 import pytest
-from support.fake_directories import ADMIN, FakeGoogle
-from support.fake_vault import running_fake
+from support.fakes.directories import ADMIN, FakeGoogle
+from support.fakes.vault import running_fake
 
 from strongroom_node.auth.jwt import google
 from strongroom_node.sdk.errors import BadRequest

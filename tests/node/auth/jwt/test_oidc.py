@@ -6,7 +6,7 @@ from http.client import HTTPSConnection
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from support.reach import reach_only
+from support.harness.connection_guard import reach_only
 
 from strongroom_node.auth.jwt import ENGINE, state
 from strongroom_node.auth.jwt.engine import TokenIssuer

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey
-from support.openid import CLIENT_ID, CLIENT_SECRET
-from support.upstream import RECORDINGS, running_upstream
+from support.fakes.openid import CLIENT_ID, CLIENT_SECRET
+from support.servers.upstream import RECORDINGS, running_upstream
 
 from strongroom_node.sdk.errors import BadRequest
 

@@ -1,8 +1,8 @@
 """A kubernetes mount that asks a fake cluster."""
 
 import pytest
-from support.fake_kubernetes import REVIEWER, running_cluster_api
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.fakes.kubernetes import REVIEWER, running_cluster_api
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.kubernetes import ENGINE
 

@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from support.fake_kubernetes import AUDIENCE, REVIEWER, running_cluster_api
-from support.upstream import RECORDINGS, running_upstream
+from support.fakes.kubernetes import AUDIENCE, REVIEWER, running_cluster_api
+from support.servers.upstream import RECORDINGS, running_upstream
 
 from strongroom_node.auth.kubernetes.account import ServiceAccount
 from strongroom_node.auth.kubernetes.cluster import connect, review_token

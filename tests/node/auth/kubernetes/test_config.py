@@ -1,8 +1,8 @@
 """What may be configured, and what is shown of it."""
 
 import pytest
-from support.fake_kubernetes import public_pem
-from support.mounted import json_of
+from support.fakes.kubernetes import public_pem
+from support.harness.mounted import json_of
 
 from strongroom_node.auth.kubernetes.config import PEM_KEYS_MAX
 from strongroom_node.sdk.errors import BadRequest

@@ -6,9 +6,9 @@ import socket
 import pytest
 import trustme
 from joserfc import jws
-from support.fake_kubernetes import AUDIENCE, REVIEWS, public_pem, running_cluster_api
-from support.fake_vault import running_fake
-from support.server import free_port
+from support.fakes.kubernetes import AUDIENCE, REVIEWS, public_pem, running_cluster_api
+from support.fakes.vault import running_fake
+from support.servers.server import free_port
 
 from strongroom_node.auth.kubernetes import ENGINE
 from strongroom_node.auth.kubernetes import login as login_module

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
-from support.slapd import ADMIN, ADMIN_PASSWORD, GROUPS, PEOPLE
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.servers.slapd import ADMIN, ADMIN_PASSWORD, GROUPS, PEOPLE
 
 from strongroom_node.auth.ldap import ENGINE
 

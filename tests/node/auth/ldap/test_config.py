@@ -1,7 +1,7 @@
 """Configuration, and what people and groups get."""
 
 import pytest
-from support.slapd import ADMIN
+from support.servers.slapd import ADMIN
 
 from strongroom_node.sdk.errors import BadRequest
 

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.node import running_node
-from support.slapd import BASE, PEOPLE
+from support.harness.node import running_node
+from support.servers.slapd import BASE, PEOPLE
 
 from strongroom_node.auth.ldap import ENGINE
 from strongroom_node.auth.ldap import login as login_module

@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.auth.ldap.engine import Config
 from strongroom_node.auth.ldap.lookup import authenticate, extract_common_name, is_valid_username

@@ -1,7 +1,7 @@
 """A new password for the account that looks people up, whatever happens in between."""
 
 import pytest
-from support.slapd import ADMIN, ADMIN_PASSWORD, BASE
+from support.servers.slapd import ADMIN, ADMIN_PASSWORD, BASE
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected

@@ -4,10 +4,10 @@ import subprocess
 
 import hvac
 import pytest
-from support.fake_cloud import CloudProxy
-from support.fake_okta import API_TOKEN, CODE, CONFIG, NUMBER, PASSWORD, FakeOkta
-from support.node import running_node
-from support.server import BINARY, clean_environment, running_dev
+from support.fakes.cloud import CloudProxy
+from support.fakes.okta import API_TOKEN, CODE, CONFIG, NUMBER, PASSWORD, FakeOkta
+from support.harness.node import running_node
+from support.servers.server import BINARY, clean_environment, running_dev
 
 from strongroom_node.auth.okta import login
 from strongroom_node.sdk.errors import CredentialsInvalid, Unavailable, UpstreamFailed

@@ -1,8 +1,8 @@
 """A radius mount, and a server that we direct."""
 
 import pytest
-from support.fake_radius import running_fake_radius
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.fakes.radius import running_fake_radius
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.radius import ENGINE
 

@@ -1,7 +1,7 @@
 """Configuring, registering and logging in."""
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.auth.radius import ENGINE, login
 from strongroom_node.auth.radius.engine import USERS, build_user_key

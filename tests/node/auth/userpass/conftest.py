@@ -2,7 +2,7 @@
 
 import bcrypt
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.userpass import ENGINE, passwords
 

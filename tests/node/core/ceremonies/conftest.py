@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from support.ceremonies import STATIC, CeremonyHarness
+from support.harness.ceremonies import STATIC, CeremonyHarness
 
 
 @pytest.fixture

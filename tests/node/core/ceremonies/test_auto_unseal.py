@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 from structlog.testing import capture_logs
-from support.ceremonies import STATIC, CeremonyHarness
-from support.fake_kms import FakeKMS
+from support.fakes.kms import FakeKMS
+from support.harness.ceremonies import STATIC, CeremonyHarness
 
 from strongroom_node.core.ceremonies import auto_unseal
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH

@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from support.ceremonies import TOKEN, forged_beside
+from support.harness.ceremonies import TOKEN, forged_beside
 
 from strongroom_node.sdk.errors import BadRequest
 

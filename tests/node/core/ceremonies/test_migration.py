@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
-from support.ceremonies import CeremonyHarness, forged_beside
-from support.fake_kms import FakeKMS
+from support.fakes.kms import FakeKMS
+from support.harness.ceremonies import CeremonyHarness, forged_beside
 
 from strongroom_cluster.store import open_store
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH

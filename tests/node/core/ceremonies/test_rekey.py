@@ -4,7 +4,7 @@ import asyncio
 import base64
 
 import pytest
-from support.ceremonies import forged_beside
+from support.harness.ceremonies import forged_beside
 
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_storage.errors import LogBusy

@@ -1,8 +1,8 @@
 """An unsealed node moves to a staged seal while the old KMS is gone, and a failed attempt changes nothing."""
 
 import pytest
-from support.ceremonies import STATIC, CeremonyHarness, forged_beside
-from support.fake_kms import FakeKMS
+from support.fakes.kms import FakeKMS
+from support.harness.ceremonies import STATIC, CeremonyHarness, forged_beside
 
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardRejected
 from strongroom_node.core.ceremonies.bodies import RekeyBody

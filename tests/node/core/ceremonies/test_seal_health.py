@@ -2,8 +2,8 @@
 
 import pytest
 from structlog.testing import capture_logs
-from support.ceremonies import CeremonyHarness
-from support.fake_kms import FakeKMS
+from support.fakes.kms import FakeKMS
+from support.harness.ceremonies import CeremonyHarness
 
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_node.core.ceremonies.seal_health import (

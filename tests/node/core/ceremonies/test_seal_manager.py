@@ -4,8 +4,8 @@ import asyncio
 import base64
 
 import pytest
-from support.ceremonies import STATIC, CeremonyHarness, forged_beside
-from support.fake_kms import FakeKMS
+from support.fakes.kms import FakeKMS
+from support.harness.ceremonies import STATIC, CeremonyHarness, forged_beside
 
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest, Internal, Unavailable

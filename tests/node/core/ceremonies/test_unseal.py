@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import dataclass
 
 import pytest
-from support.ceremonies import STATIC, CeremonyHarness, forged_beside
+from support.harness.ceremonies import STATIC, CeremonyHarness, forged_beside
 
 from strongroom_node.core.ceremonies import seal_manager
 from strongroom_node.core.ceremonies.migration import SealMigration

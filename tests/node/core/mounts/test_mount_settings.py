@@ -1,7 +1,7 @@
 """`sys/mounts` and `sys/auth` return what was written, in the shape that Vault 2.0.1 returns."""
 
 import pytest
-from support.namespaces import create_namespaces
+from support.harness.namespaces import create_namespaces
 
 from strongroom_node.sdk import errors
 

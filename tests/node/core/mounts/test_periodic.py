@@ -2,7 +2,7 @@
 
 import asyncio
 
-from support.mounted import a_mount
+from support.harness.mounted import a_mount
 
 from strongroom_node.core.mounts import periodic as periodic_module
 from strongroom_node.core.mounts.periodic import PeriodicRunner

@@ -1,5 +1,5 @@
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request

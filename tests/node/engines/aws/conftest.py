@@ -3,9 +3,9 @@
 from urllib.parse import urlsplit
 
 import pytest
-from support.moto import running_moto
-from support.node import running_node
-from support.strict_aws import running_strict_aws
+from support.fakes.strict_aws import running_strict_aws
+from support.harness.node import running_node
+from support.servers.moto import running_moto
 
 from strongroom_node.engines.aws import ENGINE
 from strongroom_node.sdk import web

@@ -2,7 +2,7 @@
 
 import pytest
 from botocore.exceptions import CredentialRetrievalError
-from support.server import free_port
+from support.servers.server import free_port
 
 from strongroom_node.engines.aws.engine import RootConfig
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable

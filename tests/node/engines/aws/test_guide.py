@@ -3,8 +3,8 @@
 import subprocess
 
 import pytest
-from support.cluster import Cluster
-from support.server import BINARY, clean_environment, free_port
+from support.harness.clusters.cluster import Cluster
+from support.servers.server import BINARY, clean_environment, free_port
 
 COMMANDS = r"""
 vault secrets enable aws

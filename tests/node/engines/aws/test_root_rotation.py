@@ -4,8 +4,8 @@ import asyncio
 import itertools
 
 import pytest
-from support.moto import ANYBODY
-from support.strict_aws import keys_of, task_done
+from support.fakes.strict_aws import keys_of, task_done
+from support.servers.moto import ANYBODY
 
 from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import SystemUnreachable

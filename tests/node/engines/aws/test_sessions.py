@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.server import free_port
+from support.servers.server import free_port
 
 from strongroom_node.engines.aws.sessions import merge_policies
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable

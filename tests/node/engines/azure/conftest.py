@@ -3,9 +3,9 @@
 import json
 
 import pytest
-from support.fake_azure import SUBSCRIPTION, TENANT, advance
-from support.fake_azure_graph import GROUP_MEMBERS, OWNED_APPLICATIONS
-from support.node import running_node
+from support.fakes.azure.graph import GROUP_MEMBERS, OWNED_APPLICATIONS
+from support.fakes.azure.tenant import SUBSCRIPTION, TENANT, advance
+from support.harness.node import running_node
 
 from strongroom_node.engines.azure import credentials
 from strongroom_node.sdk.errors import NotFound

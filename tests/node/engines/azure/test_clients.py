@@ -7,10 +7,10 @@ import time
 
 import hvac
 import pytest
-from support.fake_azure import SUBSCRIPTION, TENANT
-from support.fake_azure_graph import OWNED_APPLICATIONS
-from support.manual import PROJECT, read_steps, run_steps
-from support.server import BINARY, running_dev
+from support.fakes.azure.graph import OWNED_APPLICATIONS
+from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
+from support.harness.manual import PROJECT, read_steps, run_steps
+from support.servers.server import BINARY, running_dev
 
 pytestmark = pytest.mark.integration
 

@@ -3,9 +3,9 @@
 import time
 
 import pytest
-from support.cluster import PATIENT, running_cluster
-from support.fake_azure import ARM, SUBSCRIPTION, TENANT
-from support.fake_azure_graph import ALL_APPLICATIONS
+from support.fakes.azure.graph import ALL_APPLICATIONS
+from support.fakes.azure.tenant import ARM, SUBSCRIPTION, TENANT
+from support.harness.clusters.cluster import PATIENT, running_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

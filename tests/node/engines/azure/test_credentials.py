@@ -6,8 +6,8 @@ import math
 
 import pytest
 from structlog.testing import capture_logs
-from support.fake_azure import TENANT, advance
-from support.fake_azure_graph import ALL_APPLICATIONS, Password
+from support.fakes.azure.graph import ALL_APPLICATIONS, Password
+from support.fakes.azure.tenant import TENANT, advance
 
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable, Unavailable

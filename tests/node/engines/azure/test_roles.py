@@ -5,8 +5,8 @@ import math
 
 import pytest
 from structlog.testing import capture_logs
-from support.fake_azure import SUBSCRIPTION, TENANT, advance
-from support.namespaces import create_namespaces
+from support.fakes.azure.tenant import SUBSCRIPTION, TENANT, advance
+from support.harness.namespaces import create_namespaces
 
 from strongroom_node.engines.azure import ENGINE
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable

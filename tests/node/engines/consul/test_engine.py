@@ -1,9 +1,9 @@
 """Settings of the `consul` engine, and responses that the real Consul in `tests/interop` cannot produce."""
 
 import pytest
-from support.certificates import Authority
-from support.fake_vault import running_fake
-from support.node import running_node
+from support.fakes.vault import running_fake
+from support.harness.node import running_node
+from support.samples.certificates import Authority
 
 from strongroom_node.engines.consul import credentials
 from strongroom_node.sdk.errors import SystemUnreachable

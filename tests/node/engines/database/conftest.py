@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 
 import psycopg2
 import pytest
-from support.node import running_node
-from support.postgres import ADMIN, ADMIN_PASSWORD
+from support.harness.node import running_node
+from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 
 ROUNDS = int(os.environ.get("STRONGROOM_ROUNDS", "1"))
 """How often the rotations are gone through that have to hold by the hundred; see `make database-full`."""

@@ -1,9 +1,9 @@
 """Connection URLs: whatever is shown of them has no password."""
 
 import pytest
-from support.certificates import Authority
-from support.database_server import ADMIN, ADMIN_PASSWORD
-from support.node import running_node
+from support.harness.node import running_node
+from support.samples.certificates import Authority
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 
 from strongroom_node.engines.database.plugins.connection_url import parse_mysql_dsn, parse_postgresql_url
 from strongroom_node.sdk.errors import BadRequest

@@ -2,8 +2,8 @@ from contextlib import closing
 
 import psycopg2
 import pytest
-from support.postgres import running_postgres
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.scripted_auth import log_in, mount_scripted
+from support.servers.databases.postgres import running_postgres
 
 from strongroom_node.engines.database.credentials import USER
 from strongroom_node.engines.database.database import Database

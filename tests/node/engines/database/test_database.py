@@ -1,7 +1,7 @@
 import asyncio
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.plugins.postgresql import PostgreSQLSession

@@ -6,9 +6,9 @@ from contextlib import closing
 import hvac
 import psycopg2
 import pytest
-from support.cluster import SHAMIR, running_cluster
-from support.postgres import running_postgres
-from support.server import BINARY, clean_environment
+from support.harness.clusters.cluster import SHAMIR, running_cluster
+from support.servers.databases.postgres import running_postgres
+from support.servers.server import BINARY, clean_environment
 
 COMMANDS = r"""
 vault secrets enable database

@@ -6,10 +6,10 @@ from uuid import uuid4
 
 import pymysql
 import pytest
-from support.certificates import Authority
-from support.database_server import ADMIN, ADMIN_PASSWORD
-from support.mariadb import MariaDB
-from support.node import running_node
+from support.harness.node import running_node
+from support.samples.certificates import Authority
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
+from support.servers.databases.mariadb import MariaDB
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import pytest
 import trustme
-from support.node import running_node
+from support.harness.node import running_node
 
 GREETING = (
     b"\x0a8.0.0\0"

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from asyncpg.exceptions import ConnectionDoesNotExistError
-from support.relay import Relay
+from support.servers.relay import Relay
 
 from strongroom_node.engines.database import database
 from strongroom_node.engines.database.plugins import postgresql

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.engines.database.plugins.redis import Redis, RedisSession
 from strongroom_node.engines.database.plugins.resp import RedisConnection, RedisError

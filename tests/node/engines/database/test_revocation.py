@@ -5,7 +5,7 @@ from contextlib import ExitStack, closing
 import psycopg2
 import pytest
 from psycopg2.errors import InsufficientPrivilege
-from support.postgres import ADMIN, ADMIN_PASSWORD, running_postgres
+from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD, running_postgres
 
 from strongroom_node.engines.database.plugins.postgresql_revocation import UserRevocation
 from strongroom_node.sdk.errors import NotFound

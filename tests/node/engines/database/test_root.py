@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import psycopg2
 import pytest
-from support.relay import Relay
+from support.servers.relay import Relay
 
 from strongroom_node.engines.database.connections import update_connection
 from strongroom_node.engines.database.password_rotation import PasswordRotation

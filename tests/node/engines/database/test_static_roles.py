@@ -5,7 +5,7 @@ import msgspec
 import psycopg2
 import pytest
 from structlog.testing import capture_logs
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.database import Database

@@ -1,7 +1,7 @@
 """A node with a gcp mount, whose credentials have only the permissions that Vault documents."""
 
 import pytest
-from support.gcp.mounts import KEY_ADMIN, running_gcp_node
+from support.fakes.gcp.mounts import KEY_ADMIN, running_gcp_node
 
 DOCUMENTED_PERMISSIONS = [
     *(f"iam.serviceAccounts.{verb}" for verb in ("create", "delete", "get", "list", "update", "getAccessToken")),

@@ -6,8 +6,8 @@ import copy
 import json
 
 import pytest
-from support.gcp import PROJECT, build_error
-from support.gcp.mounts import KEY_ADMIN, PROJECT_NAME, PROJECT_POLICY, SCOPE, format_bindings, run_due_work
+from support.fakes.gcp import PROJECT, build_error
+from support.fakes.gcp.mounts import KEY_ADMIN, PROJECT_NAME, PROJECT_POLICY, SCOPE, format_bindings, run_due_work
 
 from strongroom_node.engines.gcp import keys
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable

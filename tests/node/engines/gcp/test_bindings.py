@@ -7,8 +7,8 @@ import re
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fake_cloud import CloudRequest
-from support.gcp.discovery import match_call
+from support.fakes.cloud import CloudRequest
+from support.fakes.gcp.discovery import match_call
 from vectors.make_gcp_resource_types import HOSTS_TABLE, TABLE, build_hosts_table, build_table
 
 from strongroom_node.engines.gcp import policies

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import pytest
 from structlog.testing import capture_logs
-from support.gcp import PROJECT
-from support.gcp.mounts import PROJECT_NAME, PROJECT_POLICY, SCOPE, format_bindings, run_due_work
+from support.fakes.gcp import PROJECT
+from support.fakes.gcp.mounts import PROJECT_NAME, PROJECT_POLICY, SCOPE, format_bindings, run_due_work
 
 from strongroom_node.engines.gcp import rolesets
 from strongroom_node.sdk.errors import SystemUnreachable

@@ -1,7 +1,7 @@
 """The identity engine over a store in memory, beside two auth methods and a secrets engine."""
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.identity.store import IdentityStore

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.mounted import a_mount
+from support.harness.mounted import a_mount
 
 from strongroom_node.engines.identity import group as group_paths
 from strongroom_node.sdk.errors import BadRequest

@@ -7,12 +7,12 @@ from contextlib import contextmanager
 
 import pytest
 import trustme
-from support.fake_kubernetes import FakeObjectStore
-from support.fake_vault import TLSServer, running_fake
-from support.namespaces import create_namespaces, run_due_work
-from support.node import running_node
-from support.real_services import Kubernetes
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.kubernetes import FakeObjectStore
+from support.fakes.scripted_auth import log_in, mount_scripted
+from support.fakes.vault import TLSServer, running_fake
+from support.harness.namespaces import create_namespaces, run_due_work
+from support.harness.node import running_node
+from support.servers.real_services import Kubernetes
 
 from strongroom_node.engines.kubernetes import credentials
 from strongroom_node.sdk.encoding import decode_base64url

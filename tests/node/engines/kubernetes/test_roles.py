@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.engines.kubernetes.engine import Role
 from strongroom_node.engines.kubernetes.objects import generate_name, is_namespace, parse_rules

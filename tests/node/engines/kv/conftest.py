@@ -1,7 +1,7 @@
 """A KV mount of each version."""
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.kv import ENGINE
 

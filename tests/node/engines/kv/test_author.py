@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import ACTOR_CHARACTERS_MAX, Author

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.mounted import Mounted, a_mount
+from support.harness.mounted import Mounted, a_mount
 
 from strongroom_node.engines.kv import ENGINE, upgrade
 from strongroom_node.sdk.errors import BadRequest

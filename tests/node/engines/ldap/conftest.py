@@ -4,8 +4,8 @@ import asyncio
 from contextlib import contextmanager
 
 import pytest
-from support.managed_directory import create_managed_tree
-from support.node import running_node
+from support.harness.node import running_node
+from support.servers.managed_directory import create_managed_tree
 
 from strongroom_node.engines.ldap import credentials
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected

@@ -5,7 +5,7 @@
 
 import pytest
 from node.engines.ldap.conftest import advance, interrupt
-from support.managed_directory import MANAGER_PASSWORD
+from support.servers.managed_directory import MANAGER_PASSWORD
 
 from strongroom_node.sdk import rotation_schedule
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry

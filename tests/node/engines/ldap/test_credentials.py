@@ -7,9 +7,9 @@ from urllib.parse import urlsplit
 
 import pytest
 from node.engines.ldap.conftest import advance, interrupt
-from support.managed_directory import create_managed_tree, move_entry
-from support.relay import Relay
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.scripted_auth import log_in, mount_scripted
+from support.servers.managed_directory import create_managed_tree, move_entry
+from support.servers.relay import Relay
 
 from strongroom_node.engines.ldap import credentials, engine
 from strongroom_node.expiration.intents import LeaseIntent

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from node.engines.ldap.conftest import advance, interrupt
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.scripted_auth import log_in, mount_scripted
 
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult

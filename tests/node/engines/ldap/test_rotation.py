@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from node.engines.ldap.conftest import advance, interrupt
-from support.managed_directory import MANAGER_PASSWORD
+from support.servers.managed_directory import MANAGER_PASSWORD
 
 from strongroom_node.sdk import rotation_schedule
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable

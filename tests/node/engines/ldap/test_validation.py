@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.engines.ldap.records import Role
 from strongroom_node.engines.ldap.templates import build_values, generate_username, plan_account

@@ -1,8 +1,8 @@
 """A PKI mount over a store in memory. Keys are EC: an RSA key takes as long as a hundred of these tests."""
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
-from support.pki import set_up_mount
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.samples.pki import set_up_mount
 
 from strongroom_node.engines.pki import ENGINE
 

@@ -5,9 +5,9 @@ from ipaddress import ip_network
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import padding
-from support.certificates import Authority
-from support.csrs import build_csr, extension_of, load_issued
-from support.node import running_node
+from support.harness.node import running_node
+from support.samples.certificates import Authority
+from support.samples.csrs import build_csr, extension_of, load_issued
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 

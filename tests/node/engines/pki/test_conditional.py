@@ -1,6 +1,6 @@
 """Files are sent again only when they have changed."""
 
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.engines.pki import conditional
 from strongroom_node.engines.pki.conditional import STABLE_AFTER_SECONDS

@@ -7,7 +7,7 @@ import sys
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from support.server import BINARY, clean_environment, running_dev
+from support.servers.server import BINARY, clean_environment, running_dev
 
 COMMANDS = r"""
 vault secrets enable pki

@@ -1,8 +1,8 @@
 """Errors for a file name, or the wrong kind of file, in a PEM field."""
 
 import pytest
-from support.certificates import Authority
-from support.csrs import build_csr
+from support.samples.certificates import Authority
+from support.samples.csrs import build_csr
 
 from strongroom_node.sdk.errors import BadRequest
 

@@ -1,8 +1,8 @@
 """A node with the rabbitmq engine, before a stand-in for RabbitMQ's management API."""
 
 import pytest
-from support.fake_rabbitmq import running_rabbitmq
-from support.node import running_node
+from support.fakes.rabbitmq import running_rabbitmq
+from support.harness.node import running_node
 
 from strongroom_node.engines.rabbitmq import ENGINE, credentials
 

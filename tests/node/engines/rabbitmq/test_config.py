@@ -1,7 +1,7 @@
 """Where RabbitMQ is, and what users may do."""
 
 import pytest
-from support.server import free_port
+from support.servers.server import free_port
 
 from strongroom_node.sdk.errors import BadRequest
 

@@ -3,7 +3,7 @@
 import itertools
 
 import pytest
-from support.scripted_auth import log_in, mount_scripted
+from support.fakes.scripted_auth import log_in, mount_scripted
 
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 

@@ -1,7 +1,7 @@
 """An SSH mount over a store in memory."""
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.ssh import ENGINE
 

@@ -5,8 +5,8 @@ import hashlib
 import time
 
 import pytest
-from support.node import running_node
-from support.pauses import pauses
+from support.harness.faults.pauses import pauses
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest
 

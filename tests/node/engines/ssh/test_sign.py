@@ -5,8 +5,8 @@ import time
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
-from support.node import running_node
-from support.pauses import pauses
+from support.harness.faults.pauses import pauses
+from support.harness.node import running_node
 
 from strongroom_node.engines.ssh import keypair
 from strongroom_node.sdk.errors import BadRequest

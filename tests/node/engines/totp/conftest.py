@@ -1,7 +1,7 @@
 """A TOTP mount over a store in memory."""
 
 import pytest
-from support.mounted import Clock, Mounted, a_mount, open_memory
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.totp import ENGINE
 

@@ -1,8 +1,8 @@
 """A transit mount over a store in memory."""
 
 import pytest
-from support.mounted import Clock, a_mount, open_memory
-from support.transit import Transit
+from support.harness.mounted import Clock, a_mount, open_memory
+from support.harness.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE
 

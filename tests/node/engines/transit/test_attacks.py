@@ -6,8 +6,8 @@ import json
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from support.mounted import json_of
-from support.transit import b64
+from support.harness.mounted import json_of
+from support.harness.transit import b64
 
 from strongroom_node.engines.transit import batch
 from strongroom_node.engines.transit.crypto.material import VersionRecord

@@ -7,7 +7,7 @@ import json
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.transit import b64
+from support.harness.transit import b64
 
 from strongroom_node.engines.transit import exported, gojson, record, versions
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
@@ -242,8 +242,8 @@ def documents():
     """One backup of each family, as documents."""
     import asyncio
 
-    from support.mounted import Clock, a_mount, open_memory
-    from support.transit import Transit
+    from support.harness.mounted import Clock, a_mount, open_memory
+    from support.harness.transit import Transit
 
     from strongroom_node.engines.transit import ENGINE
 

@@ -4,7 +4,7 @@ import asyncio
 import base64
 
 import pytest
-from support.transit import b64
+from support.harness.transit import b64
 
 from strongroom_node.engines.transit import batch
 from strongroom_node.engines.transit.key_types import KEY_TYPES

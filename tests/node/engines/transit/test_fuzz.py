@@ -9,8 +9,8 @@ from functools import cache
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.mounted import Clock, a_mount, open_memory
-from support.transit import Transit
+from support.harness.mounted import Clock, a_mount, open_memory
+from support.harness.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE, versions, wrapping
 from strongroom_node.engines.transit.key_types import KEY_TYPES

@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from support.transit import b64
+from support.harness.transit import b64
 
 from strongroom_node.engines.transit import versions, wrapping
 from strongroom_node.engines.transit.key_types import KEY_TYPES

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.mounted import json_of
+from support.harness.mounted import json_of
 
 from strongroom_node.engines.transit import record
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily

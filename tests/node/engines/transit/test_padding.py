@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from support.transit import b64
+from support.harness.transit import b64
 
 pytestmark = pytest.mark.integration
 

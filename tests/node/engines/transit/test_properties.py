@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.mounted import Clock, a_mount, open_memory
-from support.transit import Transit, b64
+from support.harness.mounted import Clock, a_mount, open_memory
+from support.harness.transit import Transit, b64
 
 from strongroom_node.engines.transit import ENGINE
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily

@@ -1,7 +1,7 @@
 """Rotation by time, which the active node drives through the index of what is due."""
 
 import pytest
-from support.node import running_node
+from support.harness.node import running_node
 
 from strongroom_node.engines.transit import ENGINE, record, rotation
 from strongroom_node.sdk.timestamps import MICROSECONDS

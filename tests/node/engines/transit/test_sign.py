@@ -5,7 +5,7 @@ import base64
 import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
-from support.transit import b64
+from support.harness.transit import b64
 
 from strongroom_node.engines.transit.signature_options import HASHES
 

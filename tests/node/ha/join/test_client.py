@@ -5,7 +5,7 @@ import ssl
 
 import pytest
 import trustme
-from support.server import free_port
+from support.servers.server import free_port
 
 from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable

@@ -5,7 +5,7 @@ import tarfile
 from types import SimpleNamespace
 
 import pytest
-from support.raft_node import Body, running_raft_node
+from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_cluster.snapshots import staging
 from strongroom_node.ha.snapshots import automated as module
@@ -43,7 +43,7 @@ async def node(tmp_path):
 
 @pytest.fixture(autouse=True)
 def _short(monkeypatch):
-    from support.raft_node import RaftNode
+    from support.harness.raft_node import RaftNode
 
     monkeypatch.setattr(RaftNode, "auto", property(lambda self: self.cluster.auto_snapshots), raising=False)
 

@@ -7,9 +7,9 @@ import shutil
 from functools import partial
 
 import pytest
-from support.ceremonies import STATIC
-from support.fake_kms import FakeKMS
-from support.raft_node import Body, running_raft_node
+from support.fakes.kms import FakeKMS
+from support.harness.ceremonies import STATIC
+from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.snapshots import staging

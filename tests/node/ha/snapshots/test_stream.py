@@ -6,7 +6,7 @@ import tarfile
 import threading
 
 import pytest
-from support.raft_node import Body, running_raft_node
+from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_node.ha.snapshots.stream import SAVES_MAX
 from strongroom_node.sdk.errors import Sealed, Unavailable

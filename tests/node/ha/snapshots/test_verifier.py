@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 import structlog
-from support.raft_node import Body, running_raft_node
-from support.sample_snapshot import (
+from support.harness.raft_node import Body, running_raft_node
+from support.samples.snapshot import (
     MARKER,
     SEAL_KEY,
     SampleSnapshot,

@@ -9,9 +9,9 @@ import pytest
 import trustme
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, rsa
-from support import keys
-from support.certificates import Authority
-from support.edge import edge
+from support.harness.edge import edge
+from support.samples import keys
+from support.samples.certificates import Authority
 
 from strongroom_node.http.server import client_certificates
 from strongroom_node.http.settings import TLSSettings

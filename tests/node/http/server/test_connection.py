@@ -5,8 +5,8 @@ import socket
 import struct
 
 import pytest
-from support.edge import FakeCore, edge, message
-from support.node import running_node
+from support.harness.edge import FakeCore, edge, message
+from support.harness.node import running_node
 
 from strongroom_node.http.settings import Timeouts
 from strongroom_node.http.wire import states

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from support.edge import FakeCore, edge, message
+from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.settings import Timeouts
 from strongroom_node.sdk.response import Response

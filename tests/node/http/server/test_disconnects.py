@@ -6,8 +6,8 @@ import threading
 
 import pytest
 import trustme
-from support.edge import edge, message
-from support.node import running_node
+from support.harness.edge import edge, message
+from support.harness.node import running_node
 
 from strongroom_node.core.thread_pool import LOGIN_THREADS
 from strongroom_node.http.settings import Timeouts, TLSSettings

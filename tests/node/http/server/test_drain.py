@@ -6,7 +6,7 @@ import ssl
 
 import pytest
 import trustme
-from support.edge import Client, Edge, FakeCore, edge, listener_over, message
+from support.harness.edge import Client, Edge, FakeCore, edge, listener_over, message
 
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.http.wire import states

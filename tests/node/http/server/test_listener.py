@@ -8,8 +8,8 @@ from email.utils import parsedate_to_datetime
 from urllib.parse import urlencode
 
 import pytest
-from support.edge import FakeCore, edge, listener_over, message
-from support.node import running_node
+from support.harness.edge import FakeCore, edge, listener_over, message
+from support.harness.node import running_node
 
 from strongroom_node.http.settings import CORSSettings
 from strongroom_node.sdk import errors as sdk

@@ -7,7 +7,7 @@ import socket
 import stat
 
 import pytest
-from support.edge import Client, FakeCore, edge, listener_over
+from support.harness.edge import Client, FakeCore, edge, listener_over
 
 from strongroom_node.http.server.sockets import bind_tcp
 from strongroom_node.http.settings import ProxyProtocol

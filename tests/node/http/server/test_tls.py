@@ -4,7 +4,7 @@ import ssl
 
 import pytest
 import trustme
-from support.edge import edge, message
+from support.harness.edge import edge, message
 
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, load_certificates
 from strongroom_node.http.settings import TLSSettings

@@ -11,7 +11,7 @@ import pytest
 import trustme
 from hypothesis import given
 from hypothesis import strategies as st
-from support.edge import Client, Edge, edge, listener_over, message
+from support.harness.edge import Client, Edge, edge, listener_over, message
 
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
 from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings

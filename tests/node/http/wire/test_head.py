@@ -7,7 +7,7 @@ import pytest
 from aiohttp.http import HttpProcessingError, HttpRequestParser
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.edge import FakeCore, edge, message
+from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.wire.head import HeadParser

@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.edge import message
+from support.harness.edge import message
 
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.wire.messages import MessageReader

@@ -1,7 +1,7 @@
 """A store of second factors with one TOTP method, and somebody who has its secret."""
 
 import pytest
-from support.authenticator import Authenticator
+from support.fakes.authenticator import Authenticator
 
 from strongroom_node.identity.mfa.gate import LoginUser
 from strongroom_node.identity.mfa.records import TOTPSettings

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.fake_factors import FakeDuo
-from support.mounted import a_mount
+from support.fakes.mfa_services import FakeDuo
+from support.harness.mounted import a_mount
 
 from strongroom_node.identity.mfa.gate import SERVICE_ATTEMPTS_MAX, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.records import DuoSettings, Enforcement

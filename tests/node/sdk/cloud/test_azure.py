@@ -6,8 +6,8 @@ from urllib.parse import unquote
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fake_azure import TENANT
-from support.fake_azure_graph import GROUP_MEMBERS
+from support.fakes.azure.graph import GROUP_MEMBERS
+from support.fakes.azure.tenant import TENANT
 from yarl import URL
 
 from strongroom_node.sdk.cloud.azure import (

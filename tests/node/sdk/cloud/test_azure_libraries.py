@@ -4,7 +4,7 @@ import time
 import uuid
 
 import pytest
-from support.fake_azure import SUBSCRIPTION, TENANT
+from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
 
 from strongroom_node.sdk.cloud.azure import AzureClient, AzureCredentials, create_rest_client, find_environment
 

@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 from structlog.testing import capture_logs
-from support.fake_azure import TENANT, advance
-from support.fake_azure_graph import ALL_APPLICATIONS, OWNED_APPLICATIONS, Password
-from support.node import running_node
+from support.fakes.azure.graph import ALL_APPLICATIONS, OWNED_APPLICATIONS, Password
+from support.fakes.azure.tenant import TENANT, advance
+from support.harness.node import running_node
 
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, RequestError

@@ -7,10 +7,10 @@ import time
 
 import pytest
 from cryptography.hazmat.primitives import serialization
-from support import keys
-from support.fake_cloud import CloudClock, CloudRequest
-from support.gcp import PROJECT, running_gcp
-from support.gcp.discovery import match_call
+from support.fakes.cloud import CloudClock, CloudRequest
+from support.fakes.gcp import PROJECT, running_gcp
+from support.fakes.gcp.discovery import match_call
+from support.samples import keys
 
 from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.cloud.crc32c import compute_crc32c

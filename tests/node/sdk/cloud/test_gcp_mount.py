@@ -5,8 +5,8 @@ import json
 from contextlib import suppress
 
 import pytest
-from support.gcp.iam import SigningKey
-from support.gcp.mounts import KEY_ADMIN, run_due_work, running_gcp_node
+from support.fakes.gcp.iam import SigningKey
+from support.fakes.gcp.mounts import KEY_ADMIN, run_due_work, running_gcp_node
 
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 

@@ -4,7 +4,7 @@ import asyncio
 import math
 
 import pytest
-from support.fake_cloud import CloudProxy, CloudResponse, FakeCloud
+from support.fakes.cloud import CloudProxy, CloudResponse, FakeCloud
 
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled, ErrorDetails, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache

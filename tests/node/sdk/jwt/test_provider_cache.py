@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.mounted import Clock
+from support.harness.mounted import Clock
 
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.jwt.provider_cache import (

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
-from support.loopback import LoopbackServer
+from support.servers.loopback import LoopbackServer
 
 from strongroom_node.sdk.ldap.ber import SEQUENCE, element, integer
 

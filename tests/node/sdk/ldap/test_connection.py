@@ -4,7 +4,7 @@ import ssl
 from urllib.parse import urlsplit
 
 import pytest
-from support.slapd import ADMIN, ADMIN_PASSWORD, BASE, PEOPLE
+from support.servers.slapd import ADMIN, ADMIN_PASSWORD, BASE, PEOPLE
 
 from strongroom_node.sdk.ldap import connection as module
 from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, SET, element, integer

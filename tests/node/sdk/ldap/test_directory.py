@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.server import free_port
-from support.slapd import PEOPLE
+from support.servers.server import free_port
+from support.servers.slapd import PEOPLE
 
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.ldap import directory as module

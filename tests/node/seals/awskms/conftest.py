@@ -1,5 +1,5 @@
 import pytest
-from support.moto import REGION
+from support.servers.moto import REGION
 
 
 @pytest.fixture(autouse=True)

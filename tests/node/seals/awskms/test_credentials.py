@@ -5,8 +5,8 @@ import datetime as dt
 import pytest
 from aiobotocore.config import AioConfig
 from aiobotocore.session import AioSession
-from support.moto import ACCOUNT, REGION
-from support.seal_suite import KEY
+from support.servers.moto import ACCOUNT, REGION
+from support.suites.seal_suite import KEY
 
 from strongroom_node.seals.awskms.credentials import KMSCredentialProvider
 from strongroom_node.seals.awskms.keys import AWSKeyService

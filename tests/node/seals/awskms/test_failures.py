@@ -2,7 +2,7 @@
 
 import pytest
 from botocore import exceptions
-from support.fake_vault import running_fake
+from support.fakes.vault import running_fake
 
 from strongroom_node.seals.awskms import keys
 from strongroom_node.seals.awskms.failures import classify_error

@@ -3,10 +3,10 @@
 import base64
 
 import pytest
-from support.fake_vault import running_fake
-from support.moto import ACCOUNT, REGION
-from support.seal_suite import KEY, SealSuite
-from support.server import free_port
+from support.fakes.vault import running_fake
+from support.servers.moto import ACCOUNT, REGION
+from support.servers.server import free_port
+from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.seals.awskms.keys import ENCRYPTION_CONTEXT, AWSKeyService
 from strongroom_node.seals.awskms.settings import is_same_key, read_settings, replace_arn_region

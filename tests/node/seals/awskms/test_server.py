@@ -3,9 +3,9 @@
 import re
 
 import pytest
-from support.moto import REGION
-from support.operator import Operator
-from support.server import running_production
+from support.harness.operator import Operator
+from support.servers.moto import REGION
+from support.servers.server import running_production
 
 STANZA = """
 seal "awskms" {{

@@ -5,10 +5,10 @@ import re
 
 import pytest
 from structlog.testing import capture_logs
-from support.fake_azure import TENANT
-from support.operator import Operator
-from support.seal_suite import KEY, SealSuite
-from support.server import running_production
+from support.fakes.azure.tenant import TENANT
+from support.harness.operator import Operator
+from support.servers.server import running_production
+from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.seal_environment import with_environment

@@ -6,8 +6,8 @@ from http.server import ThreadingHTTPServer
 
 import pytest
 import trustme
-from support.fake_vault import running_fake
-from support.server import free_port
+from support.fakes.vault import running_fake
+from support.servers.server import free_port
 
 from strongroom_node.seals.stanza import SealStanza
 from strongroom_node.seals.transit import client as client_module

@@ -2,9 +2,9 @@
 
 import pytest
 from structlog.testing import capture_logs
-from support.seal_suite import KEY, SealSuite
-from support.server import free_port
-from support.transit_server import TransitServer
+from support.servers.server import free_port
+from support.servers.transit_server import TransitServer
+from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.seals.stanza import SealStanza

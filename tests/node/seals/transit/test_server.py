@@ -1,9 +1,9 @@
 """Whole server processes with a transit seal, beside another server that comes and goes."""
 
 import pytest
-from support.operator import Operator
-from support.server import START_SECONDS_MAX, ServerDidNotStart, running_production
-from support.transit_server import BINARIES, running_transit_server
+from support.harness.operator import Operator
+from support.servers.server import START_SECONDS_MAX, ServerDidNotStart, running_production
+from support.servers.transit_server import BINARIES, running_transit_server
 
 pytestmark = pytest.mark.integration
 

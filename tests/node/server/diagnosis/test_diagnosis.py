@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from support.certificates import DAY, SERVER, Authority
-from support.server import free_port
+from support.samples.certificates import DAY, SERVER, Authority
+from support.servers.server import free_port
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams

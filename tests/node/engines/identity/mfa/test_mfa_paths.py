@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from support.mounted import a_mount
+from support.harness.mounted import a_mount
 
 from strongroom_node.sdk.errors import BadRequest
 

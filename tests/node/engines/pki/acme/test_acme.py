@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA1, SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from joserfc.jwk import ECKey
-from support.acme import Client, alpn_context, b64, jws, make_csr, running_names, running_web
-from support.lax_der import CSR_VARIANTS, build_lax_csr
-from support.loopback import LoopbackServer
-from support.pki import HIERARCHIES
+from support.fakes.acme import Client, alpn_context, b64, jws, make_csr, running_names, running_web
+from support.samples.lax_der import CSR_VARIANTS, build_lax_csr
+from support.samples.pki import HIERARCHIES
+from support.servers.loopback import LoopbackServer
 
 from strongroom_node.engines.pki import run_periodic_work
 from strongroom_node.engines.pki.acme import challenges, orders, quotas, service

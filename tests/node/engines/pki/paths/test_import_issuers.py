@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support import keys
-from support.certificates import Authority
+from support.samples import keys
+from support.samples.certificates import Authority
 
 from strongroom_node.engines.pki import chains
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate

@@ -8,7 +8,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA1, SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.pki import HIERARCHIES
+from support.samples.pki import HIERARCHIES
 
 from strongroom_node.sdk.encoding import encode_base64
 

@@ -2,7 +2,7 @@
 
 import pytest
 from cryptography import x509
-from support.pki import HIERARCHIES
+from support.samples.pki import HIERARCHIES
 
 from strongroom_node.engines.pki.paths import resign_crls
 from strongroom_node.sdk.encoding import decode_base64, encode_base64

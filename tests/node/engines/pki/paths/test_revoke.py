@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 from structlog.testing import capture_logs
-from support.mounted import MadeHere
-from support.pki import HIERARCHIES
+from support.harness.mounted import MadeHere
+from support.samples.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import records, run_periodic_work
 from strongroom_node.engines.pki.crl_publisher import (

@@ -1,7 +1,7 @@
 """What was issued, and what ends soon without a successor."""
 
 import pytest
-from support.pki import HIERARCHIES
+from support.samples.pki import HIERARCHIES
 
 from strongroom_node.engines.pki.paths import search, tidy
 from strongroom_node.engines.pki.x509.validity import format_timestamp

@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.x509 import ocsp
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.csrs import load_issued
-from support.lax_der import CA_VARIANTS, CSR_VARIANTS, KEY, build_ca, build_lax_csr, sequence
+from support.samples.csrs import load_issued
+from support.samples.lax_der import CA_VARIANTS, CSR_VARIANTS, KEY, build_ca, build_lax_csr, sequence
 
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key

@@ -6,8 +6,8 @@ from ipaddress import ip_address
 import pytest
 from cryptography import x509
 from cryptography.x509 import NameOID
-from support.csrs import build_csr, extension_of, load_issued
-from support.pki import HIERARCHIES
+from support.samples.csrs import build_csr, extension_of, load_issued
+from support.samples.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import issuance
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate

@@ -1,7 +1,7 @@
 """A clock, and asking a fake service."""
 
 import pytest
-from support.mounted import Clock
+from support.harness.mounted import Clock
 
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment, ServiceUser
 

@@ -1,6 +1,6 @@
 import msgspec
 import pytest
-from support.fake_factors import FakeDuo
+from support.fakes.mfa_services import FakeDuo
 
 from strongroom_node.identity.mfa.records import DuoSettings
 from strongroom_node.identity.mfa.services.duo import confirm

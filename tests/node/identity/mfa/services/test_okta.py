@@ -1,6 +1,6 @@
 import msgspec
 import pytest
-from support.fake_factors import FakeOkta
+from support.fakes.mfa_services import FakeOkta
 
 from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.okta import confirm

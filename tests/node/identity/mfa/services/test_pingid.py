@@ -1,6 +1,6 @@
 import msgspec
 import pytest
-from support.fake_factors import FakePingID, answered
+from support.fakes.mfa_services import FakePingID, answered
 
 from strongroom_node.identity.mfa.records import PingIDSettings
 from strongroom_node.identity.mfa.services.pingid import confirm, sign_payload

@@ -1,0 +1,41 @@
+"""A server on loopback that has accounts, and can stop: the system outside of `example_engine.py`."""
+
+import asyncio
+
+import msgspec
+from support.servers.loopback import LoopbackServer
+
+KEY = "s3cret"
+
+
+class FakeAccounts(LoopbackServer):
+    """Gets a question and sends an answer a line, each a JSON object, on connections that stay open."""
+
+    def __init__(self):
+        super().__init__(self._converse)
+        self.accounts = {}  # password and group, by name
+        self.may_answer = asyncio.Event()
+        self.may_answer.set()
+
+    async def unused(self):
+        """Wait until nobody is connected."""
+        async with asyncio.timeout(60):
+            while self.connections:
+                await asyncio.sleep(0.01)
+
+    async def _converse(self, reader, writer):
+        while line := await reader.readline():
+            answer = {"error": self._answer(**msgspec.json.decode(line))}
+            await self.may_answer.wait()
+            writer.write(msgspec.json.encode(answer) + b"\n")
+
+    def _answer(self, key, do, name, password="", group=""):
+        if key != KEY:
+            return "wrong key"
+        if do == "remove":
+            self.accounts.pop(name, None)
+        elif group == "people":
+            self.accounts[name] = password, group
+        else:
+            return "no such group"
+        return ""

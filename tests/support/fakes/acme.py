@@ -1,0 +1,166 @@
+"""A client of ACME, and what it proves its names with: a web server and a name server on loopback."""
+
+import asyncio
+import hashlib
+import json
+import ssl
+from base64 import urlsafe_b64encode
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import dns.flags
+import dns.message
+import dns.rrset
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from joserfc.jwk import ECKey, OctKey
+from joserfc.jws import JWSRegistry
+from support.servers.loopback import LoopbackServer
+
+
+def b64(raw: bytes) -> str:
+    return urlsafe_b64encode(raw).rstrip(b"=").decode()
+
+
+def jws(header: dict[str, Any], payload: bytes, key: Any) -> dict[str, str]:
+    """A signed request."""
+    protected, text = b64(json.dumps(header).encode()), b64(payload)
+    algorithm = JWSRegistry(algorithms=[header["alg"]]).get_alg(header["alg"])
+    signature = algorithm.sign(f"{protected}.{text}".encode(), key)
+    return {"protected": protected, "payload": text, "signature": b64(signature)}
+
+
+def make_csr(names: list[str], key: Any = None, common: str = "") -> str:
+    """A CSR as ACME sends it."""
+    builder = x509.CertificateSigningRequestBuilder(
+        x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common)] if common else [])
+    ).add_extension(x509.SubjectAlternativeName([x509.DNSName(name) for name in names]), critical=False)
+    return b64(builder.sign(key or ec.generate_private_key(ec.SECP256R1()), SHA256()).public_bytes(Encoding.DER))
+
+
+class Client:
+    """One account at one directory of a mount."""
+
+    def __init__(self, mounted, base: str, directory: str = "acme") -> None:
+        self.mounted, self.base, self.directory = mounted, base, directory
+        self.key, self.kid, self.nonce = ECKey.generate_key("P-256"), "", ""
+
+    async def post(self, url: str, payload: Any = None, **header: Any) -> tuple[int, Any, dict[str, str]]:
+        """A signed request to a URL, or to a path of the directory; status, object and headers of its answer."""
+        url = url if "://" in url else f"{self.base}/{self.directory}/{url}"
+        if not self.nonce:
+            found = await self.mounted.request("header", f"{self.directory}/new-nonce")
+            self.nonce = found.headers["Replay-Nonce"]
+        who = {"kid": self.kid} if self.kid else {"jwk": self.key.as_dict(private=False)}
+        sent = {"alg": "ES256", "nonce": self.nonce, "url": url, **who, **header}
+        sent = {name: value for name, value in sent.items() if value is not None}
+        body = jws(sent, b"" if payload is None else json.dumps(payload).encode(), self.key)
+        return await self.send(url, body)
+
+    async def send(self, url: str, body: dict[str, str]) -> tuple[int, Any, dict[str, str]]:
+        response = await self.mounted.request("update", url.removeprefix(f"{self.base}/"), body)
+        self.nonce = response.headers["Replay-Nonce"]
+        is_json = response.raw.content_type.endswith("json")
+        return response.raw.status, json.loads(response.raw.body) if is_json else response.raw.body, response.headers
+
+    async def register(self, **fields: Any) -> tuple[int, Any]:
+        self.kid = ""
+        status, account, headers = await self.post("new-account", {"termsOfServiceAgreed": True, **fields})
+        self.kid = headers.get("Location", "")
+        return status, account
+
+    def bind(self, binding: dict[str, str]) -> dict[str, str]:
+        """An external account binding."""
+        header = {"alg": "HS256", "kid": binding["id"], "url": f"{self.base}/{self.directory}/new-account"}
+        secret = OctKey.import_key({"kty": "oct", "k": binding["key"]})
+        return jws(header, json.dumps(self.key.as_dict(private=False)).encode(), secret)
+
+    async def order(self, *names: str) -> tuple[int, Any, str]:
+        identifiers = [{"type": "dns", "value": name} for name in names]
+        status, order, headers = await self.post("new-order", {"identifiers": identifiers})
+        return status, order, headers.get("Location", "")
+
+    def proof(self, token: str) -> str:
+        return f"{token}.{self.key.thumbprint()}"
+
+
+def alpn_context(folder: Path, name: str, proof: str, *more: x509.GeneralName) -> ssl.SSLContext:
+    """What a web server shows to prove its name in TLS (RFC 8737)."""
+    key, subject = ec.generate_private_key(ec.SECP256R1()), x509.Name([])
+    digest = b"\x04\x20" + hashlib.sha256(proof.encode()).digest()
+    now = datetime.now(UTC)
+    certificate = (
+        x509.CertificateBuilder(subject, subject, key.public_key(), 1, now - timedelta(1), now + timedelta(1))
+        .add_extension(x509.SubjectAlternativeName([x509.DNSName(name), *more]), critical=True)
+        .add_extension(x509.UnrecognizedExtension(x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31"), digest), critical=True)
+        .sign(key, SHA256())
+    )
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    (folder / "alpn.pem").write_bytes(certificate.public_bytes(Encoding.PEM) + private)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "alpn.pem")
+    context.set_alpn_protocols(["acme-tls/1"])
+    return context
+
+
+class Web:
+    """A web server that counts who connects. `files` are its answers by path; `redirect` sends everybody there."""
+
+    def __init__(self) -> None:
+        self.files: dict[str, str] = {}
+        self.redirect, self.connections, self.port = "", 0, 0
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.connections += 1
+        path = (await reader.readuntil(b"\r\n\r\n")).split()[1].decode()
+        if self.redirect:
+            writer.write(f"HTTP/1.1 302 Found\r\nLocation: {self.redirect}\r\nContent-Length: 0\r\n\r\n".encode())
+        else:
+            body = self.files.get(path, "")
+            status = "200 OK" if body else "404 Not Found"
+            writer.write(f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+
+
+@asynccontextmanager
+async def running_web(**options: Any):
+    """A web server on a free port of 127.0.0.1."""
+    web = Web()
+    async with LoopbackServer(web.serve, **options) as server:
+        web.port = server.port
+        yield web
+
+
+class Names(asyncio.DatagramProtocol):
+    """A name server: every name is 127.0.0.1, but for those in `addresses`; TXT records are in `texts`."""
+
+    def __init__(self) -> None:
+        self.addresses: dict[str, str] = {}
+        self.texts: dict[str, str] = {}
+
+    def connection_made(self, transport) -> None:
+        self.transport = transport
+
+    def datagram_received(self, data: bytes, sender) -> None:
+        question = dns.message.from_wire(data)
+        answer = dns.message.make_response(question)
+        answer.flags |= dns.flags.RA
+        asked = question.question[0]
+        name, kind = asked.name.to_text(omit_final_dot=True), dns.rdatatype.to_text(asked.rdtype)
+        value = {"A": self.addresses.get(name, "127.0.0.1"), "TXT": f'"{self.texts.get(name, "nothing")}"'}.get(kind)
+        if value:
+            answer.answer.append(dns.rrset.from_text(asked.name, 60, "IN", kind, value))
+        self.transport.sendto(answer.to_wire(), sender)
+
+
+@asynccontextmanager
+async def running_names():
+    """The name server on a free port, and its address."""
+    transport, names = await asyncio.get_running_loop().create_datagram_endpoint(Names, local_addr=("127.0.0.1", 0))
+    try:
+        yield names, "127.0.0.1:{}".format(transport.get_extra_info("sockname")[1])
+    finally:
+        transport.close()

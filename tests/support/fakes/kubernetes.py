@@ -1,0 +1,159 @@
+"""The parts of a Kubernetes API that logins and the secrets engine need. It signs its service accounts' tokens itself.
+
+Source: https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/
+"""
+
+import json
+import re
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
+from typing import Any
+
+import trustme
+from joserfc import jwt
+from joserfc.jwk import RSAKey
+from support.fakes.vault import Answer, Asked, FakeVault, TLSServer, running_fake
+
+REVIEWER = "reviewer-token"
+REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
+AUDIENCE = "https://kubernetes.default.svc"
+ISSUER = "https://kubernetes.default.svc.cluster.local"
+
+
+@cache
+def signing_key(name: str = "cluster") -> RSAKey:
+    return RSAKey.generate_key(2048)
+
+
+def public_pem(name: str = "cluster") -> str:
+    return signing_key(name).as_pem(private=False).decode().strip()
+
+
+class FakeCluster(FakeVault):
+    def __init__(self) -> None:
+        super().__init__()
+        self.accounts: dict[str, dict[str, Any]] = {}
+        self.namespaces: dict[str, dict[str, str]] = {}
+        self.knows_audiences = True
+        self.shows_accounts = True
+        self.shows_namespaces = True
+        self.annotations: dict[str, str] = {}
+
+    def token(
+        self, namespace: str = "prod", name: str = "web", uid: str = "u-1", key: str = "cluster", **claims: Any
+    ) -> str:
+        """A new token of an account, which the cluster knows from now on unless another one's key signed it."""
+        account = {"namespace": namespace, "serviceaccount": {"name": name, "uid": uid}}
+        body = {"iss": ISSUER, "aud": [AUDIENCE], "iat": 1, "exp": 1 << 32, "kubernetes.io": account, **claims}
+        token = jwt.encode({"alg": "RS256"}, body, signing_key(key))
+        if key == "cluster":
+            self.accounts[token] = {
+                "username": f"system:serviceaccount:{namespace}:{name}",
+                "uid": uid,
+                "aud": body["aud"],
+            }
+        return token
+
+    def respond(self, asked: Asked) -> Answer:
+        bearer = asked.headers.get("Authorization", "").removeprefix("Bearer ")
+        if bearer != REVIEWER and bearer not in self.accounts:
+            return _json(401, {"kind": "Status", "status": "Failure", "reason": "Unauthorized", "code": 401})
+        if (asked.method, asked.path) == ("POST", REVIEWS):
+            return _json(201, {**asked.json, "status": self._status(asked.json["spec"])})
+        if asked.method == "GET" and "/serviceaccounts/" in asked.path:
+            return self._account(asked.path)
+        namespace = asked.path.removeprefix("/api/v1/namespaces/")
+        if namespace != asked.path and not self.shows_namespaces:
+            return _json(403, {"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403})
+        if asked.method == "GET" and namespace in self.namespaces:
+            return _json(
+                200, {"kind": "Namespace", "metadata": {"name": namespace, "labels": self.namespaces[namespace]}}
+            )
+        return _json(404, {"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404})
+
+    def _account(self, path: str) -> Answer:
+        """What `get` on an account shows to who may see it: `system:auth-delegator` alone may not."""
+        if not self.shows_accounts:
+            return _json(403, {"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403})
+        *_, namespace, _, name = path.split("/")
+        for known in self.accounts.values():
+            if known["username"] == f"system:serviceaccount:{namespace}:{name}":
+                metadata = {"name": name, "uid": known["uid"], "annotations": self.annotations}
+                return _json(200, {"kind": "ServiceAccount", "metadata": metadata})
+        return _json(404, {"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404})
+
+    def _status(self, spec: dict[str, Any]) -> dict[str, Any]:
+        account, asked = self.accounts.get(spec["token"]), spec.get("audiences") or [AUDIENCE]
+        audiences = [] if account is None else [audience for audience in asked if audience in account["aud"]]
+        if account is None or not audiences:
+            return {"user": {}, "error": "invalid bearer token"}
+        user = {"username": account["username"], "uid": account["uid"], "groups": ["system:serviceaccounts"]}
+        return {"authenticated": True, "user": user} | ({"audiences": audiences} if self.knows_audiences else {})
+
+
+class FakeObjectStore(FakeVault):
+    """An API that stores objects and issues tokens for up to a day. It authorizes every request."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.objects: dict[str, dict[str, Any]] = {}
+
+    def respond(self, asked: Asked) -> Answer:
+        path, _, query = asked.path.partition("?")
+        if asked.headers.get("Authorization") == "Bearer wrong":
+            return _fail(401, "Unauthorized")
+        if asked.method == "POST":
+            return (
+                self._issue_token(path, asked.json)
+                if path.endswith("/token")
+                else self._create(path, asked.json, query)
+            )
+        if asked.method == "GET" and path.endswith(("serviceaccounts", "roles", "rolebindings")):
+            items = [item for key, item in self.objects.items() if key.rpartition("/")[0] == path]
+            return _json(200, {"kind": "List", "items": items})
+        if path not in self.objects:
+            return _fail(404, "not found")
+        stored = self.objects[path]
+        if asked.method == "DELETE":
+            if asked.json and asked.json["preconditions"]["uid"] != stored["metadata"]["uid"]:
+                return _fail(409, "Precondition failed: UID in precondition")
+            del self.objects[path]
+        return _json(200, stored)
+
+    def _create(self, collection: str, body: dict[str, Any], query: str) -> Answer:
+        path = f"{collection}/{body['metadata']['name']}"
+        namespace = re.search("/namespaces/[^/]+", collection)
+        if namespace and f"/api/v1{namespace[0]}" not in self.objects:
+            return _fail(404, "namespaces not found")
+        if path in self.objects:
+            return _fail(409, f"{path} already exists")
+        created = {"kind": "Object", **body, "metadata": {**body["metadata"], "uid": str(uuid.uuid4())}}
+        if query != "dryRun=All":
+            self.objects[path] = created
+        return _json(201, created)
+
+    def _issue_token(self, path: str, body: dict[str, Any]) -> Answer:
+        if path.removesuffix("/token") not in self.objects:
+            return _fail(404, "serviceaccounts not found")
+        spec = body["spec"] | {"expirationSeconds": min(body["spec"].get("expirationSeconds", 3600), 86400)}
+        claims = {"aud": spec.get("audiences") or [AUDIENCE], "iat": 1, "exp": 1 + spec["expirationSeconds"]}
+        token = jwt.encode({"alg": "RS256"}, claims, signing_key())
+        return _json(201, {"kind": "TokenRequest", "spec": spec, "status": {"token": token}})
+
+
+def _fail(status: int, message: str) -> Answer:
+    return _json(status, {"kind": "Status", "status": "Failure", "message": message, "code": status})
+
+
+def _json(status: int, body: dict[str, Any]) -> Answer:
+    return Answer(status, json.dumps(body).encode(), {"Content-Type": "application/json"})
+
+
+@contextmanager
+def running_cluster_api(ca: trustme.CA | None = None) -> Iterator[FakeCluster]:
+    """Serve the fake API, over TLS if there is a CA to issue its certificate."""
+    fake = FakeCluster()
+    with running_fake(vault=fake) if ca is None else running_fake(TLSServer, fake, ca=ca):
+        yield fake

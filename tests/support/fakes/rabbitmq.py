@@ -1,0 +1,79 @@
+"""The part of RabbitMQ's management API that users need, as https://www.rabbitmq.com/docs/management#http-api has it.
+
+RabbitMQ 3.10.8 answers the same: a user is made with 201 and changed with 204, removed with 204 and then 404, needs `tags`,
+and gets rights only for a virtual host that is there, with patterns that are regular expressions.
+"""
+
+import base64
+import json
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from support.fakes.vault import Answer, Asked, FakeVault, running_fake
+
+ADMIN, PASSWORD = "vault", "s3cret"
+
+
+@dataclass(slots=True)
+class FakeRabbitMQ(FakeVault):
+    """Users with tags and rights. `fail_at` has the number of the change from now that fails: "before" or "after"."""
+
+    users: dict[str, dict[str, Any]] = field(default_factory=dict)
+    tags: list[str] = field(default_factory=lambda: ["administrator"])
+    changes: list[str] = field(default_factory=list)
+    fail_at: dict[int, str] = field(default_factory=dict)
+
+    @property
+    def connection(self) -> dict[str, str]:
+        """What an engine has to know."""
+        return {"connection_uri": self.address, "username": ADMIN, "password": PASSWORD}
+
+    def respond(self, asked: Asked) -> Answer:
+        login = base64.b64decode(asked.headers.get("Authorization", "").removeprefix("Basic ")).decode()
+        if login != f"{ADMIN}:{PASSWORD}":
+            return _refused(401, "Login failed")
+        if not asked.path.startswith("/api/"):
+            return Answer(404, b"<html>Not Found</html>")  # of a proxy before it
+        if asked.path == "/api/whoami":
+            return Answer(200, json.dumps({"name": ADMIN, "tags": self.tags}).encode())
+        if asked.method == "GET":
+            name = asked.path.removeprefix("/api/users").removeprefix("/")
+            return Answer(200, b"[]") if not name or name in self.users else _refused(404, "Not Found")
+        self.changes.append(f"{asked.method} {asked.path}")
+        how = self.fail_at.pop(len(self.changes), "")
+        if how == "before":
+            return Answer(500)
+        answer = self._change(asked)
+        return Answer(500) if how == "after" else answer
+
+    def _change(self, asked: Asked) -> Answer:
+        kind, vhost, name = re.fullmatch(r"/api/([a-z-]+)/(?:(.+)/)?([^/]+)", asked.path).groups()
+        if kind == "users" and asked.method == "DELETE":
+            return Answer(204) if self.users.pop(name, None) is not None else _refused(404, "Not Found")
+        if kind == "users":
+            if "tags" not in asked.json:
+                return _refused(400, "tags_not_present")
+            is_new = name not in self.users
+            self.users[name] = {**asked.json, "permissions": {}, "topic-permissions": {}}
+            return Answer(201 if is_new else 204)
+        if vhost != "/" or name not in self.users:
+            return _refused(400, "vhost_or_user_not_found")
+        rights = asked.json
+        if "(" in rights.values():
+            return _refused(400, ["invalid_regexp", [40]])
+        self.users[name][kind][rights.pop("exchange", vhost)] = rights
+        return Answer(201)
+
+
+def _refused(status: int, reason: str | list[Any]) -> Answer:
+    return Answer(status, json.dumps({"error": "refused", "reason": reason}).encode())
+
+
+@contextmanager
+def running_rabbitmq() -> Iterator[FakeRabbitMQ]:
+    with running_fake(vault=FakeRabbitMQ()) as fake:
+        assert isinstance(fake, FakeRabbitMQ)
+        yield fake

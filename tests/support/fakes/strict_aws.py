@@ -1,0 +1,132 @@
+"""AWS as it is: moto forgives much that AWS refuses, and never stops in the middle."""
+
+import asyncio
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from urllib.parse import parse_qsl
+from xml.etree import ElementTree as ET
+
+from support.fakes.vault import Answer, Asked, FakeVault, running_fake
+from support.harness.node import Node
+from support.servers.moto import CALL_SECONDS_MAX, Moto
+
+_ERROR = '<ErrorResponse xmlns="https://iam.amazonaws.com/doc/2010-05-08/"><Error><Code>{}</Code><Message>{}</Message></Error></ErrorResponse>'
+_PARTS = {
+    "ListAccessKeys": "AccessKeyId",
+    "ListGroupsForUser": "GroupName",
+    "ListUserPolicies": "PolicyNames/{*}member",
+    "ListAttachedUserPolicies": "PolicyArn",
+}
+
+
+@dataclass(slots=True)
+class StrictAWS(FakeVault):
+    """Hands questions on to moto, and notes them.
+
+    `fail_at` has the number of the question from now that fails, with how: "before" and "after" it was done, without
+    an answer; anything else is AWS' word for a refusal, with a reason after a colon.
+    """
+
+    moto: Moto = field(default_factory=lambda: Moto(""))
+    calls: list[dict[str, str]] = field(default_factory=list)
+    fail_at: dict[int, str] = field(default_factory=dict)
+    page_size: int = 100
+    """IAM may truncate a list after any number of members."""
+    denied: set[str] = field(default_factory=set)
+    """Actions that the caller's policy does not allow."""
+
+    @property
+    def actions(self) -> list[str]:
+        return [call["Action"] for call in self.calls]
+
+    def begin(self, **fail_at: str) -> None:
+        """Forget the questions so far; `n2="before"` fails the second one from now."""
+        self.calls.clear()
+        self.fail_at = {int(name[1:]): how for name, how in fail_at.items()}
+
+    def respond(self, asked: Asked) -> Answer:
+        call = dict(parse_qsl(asked.body.decode()))
+        self.calls.append(call)
+        how = self.fail_at.pop(len(self.calls), "")
+        if how not in {"", "before", "after"}:
+            code, _, reason = how.partition(": ")
+            return Answer(400, _ERROR.format(code, reason or f"the test wants it for {call.get('UserName')}").encode())
+        if how == "before":
+            return Answer(500)
+        if call["Action"] in self.denied:
+            return Answer(403, _ERROR.format("AccessDenied", f"not authorized to perform {call['Action']}").encode())
+        refusal = self._refusal(call)
+        answer = Answer(409, _ERROR.format(*refusal).encode()) if refusal else self._pass_on(asked)
+        if call["Action"].startswith("List") and answer.status == 200:
+            answer = self._paginate(answer, int(call.get("Marker", 0)))
+        return Answer(500) if how == "after" else answer
+
+    def _paginate(self, answer: Answer, start: int) -> Answer:
+        root, end = ET.fromstring(answer.body), start + self.page_size
+        result = next(child for child in root if child.tag.endswith("Result"))
+        members = result.find("*/{*}member/..")
+        if members is None:
+            return answer
+        is_truncated = end < len(members)
+        members[:] = members[start:end]
+        result[:] = [members]
+        ET.SubElement(result, "IsTruncated").text = str(is_truncated).lower()
+        if is_truncated:
+            ET.SubElement(result, "Marker").text = str(end)
+        return Answer(200, ET.tostring(root))
+
+    def _refusal(self, call: dict[str, str]) -> tuple[str, str] | None:
+        """What AWS refuses, and moto does not."""
+        user = call.get("UserName", "")
+        if call["Action"] == "CreateUser" and len(user) > 64:
+            return "ValidationError", "1 validation error detected"
+        if call["Action"] == "DeleteUser":
+            for action, part in _PARTS.items():
+                try:
+                    listed = self.moto.call("iam", action, UserName=user)
+                except urllib.error.HTTPError:
+                    return None  # there is no such user
+                if listed.find(f".//{{*}}{part}") is not None:
+                    return "DeleteConflict", f"Cannot delete entity, {action} finds something."
+            with suppress(urllib.error.HTTPError):
+                self.moto.call("iam", "GetLoginProfile", UserName=user)
+                return "DeleteConflict", "Cannot delete entity, must delete login profile first."
+        if call["Action"] == "ListServiceSpecificCredentials":  # moto lacks it
+            return "NoSuchEntity", "none"
+        if len(call.get("Policy", "")) > 2048:
+            return "ValidationError", "Value at 'policy' must have length less than or equal to 2048"
+        return None
+
+    def _pass_on(self, asked: Asked) -> Answer:
+        request = urllib.request.Request(self.moto.address, asked.body, asked.headers)
+        try:
+            with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as answer:
+                return Answer(answer.status, answer.read())
+        except urllib.error.HTTPError as refused:
+            return Answer(refused.code, refused.read())
+
+
+@contextmanager
+def running_strict_aws(moto: Moto) -> Iterator[StrictAWS]:
+    with running_fake(vault=StrictAWS(moto=moto)) as strict:
+        assert isinstance(strict, StrictAWS)
+        yield strict
+
+
+def keys_of(moto: Moto, user: str) -> list[str]:
+    """The access keys of a user, oldest first."""
+    listed = moto.call("iam", "ListAccessKeys", UserName=user)
+    return [key.text or "" for key in listed.iterfind(".//{*}AccessKeyId")]
+
+
+async def task_done(node: Node, kind: str, name: str, seconds: float = 31.0, mount: str = "aws/") -> None:
+    """Move the clock, and have a task of the mount done that is due by then."""
+    engine = node.core.parts.router.find(mount).engine
+    node.time += seconds
+    async with asyncio.timeout(60):
+        while (task := engine.system.task(kind, name)) is not None and task.at <= node.time:
+            node.core.parts.expiration.start_tidy("leases")  # wakes the worker, whose clock stands still here
+            await asyncio.sleep(0.02)

@@ -1,0 +1,41 @@
+"""Audit files: what a server has written into one, and an in-process node that has one."""
+
+import asyncio
+import itertools
+import json
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from support.harness.node import running_node
+
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.manager import DeviceRestrictions
+from strongroom_node.core.host import HostServices
+
+_MARKER_NUMBERS = itertools.count()
+
+
+def entries_in(file: Path) -> list[dict[str, Any]]:
+    """The whole lines: of the last one there may be only the beginning yet."""
+    written, _, _ = file.read_text().rpartition("\n")
+    return [json.loads(line) for line in written.splitlines()]
+
+
+@asynccontextmanager
+async def run_audited_node(folder: Path):
+    """Run an in-process node with a file audit device in a directory."""
+    async with running_node(
+        host=HostServices(audit_rules=DeviceRestrictions(folders=AllowedDirectories((folder,))))
+    ) as node:
+        await node.request("update", "sys/audit/file", type="file", options={"file_path": str(folder / "audit.log")})
+        yield node
+
+
+async def wait_for_entries(node, folder: Path) -> None:
+    """Wait until the file has the entries of all requests so far."""
+    marker = f"cubbyhole/marker-{next(_MARKER_NUMBERS)}-end"
+    await node.request("update", marker, value="v")
+    async with asyncio.timeout(60):
+        while marker.encode() not in (folder / "audit.log").read_bytes():
+            await asyncio.sleep(0.005)

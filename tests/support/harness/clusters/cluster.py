@@ -1,0 +1,389 @@
+"""Several real server processes that are one cluster, on free loopback ports, each stopped by its process id."""
+
+import functools
+import http.client
+import json
+import os
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from support.servers.server import BINARY, ServerDidNotStart, clean_environment, ended_within, free_port, stop
+
+STATIC_SEAL = 'seal "static" {{\n  current_key_id = "k1"\n  current_key    = "{key}"\n}}\n'
+SHAMIR = ""
+# Of servers of tests in which nobody is to be replaced: a leader may stand still for 1.5 s, as the disk does now and then.
+PATIENT = {"VAULT_RAFT_PERFORMANCE_MULTIPLIER": "5"}
+SECONDS_MAX = 120.0
+PAUSE_SECONDS = 0.02
+
+CONFIGURATION = """
+storage "raft" {{
+  path    = "{data}"
+  node_id = "{name}"
+  autopilot_update_interval = "{autopilot}"
+{joins}}}
+listener "tcp" {{
+  address         = "{host}:{port}"
+  cluster_address = "{host}:{cluster_port}"
+  tls_disable     = true
+}}
+api_addr      = "http://{host}:{port}"
+cluster_addr  = "https://{host}:{cluster_port}"
+disable_mlock = true
+{seal}
+"""
+
+
+@dataclass(frozen=True)
+class Reply:
+    """A node's response."""
+
+    status: int
+    headers: Mapping[str, str]
+    raw: bytes
+
+    @functools.cached_property
+    def body(self) -> Any:
+        """Return the decoded JSON, or None if the response has no body."""
+        return json.loads(self.raw) if self.raw else None
+
+    @property
+    def errors(self) -> str:
+        return "; ".join(self.body.get("errors", []))
+
+    @property
+    def data(self) -> Any:
+        return self.body["data"]
+
+
+class Unanswered(OSError):
+    """No answer: the connection was refused, ended, or took too long."""
+
+
+@dataclass
+class Node:
+    """One server, running or not."""
+
+    name: str
+    folder: Path
+    port: int
+    cluster_port: int
+    process: subprocess.Popen[bytes] | None = None
+    environment: dict[str, str] = field(default_factory=dict)
+    host: str = "127.0.0.1"
+    prefix: tuple[str, ...] = ()  # of its command line, as `ip netns exec`
+    extra: str = ""  # configuration that only this node has
+
+    @property
+    def address(self) -> str:
+        return f"http://{self.host}:{self.port}"
+
+    @property
+    def data(self) -> Path:
+        return self.folder / "data"
+
+    @property
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    @property
+    def log(self) -> str:
+        path = self.folder / "server.log"
+        return path.read_text(errors="replace") if path.exists() else ""
+
+    @property
+    def pid(self) -> int:
+        assert self.process is not None
+        return self.process.pid
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        token: str = "",
+        headers: Mapping[str, str] | None = None,
+        seconds: float = 15.0,
+    ) -> Reply:
+        """Send one request on a new connection. `body` is bytes, a file or a JSON value. Raises Unanswered."""
+        connection = http.client.HTTPConnection(self.host, self.port, timeout=seconds)
+        sent = {"X-Vault-Request": "true", **({"X-Vault-Token": token} if token else {}), **(headers or {})}
+        try:
+            is_encoded = body is None or isinstance(body, bytes) or hasattr(body, "read")
+            with suppress(BrokenPipeError, ConnectionResetError):  # the node may respond before it has the whole body
+                connection.request(method, f"/v1/{path}", body if is_encoded else json.dumps(body).encode(), sent)
+            answer = connection.getresponse()
+            raw = answer.read()
+        except (OSError, http.client.HTTPException) as error:
+            raise Unanswered(f"{self.name} {method} {path}: {error!r}") from error
+        finally:
+            connection.close()
+        return Reply(answer.status, dict(answer.headers.items()), raw)
+
+
+class Cluster:
+    """Nodes n0, n1, ... below a folder. `found` makes them one cluster of voters."""
+
+    def __init__(
+        self,
+        folder: Path,
+        count: int = 3,
+        seal: str = STATIC_SEAL,
+        extra: str = "",
+        plan: tuple[int, int] = (3, 2),
+        binary: Path = BINARY,
+        autopilot: str = "200ms",
+        environment: Mapping[str, str] | None = None,
+    ) -> None:
+        self.folder = folder
+        self.binary = binary
+        self.environment = environment or {}  # of each node
+        self.plan = plan  # shares and threshold, where the seal needs some
+        self.seal = seal.format(key=os.urandom(32).hex()) if seal else ""
+        self.extra = extra
+        self.autopilot = autopilot  # how often it looks; in a test nobody wants to wait for it
+        self.patience = SECONDS_MAX
+        self.nodes: dict[str, Node] = {}
+        self.token = ""
+        self.shares: list[str] = []
+        for _ in range(count):
+            self.add()
+
+    def add(self) -> Node:
+        """One more node, not started."""
+        name = f"n{len(self.nodes)}"
+        home = self.folder / name
+        (home / "data").mkdir(mode=0o700, parents=True)
+        node = self.create_node(name, home, free_port(), free_port(), environment=dict(self.environment))
+        self.nodes[name] = node
+        return node
+
+    def create_node(self, *arguments: Any, **options: Any) -> Node:
+        return Node(*arguments, **options)
+
+    def __iter__(self) -> Iterator[Node]:
+        return iter(self.nodes.values())
+
+    def __getitem__(self, name: str) -> Node:
+        return self.nodes[name]
+
+    # --- processes
+
+    def configuration(self, node: Node, *, joins: bool = True) -> str:
+        """What stands in a node's file."""
+        others = [other for other in self if other is not node] if joins else []
+        lines = "".join(f'  retry_join {{ leader_api_addr = "{other.address}" }}\n' for other in others)
+        return CONFIGURATION.format(
+            data=node.folder / "data",
+            autopilot=self.autopilot,
+            name=node.name,
+            joins=lines,
+            host=node.host,
+            port=node.port,
+            cluster_port=node.cluster_port,
+            seal=self.seal,
+        )
+
+    def start(self, node: Node, *, joins: bool = True) -> None:
+        """Start a node and wait until it answers."""
+        text = self.configuration(node, joins=joins)
+        (node.folder / "server.hcl").write_text(text + self.extra + node.extra)
+        with (node.folder / "server.log").open("ab") as log:
+            node.process = subprocess.Popen(
+                [*node.prefix, self.binary, "server", f"-config={node.folder}/server.hcl"],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                cwd=node.folder,
+                env=clean_environment(node.folder, node.environment),
+                start_new_session=True,
+            )
+        self.wait(lambda: self._answers(node), f"{node.name} answers")
+
+    def _answers(self, node: Node) -> bool:
+        if not node.is_running:
+            raise ServerDidNotStart(f"{node.name} ended:\n{node.log[-3000:]}")
+        return self.health(node) is not None
+
+    def kill(self, node: Node) -> None:
+        """As a power switch would, for the process."""
+        assert node.process is not None
+        node.process.kill()
+        node.process.wait(10)
+
+    def stop(self, node: Node) -> int:
+        """SIGTERM; the exit status."""
+        assert node.process is not None
+        return stop(node.process)
+
+    def wipe(self, node: Node) -> None:
+        """Empty the storage folder of a node that does not run."""
+        shutil.rmtree(node.folder / "data")
+        (node.folder / "data").mkdir(mode=0o700)
+
+    def pause(self, node: Node) -> None:
+        """Return when no thread of it runs any more."""
+        os.kill(node.pid, signal.SIGSTOP)
+        threads = Path(f"/proc/{node.pid}/task")
+        self.wait(lambda: all(_is_stopped(thread) for thread in threads.iterdir()), f"{node.name} stands still")
+
+    def resume(self, node: Node) -> None:
+        os.kill(node.pid, signal.SIGCONT)
+
+    def close(self) -> None:
+        """End everything, whatever state it is in."""
+        running = [node.process for node in self if node.is_running and node.process is not None]
+        for process in running:
+            with suppress(ProcessLookupError):
+                os.kill(process.pid, signal.SIGCONT)
+                process.terminate()
+        for process in running:
+            if not ended_within(process, 15):
+                process.kill()
+                process.wait(10)
+
+    # --- becoming one cluster
+
+    def found(self, stabilization: str = "0s") -> None:
+        """Initialise the first node, start all others, and wait until everybody votes."""
+        first, *others = self
+        self.start(first, joins=False)
+        self.initialise(first)
+        body = {"server_stabilization_time": stabilization}
+        self.root(first, "POST", "sys/storage/raft/autopilot/configuration", body)
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(self.start, others))
+        for node in others:
+            self.unseal(node)
+        self.wait(lambda: self.voters() == set(self.nodes), "everybody votes")
+
+    def initialise(self, node: Node) -> None:
+        given = (
+            {"recovery_shares": 1, "recovery_threshold": 1}
+            if self.seal
+            else {"secret_shares": self.plan[0], "secret_threshold": self.plan[1]}
+        )
+        made = node.request("PUT", "sys/init", given)
+        assert made.status == 200, made
+        self.token = made.body["root_token"]
+        self.shares = made.body["keys_base64"]
+        self.unseal(node)
+        self.wait(lambda: self.health(node) == 200, f"{node.name} is active")
+
+    def unseal(self, node: Node) -> None:
+        """Give a node its shares, where it needs some."""
+        if self.seal:
+            self.wait(lambda: self.health(node) in {200, 429}, f"{node.name} unsealed itself")
+            return
+        self.wait(lambda: self.health(node) != 501, f"{node.name} was invited")
+        for share in self.shares[: self.plan[1]]:
+            answer = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
+            assert answer.status == 200, answer
+        assert not answer.body["sealed"], answer
+
+    # --- looking and asking
+
+    def root(self, node: Node, method: str, path: str, body: Any = None, **more: Any) -> Reply:
+        """A request with the root token, which must succeed."""
+        answer = node.request(method, path, body, self.token, **more)
+        assert answer.status < 300, f"{node.name} {method} {path}: {answer}"
+        return answer
+
+    def health(self, node: Node) -> int | None:
+        """The status code of `sys/health`, None without an answer."""
+        with suppress(Unanswered):
+            return node.request("GET", "sys/health", seconds=2).status
+        return None
+
+    def running(self) -> list[Node]:
+        return [node for node in self if node.is_running]
+
+    def leader(self) -> Node:
+        """The node that is active; waits until there is exactly one."""
+        found: list[Node] = []
+
+        def is_one() -> bool:
+            found[:] = [node for node in self.running() if self.health(node) == 200]
+            return len(found) == 1
+
+        self.wait(is_one, "one node is active")
+        return found[0]
+
+    def activate(self, node: Node) -> None:
+        """Step down other leaders until `node` is active. Any voter may win an election or receive a transfer."""
+
+        def step_down_other() -> bool:
+            leader = self.leader()
+            if leader is not node:
+                response = leader.request("PUT", "sys/step-down", token=self.token)
+                assert response.status in {204, 503}, response  # 503: an election replaced the leader meanwhile
+            return leader is node
+
+        self.wait(step_down_other, f"{node.name} is active")
+
+    def standbys(self) -> list[Node]:
+        leader = self.leader()
+        return [node for node in self.running() if node is not leader]
+
+    def servers(self) -> dict[str, dict[str, Any]]:
+        """The members by id, as any node tells them; empty if none can."""
+        for node in self.running():
+            with suppress(Unanswered):
+                answer = node.request("GET", "sys/storage/raft/configuration", token=self.token, seconds=8)
+                if answer.status == 200:
+                    return {server["node_id"]: server for server in answer.data["config"]["servers"]}
+        return {}
+
+    def format(self) -> int:
+        """The newest format that all members read, as the active node tells it."""
+        answer = self.leader().request("GET", "sys/storage/raft/configuration", token=self.token)
+        return answer.data["config"].get("format", 1) if answer.status == 200 else 0
+
+    def voters(self) -> set[str]:
+        return {name for name, server in self.servers().items() if server["voter"]}
+
+    def wait(self, condition: Callable[[], bool], what: str, seconds: float = 0.0) -> None:
+        """Until the condition holds, at most `patience` unless told. Raises AssertionError with the ends of the logs."""
+        seconds = seconds or self.patience
+        deadline = time.monotonic() + seconds
+        while not condition():
+            if time.monotonic() > deadline:
+                logs = "\n".join(f"--- {node.name}\n{node.log[-2500:]}" for node in self)
+                raise AssertionError(f"not within {seconds:.0f} s: {what}\n{logs}")
+            time.sleep(PAUSE_SECONDS)
+
+
+def _is_stopped(thread: Path) -> bool:
+    """Whether a thread stands still, or has ended."""
+    try:
+        return (thread / "stat").read_text().rpartition(")")[2].split()[0] == "T"
+    except OSError:
+        return True
+
+
+@contextmanager
+def running_cluster(
+    folder: Path,
+    count: int = 3,
+    seal: str = STATIC_SEAL,
+    extra: str = "",
+    plan: tuple[int, int] = (3, 2),
+    binary: Path = BINARY,
+    autopilot: str = "200ms",
+    environment: Mapping[str, str] | None = None,
+) -> Iterator[Cluster]:
+    """A cluster of voters, for the length of the block."""
+    cluster = Cluster(folder, count, seal, extra, plan, binary, autopilot, environment)
+    try:
+        cluster.found()
+        yield cluster
+    finally:
+        cluster.close()

@@ -1,0 +1,110 @@
+"""Clusters of real processes that a real Prometheus watches with the files of `deploy/monitoring`, and causes of alerts."""
+
+import json
+import re
+import shutil
+import subprocess
+import urllib.parse
+import urllib.request
+from contextlib import contextmanager
+from pathlib import Path
+
+from support.harness.clusters.secured_nodes import SecuredNodes
+from support.harness.faults.tiny_disk import tiny_disks
+from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
+from support.servers.debian import package
+from support.servers.server import free_port
+
+MONITORING = Path(__file__).resolve().parents[4] / "deploy" / "monitoring"
+
+
+class WatchedNodes(SecuredNodes):
+    """Their listeners show metrics to everybody, as `prometheus.yml` wants it."""
+
+    def configuration(self, node, *, joins=True):
+        text, plain = super().configuration(node, joins=joins), "  tls_disable     = true\n"
+        assert plain in text
+        return text.replace(plain, f"{plain}  telemetry {{ unauthenticated_metrics_access = true }}\n")
+
+
+class Prometheus:
+    """It runs with the files of `deploy/monitoring`, but looks each second, waits for nothing before it alerts, and forgets minutes within seconds."""
+
+    def __init__(self, nodes, folder):
+        found = package("promtool")
+        text = (MONITORING / "prometheus.yml").read_text()
+        wanted = {
+            "interval: 10s": "interval: 1s",
+            "scheme: https": "scheme: http",
+            "one.example.com:8200, two.example.com:8200, three.example.com:8200": ", ".join(
+                f'"127.0.0.1:{node.port}"' for node in nodes
+            ),
+        }
+        for before, after in wanted.items():
+            assert before in text
+            text = text.replace(before, after)
+        (folder / "prometheus.yml").write_text(text)
+        rules = re.sub(r"\n +for: .*", "", (MONITORING / "rules.yml").read_text())
+        (folder / "rules.yml").write_text(re.sub(r"\[\d+m\]", "[20s]", rules))
+        self.port = free_port()
+        self.process = subprocess.Popen(
+            [
+                found.path("/usr/bin/prometheus"), f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
+                f"--web.listen-address=127.0.0.1:{self.port}",
+            ],
+            env=found.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+        )  # fmt: skip
+
+    def request(self, path, **query):
+        with urllib.request.urlopen(
+            f"http://127.0.0.1:{self.port}/api/v1/{path}?{urllib.parse.urlencode(query)}"
+        ) as answer:
+            return json.load(answer)["data"]
+
+    @property
+    def firing(self):
+        return {
+            alert["labels"]["alertname"] for alert in self.request("alerts")["alerts"] if alert["state"] == "firing"
+        }
+
+    @property
+    def alerts(self):
+        """But those that come of the test itself: a busy machine, and one restart after the other."""
+        return self.firing - {"StrongroomSlow", "StrongroomStalls", "StrongroomElections"}
+
+    def has(self, expression):
+        return bool(self.request("query", query=expression)["result"])
+
+
+@contextmanager
+def small_disk(node):
+    """Have a node go on with its data on a disk that can be filled."""
+    node.cluster.stop(node)
+    kept = node.data.rename(node.folder / "kept")
+    with tiny_disks(node.data, mebibytes=300) as (disk,):
+        shutil.copytree(kept, node.data, dirs_exist_ok=True)
+        node.cluster.start(node)
+        yield disk
+        node.cluster.stop(node)
+
+
+def make_credentials(node, server, username=ADMIN, password=ADMIN_PASSWORD):
+    """An engine that makes accounts in a database with the rights of a user there; the lease of one account."""
+    connection = {
+        "plugin_name": "postgresql-database-plugin",
+        "connection_url": f"postgresql://{{{{username}}}}:{{{{password}}}}@{server.address}/app?sslmode=disable",
+        "allowed_roles": "*",
+        "username": username,
+        "password": password,
+    }
+    statement = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';"
+    assert node.request("POST", "sys/mounts/database", {"type": "database"}).status == 204
+    for path, body in {
+        "config/app": connection,
+        "roles/readonly": {"db_name": "app", "creation_statements": statement, "default_ttl": "1h"},
+    }.items():
+        answer = node.request("POST", f"database/{path}", body)
+        assert answer.status in {200, 204}, answer
+    made = node.request("GET", "database/creds/readonly")
+    assert made.status == 200, made
+    return made.body["lease_id"]

@@ -1,0 +1,38 @@
+"""Nodes whose clients are all served by workers, so that a test knows who answered it."""
+
+import re
+import sys
+from pathlib import Path
+
+from support.harness.clusters.cluster import Node
+
+_PROGRAM = """#!{python}
+import os
+import sys
+from strongroom_node.cli.main import main
+from strongroom_node.workers.pool import WorkerPool
+WorkerPool.own_turns = 0
+os.environ["VAULT_WORKERS"] = "2"
+sys.exit(main())
+"""
+
+
+def only_workers(folder: Path) -> Path:
+    """The `strongroom` command, but a server has two workers, and serves nobody itself while one of them can."""
+    program = folder / "only-workers"
+    program.write_text(_PROGRAM.format(python=sys.executable))
+    program.chmod(0o700)
+    return program
+
+
+def workers(node: Node) -> list[int]:
+    """Process numbers of the workers that serve."""
+    return [int(pid) for pid in re.findall(r"worker serves: pid=(\d+)", node.log) if lives(int(pid))]
+
+
+def lives(pid: int) -> bool:
+    """Whether a process has not ended; nobody may have asked yet how."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except OSError:
+        return False

@@ -1,0 +1,62 @@
+"""An operator at a terminal: the command line against a server process."""
+
+import json
+import re
+import subprocess
+import time
+import urllib.request
+from collections.abc import Callable
+
+from support.servers.server import BINARY, POLL_SECONDS, START_SECONDS_MAX, Server, clean_environment, ended_within
+
+
+class Operator:
+    """Runs `strongroom ...` against one server; `token` is the root token once there is one."""
+
+    def __init__(self, server: Server, token: str = "") -> None:
+        self.server = server
+        self.token = token
+
+    def run(self, *arguments: str, status: int = 0) -> str:
+        """What the command prints to both outputs. Fails the test on another exit status."""
+        done = self._run(*arguments)
+        told = f"{' '.join(arguments)}: {done.returncode}\n{done.stdout}{done.stderr}\n{self.server.log[-2000:]}"
+        assert done.returncode == status, told
+        return done.stdout + done.stderr
+
+    def table(self, *arguments: str, status: int = 0) -> dict[str, str]:
+        """The rows of the table that the command prints."""
+        rows = (re.split(r" {2,}", line, maxsplit=1) for line in self.run(*arguments, status=status).splitlines())
+        return {row[0]: row[1] for row in rows if len(row) == 2}
+
+    def init(self, *arguments: str) -> dict:
+        made = json.loads(self.run("operator", "init", "-format=json", *arguments))
+        self.token = made["root_token"]
+        return made
+
+    def status(self) -> dict:
+        """The seal's status, asked without the command line, which takes ten times as long."""
+        with urllib.request.urlopen(f"{self.server.address}/v1/sys/seal-status", timeout=60) as answer:
+            return json.load(answer)
+
+    def wait_until_open(self) -> None:
+        self.wait_until(lambda: not self.status()["sealed"])
+
+    def wait_until(self, is_so: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + START_SECONDS_MAX
+        while time.monotonic() < deadline and not ended_within(self.server.process, POLL_SECONDS):
+            if is_so():
+                return
+        raise AssertionError(self.server.log[-3000:])
+
+    def _run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        environment = {"VAULT_ADDR": self.server.address} | ({"VAULT_TOKEN": self.token} if self.token else {})
+        return subprocess.run(
+            [BINARY, *arguments],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+            env=clean_environment(self.server.home, environment),
+        )

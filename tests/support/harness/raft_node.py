@@ -1,0 +1,113 @@
+"""A whole core over a replicated store of one node, asked without HTTP."""
+
+import time
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+from support.servers.server import free_port
+
+from strongroom_cluster.raft.store import RaftSettings, open_raft_store
+from strongroom_node.assembly import create_core
+from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
+from strongroom_node.core.cluster.raft import RaftBackend
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.seals.registry import create_seal
+
+
+class RaftNode:
+    """One unsealed node. `failures` is what stopped it."""
+
+    def __init__(self, folder: Path, seal=None, now=time.time, **config) -> None:
+        address = f"127.0.0.1:{free_port()}"
+        self.failures: list[BaseException] = []
+        settings = RaftSettings("n0", "127.0.0.1", int(address.rpartition(":")[2]), address)
+        store = open_raft_store(folder, settings, on_failure=self.failures.append)
+        config = {"api_addr": "http://127.0.0.1:1", "cluster_addr": f"https://{address}", **config}
+        self.core = create_core(
+            store,
+            seal or create_seal("shamir"),
+            CoreConfig(storage_type="raft", **config),
+            now,
+            make_side=partial(RaftBackend, store),
+            monotonic=now,
+        )
+        self.store = store
+        self.token = self.share = ""
+
+    @property
+    def cluster(self):
+        return self.core.cluster
+
+    async def init(self) -> None:
+        if self.core.keeper.has_recovery_keys:
+            made = await self.core.keeper.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
+            self.token = made["root_token"]
+            return
+        made = await self.core.keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        self.token, self.share = made["root_token"], made["keys_base64"][0]
+        await self.unseal()
+
+    async def unseal(self) -> None:
+        await self.core.keeper.unseal(UnsealBody(key=self.share))
+
+    async def request(self, operation, path, /, *, upload=None, token=None, body=(), headers=None, **data):
+        if operation in {"list", "scan"} and not path.endswith("/"):
+            path += "/"
+        request = Request(
+            Operation(operation), path, {**dict(body), **data}, id="r", token=self.token if token is None else token,
+            remote_address="127.0.0.1", query={}, upload=upload, headers=headers or {},
+        )  # fmt: skip
+        return await self.core.traffic.handle(request)
+
+    async def expect_error(self, operation, path, /, **more):
+        try:
+            answer = await self.request(operation, path, **more)
+        except RequestError as error:
+            return error
+        raise AssertionError(f"{operation} {path} was answered: {answer}")
+
+    async def put(self, name: str, value: str) -> None:
+        await self.request("update", f"cubbyhole/{name}", value=value)
+
+    async def get(self, name: str) -> str | None:
+        error = None
+        try:
+            found = await self.request("read", f"cubbyhole/{name}")
+        except RequestError as refused:
+            error = refused
+        if error is not None:
+            assert not error.messages, error
+            return None
+        return found.data["value"]
+
+
+@asynccontextmanager
+async def running_raft_node(folder: Path, **config):
+    node = RaftNode(folder, **config)
+    await node.core.start()
+    await node.init()
+    try:
+        yield node
+    finally:
+        await node.core.stop()
+
+
+class Body:
+    """An upload that a test holds in its hands. `gate`, if given, is waited for before each piece."""
+
+    def __init__(self, data: bytes, *, step: int = 1 << 16, length=-1, gate=None, error=None) -> None:
+        self.data, self.step, self.gate, self.error = data, step, gate, error
+        self.length = len(data) if length == -1 else length
+        self.read = 0
+
+    async def __aiter__(self):
+        for at in range(0, len(self.data), self.step):
+            if self.gate is not None:
+                await self.gate.wait()
+            self.read += 1
+            yield self.data[at : at + self.step]
+        if self.error is not None:
+            raise self.error

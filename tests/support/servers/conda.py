@@ -1,0 +1,51 @@
+"""Real programs from conda-forge for the tests marked `interop`, installed into a cache directory on first use."""
+
+import fcntl
+import functools
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from support.servers import debian
+
+CACHE = Path(os.environ.get("STRONGROOM_CONDA_CACHE") or debian.CACHE / "conda")
+INSTALL_TIMEOUT_SECONDS = 900
+ENVIRONMENTS = {
+    "vault": ("vault=2.0.1", "terraform=1.15.5", "terraform-provider-vault=5.9.0"),
+    "services": ("kubernetes-server=1.34", "etcd", "consul"),
+    "mysql": ("mysql-server=9",),
+    "mysql-8": ("mysql-server=8.0",),
+    "redis": ("redis-server=8",),
+    "valkey": ("valkey-server=9",),
+    "postgresql-13": ("postgresql=13",),
+    "postgresql-18": ("postgresql=18",),
+    "python-3.14": ("python=3.14", "pip"),
+}
+"""The packages of each environment. `docs/compatibility.md` lists these versions as tested."""
+
+
+@functools.cache
+def install_environment(name: str) -> Path:
+    """Return the prefix of an environment, and install it first if the cache lacks it."""
+    prefix = CACHE / name
+    stamp, packages = prefix / ".packages", " ".join(ENVIRONMENTS[name])
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # test processes run in parallel
+        if stamp.exists() and stamp.read_text() == packages:
+            return prefix
+        micromamba = shutil.which("micromamba")
+        if micromamba is None:
+            raise RuntimeError(f"micromamba is needed to install {packages}, and is not on PATH")
+        shutil.rmtree(prefix, ignore_errors=True)
+        command = [micromamba, "create", "--yes", "--quiet", "--root-prefix", CACHE / ".mamba", "--prefix", prefix]
+        command += ["--channel", "conda-forge", *ENVIRONMENTS[name]]
+        subprocess.run(command, check=True, timeout=INSTALL_TIMEOUT_SECONDS)
+        stamp.write_text(packages)
+    return prefix
+
+
+def find_program(environment: str, program: str) -> Path:
+    """Return the path of a program in one of `ENVIRONMENTS`."""
+    return install_environment(environment) / "bin" / program

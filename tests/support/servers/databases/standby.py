@@ -1,0 +1,72 @@
+"""A standby of a test's PostgreSQL that confirms every commit, and can take its place."""
+
+import asyncio
+import shutil
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from uuid import uuid4
+
+import asyncpg
+from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, folder, run
+from support.servers.databases.postgres import Postgres
+
+
+class Standby(Postgres):
+    """Follows until `promote`."""
+
+    def is_ready(self, pid: int) -> bool:
+        lines = (self.home / "data" / "postmaster.pid").read_text().split("\n") if self._has_pid_file() else []
+        return lines[:1] == [str(pid)] and len(lines) > 7 and lines[7].strip() in {"standby", "ready"}
+
+    def _has_pid_file(self) -> bool:
+        return (self.home / "data" / "postmaster.pid").exists()
+
+    def promote(self) -> None:
+        """Take writes from now on. Whoever was the primary goes on running, and can confirm nothing any more."""
+        ask(self, "SELECT pg_promote()")
+
+
+@contextmanager
+def standby_of(primary: Postgres) -> Iterator[Standby]:
+    """The primary is restarted once; from then on its commits wait for the standby."""
+    home = folder("postgres-standby-")
+    primary.stop()
+    run(["cp", "--archive", "--reflink=auto", primary.home / "data", home / "data"])
+    run(["touch", home / "data" / "standby.signal"])
+    primary.start()
+    host, port = primary.address.split(":")
+    source = f"host={host} port={port} user={ADMIN} password={ADMIN_PASSWORD} application_name=standby sslmode=disable"
+    standby = Standby(primary._server, home, {"primary_conninfo": source})
+    try:
+        standby.start()
+        ask(primary, "ALTER SYSTEM SET synchronous_standby_names = 'standby'", "SELECT pg_reload_conf()")
+        yield standby
+    finally:
+        standby.stop()
+        shutil.rmtree(home)
+
+
+def ask(server: Postgres, *texts: str) -> None:
+    """Run statements as the administrator, one by one; also where an event loop runs."""
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(asyncio.run, _ask(server, texts)).result()
+
+
+async def _ask(server: Postgres, texts: tuple[str, ...]) -> None:
+    connection = await asyncpg.connect(server.url)
+    try:
+        for text in texts:
+            await connection.execute(text)
+    finally:
+        connection.terminate()
+
+
+async def create_database(server: Postgres, script: str = "SELECT 1") -> str:
+    """Create a database, run a script in it, and return its name."""
+    name = f"db_{uuid4().hex}"
+    ask(server, f"CREATE DATABASE {name}")
+    connection = await asyncpg.connect(server.url, database=name)
+    await connection.execute(script)
+    await connection.close()
+    return name

@@ -1,0 +1,128 @@
+"""Programs of Debian packages, unpacked below `.cache`: nothing is installed, and no root is needed."""
+
+import fcntl
+import functools
+import os
+import pwd
+import shutil
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+PROJECT = Path(__file__).resolve().parents[3]
+# Database servers refuse to run as root, and other users may not be allowed to look into a folder of root's.
+IS_HIDDEN = os.geteuid() == 0 and not all(folder.stat().st_mode & 1 for folder in (PROJECT, *PROJECT.parents))
+CACHE = Path("/var/cache/strongroom-tests") if IS_HIDDEN else PROJECT / ".cache" / "debian"
+SECONDS_MAX = 180  # for all of it; apt needs some ten of a processor
+PROGRAMS = {
+    "slapd": ("slapd", "usr/sbin/slapd"),
+    "freeradius": ("freeradius", "usr/sbin/freeradius"),
+    "postgres": ("postgresql", "usr/lib/postgresql/*/bin/postgres"),
+    "softhsm2": ("softhsm2", "usr/bin/softhsm2-util"),
+    "pgbouncer": ("pgbouncer", "usr/sbin/pgbouncer"),
+    "mariadb": ("mariadb-server", "usr/sbin/mariadbd"),
+    "haproxy": ("haproxy", "usr/sbin/haproxy"),
+    "nginx": ("libnginx-mod-stream", "usr/sbin/nginx"),
+    "promtool": ("prometheus", "usr/bin/promtool"),
+    "patroni": ("patroni", "usr/bin/patroni"),
+    "docker-compose": ("docker-compose", "usr/bin/docker-compose"),
+    "samba": ("samba samba-ad-provision samba-dsdb-modules samba-vfs-modules winbind", "usr/sbin/samba"),
+}
+"""By the name of the fixture: the packages that bring the program, separated by spaces, and its path."""
+
+
+class Package:
+    """An unpacked package, with the libraries that the system lacks; or the system itself, if it has the program."""
+
+    def __init__(self, root: Path, program: Path) -> None:
+        self.root = root
+        self.program = program
+
+    @classmethod
+    def find(cls, root: Path, name: str) -> "Package | None":
+        """The one below `root`, if it has the program; the newest of several versions."""
+        found = sorted(root.glob(PROGRAMS[name][1]))
+        return cls(root, found[-1]) if found else None
+
+    def path(self, name: str) -> Path:
+        """A file of the package, by its installed path."""
+        return self.root / name.removeprefix("/")
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """What its programs need to find their libraries."""
+        if self.root == Path("/"):
+            return dict(os.environ)
+        folders = sorted({str(library.parent) for library in self.root.glob("**/lib*.so*")})
+        return {**os.environ, "LD_LIBRARY_PATH": ":".join(folders)}
+
+
+def package(name: str) -> Package:
+    """One of `PROGRAMS`. Skips the test, loudly, where there is no way to get it."""
+    found = fetch(name)
+    if isinstance(found, str):
+        pytest.skip(f"NOT TESTED against {name}: neither installed nor to be had from apt ({found})")
+    return found
+
+
+@functools.cache
+def fetch(name: str) -> Package | str:
+    """The package, or why there is none."""
+    if installed := Package.find(Path("/"), name):
+        return installed
+    root = CACHE / name
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # two test processes want it at the same time
+        if not root.exists():
+            try:
+                _unpack(name, root)
+            except (OSError, subprocess.SubprocessError) as error:
+                return str(error)
+    return Package.find(root, name) or f"{root} lacks {PROGRAMS[name][1]}"
+
+
+def without_root() -> dict[str, Any]:
+    """For `subprocess`: as somebody else if we are root, since database servers refuse to run as root."""
+    if os.geteuid():
+        return {}
+    nobody = pwd.getpwnam("nobody")
+    return {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+
+
+def _unpack(name: str, root: Path) -> None:
+    ends = time.monotonic() + SECONDS_MAX
+    fresh = root.with_suffix(".new")
+    shutil.rmtree(fresh, ignore_errors=True)
+    fresh.mkdir()
+    try:
+        _run(ends, fresh, "apt-get", "download", *_missing(ends, name, []))
+    except subprocess.CalledProcessError:  # no lists of packages, or old ones
+        own = _own_lists()
+        _run(ends, fresh, "apt-get", *own, "update")
+        _run(ends, fresh, "apt-get", *own, "download", *_missing(ends, name, own))
+    for archive in fresh.glob("*.deb"):
+        _run(ends, fresh, "dpkg", "-x", archive, fresh)
+        archive.unlink()
+    fresh.rename(root)
+
+
+def _own_lists() -> list[str]:
+    for folder in ("lists/partial", "archives/partial"):
+        (CACHE / folder).mkdir(parents=True, exist_ok=True)
+    return ["-o", f"Dir::State::Lists={CACHE}/lists", "-o", f"Dir::Cache={CACHE}"]
+
+
+def _missing(ends: float, name: str, options: list[str]) -> list[str]:
+    """The package and what it needs of those that are not installed."""
+    packages = PROGRAMS[name][0].split()
+    plan = _run(ends, CACHE, "apt-get", *options, "--simulate", "--no-install-recommends", "install", *packages)
+    return [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]
+
+
+def _run(ends: float, folder: Path, *command: str | Path) -> str:
+    seconds = max(ends - time.monotonic(), 0.1)
+    return subprocess.run(command, check=True, cwd=folder, timeout=seconds, capture_output=True, text=True).stdout

@@ -1,0 +1,107 @@
+"""A real RADIUS server on loopback: FreeRADIUS, with a few people in a file."""
+
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from support.servers.debian import package
+from support.servers.server import free_port, stop
+
+SECRET = "s3cret shared ß"
+
+CONFIGURATION = """
+prefix = "{home}"
+name = radiusd
+libdir = "{libraries}"
+pidfile = "{home}/pid"
+logdir = "{home}"
+log {{
+  destination = stdout
+}}
+max_requests = 256
+listen {{
+  type = auth
+  ipaddr = 127.0.0.1
+  port = {port}
+  virtual_server = default
+}}
+client here {{
+  ipaddr = 127.0.0.1
+  secret = "{secret}"
+  require_message_authenticator = yes
+}}
+modules {{
+  files {{
+    usersfile = "{home}/people"
+  }}
+  pap {{
+  }}
+}}
+server default {{
+  authorize {{
+    files
+    pap
+  }}
+  authenticate {{
+    Auth-Type PAP {{
+      pap
+    }}
+  }}
+}}
+"""
+
+# An answer is signed if the server is told so; releases since July 2024 do it by themselves.
+PEOPLE = """
+ann Cleartext-Password := "ann-pw"
+    Message-Authenticator = 0x00
+
+Zoë Cleartext-Password := "paß-wort, und zwar ein langes"
+    Message-Authenticator = 0x00
+
+old Cleartext-Password := "old-pw"
+
+DEFAULT Auth-Type := Reject
+    Message-Authenticator = 0x00
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class RADIUSServer:
+    """A running server. Answers about `old` are not signed."""
+
+    port: int
+    secret: str = SECRET
+
+
+@contextmanager
+def running_freeradius() -> Iterator[RADIUSServer]:
+    """The server, for the length of the block. Skips the test where it cannot be had."""
+    server = package("freeradius")
+    with tempfile.TemporaryDirectory(prefix="freeradius-") as folder:
+        home, port = Path(folder), free_port()
+        text = CONFIGURATION.format(home=home, libraries=server.path("/usr/lib/freeradius"), port=port, secret=SECRET)
+        (home / "radiusd.conf").write_text(text)
+        (home / "dictionary").write_text(f"$INCLUDE {server.path('/usr/share/freeradius/dictionary')}\n")
+        (home / "people").write_text(PEOPLE)
+        process = subprocess.Popen(
+            [server.path("/usr/sbin/freeradius"), "-f", "-l", "stdout", "-d", home, "-D", home],
+            env=server.environment,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        assert process.stdout is not None
+        try:
+            told: list[str] = []
+            for line in process.stdout:
+                told.append(line)
+                if "Ready to process requests" in line:
+                    break
+            else:
+                raise AssertionError("freeradius ended:\n" + "".join(told))
+            yield RADIUSServer(port)
+        finally:
+            stop(process)
+            process.stdout.close()

@@ -1,0 +1,151 @@
+"""A stand-in for AWS: moto's server, a process of its own that speaks KMS, STS, IAM and EC2."""
+
+import base64
+import json
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.parse
+import urllib.request
+import xml.etree.ElementTree as ET
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, clean_environment, ended_within, free_port, stop
+
+from strongroom_node.sdk.aws_signature import AWSKeys, signed
+
+REGION = "eu-west-1"
+ACCOUNT = "123456789012"
+
+
+CALL_SECONDS_MAX = 55.0
+"""The first question about EC2 takes seconds of computing."""
+ANYBODY = AWSKeys("AKIAIOSFODNN7EXAMPLE", "x")
+VERSIONS = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
+
+
+@dataclass(slots=True)
+class Moto:
+    address: str
+    admin: AWSKeys = ANYBODY
+
+    def kms(self, operation: str, **parameters: object) -> dict:
+        """One call of the KMS API, which moto does not want signed."""
+        request = urllib.request.Request(
+            self.address,
+            data=json.dumps(parameters).encode(),
+            headers={
+                "X-Amz-Target": f"TrentService.{operation}",
+                "Content-Type": "application/x-amz-json-1.1",
+                "Authorization": f"AWS4-HMAC-SHA256 Credential=AK/20260101/{REGION}/kms/aws4_request",
+            },
+        )
+        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as answer:
+            return json.loads(answer.read() or b"{}")
+
+    def call(self, service: str, action: str, keys: AWSKeys | None = None, **parameters: str) -> ET.Element:
+        """One call of an API that takes forms, signed by `keys`; raises for what is refused."""
+        body = urllib.parse.urlencode({"Action": action, "Version": VERSIONS[service], **parameters}).encode()
+        url = f"https://{service}.{REGION}.amazonaws.com"
+        headers = signed(keys or self.admin, service, REGION, url, body, time.time())
+        with urllib.request.urlopen(
+            urllib.request.Request(self.address, body, headers), timeout=CALL_SECONDS_MAX
+        ) as answer:
+            return ET.fromstring(answer.read())
+
+    def make_user(self, name: str, path: str = "/") -> AWSKeys:
+        """A user with an access key."""
+        self.call("iam", "CreateUser", UserName=name, Path=path)
+        return _keys(self.call("iam", "CreateAccessKey", UserName=name))
+
+    def make_administrator(self, name: str) -> AWSKeys:
+        """A user who may do everything."""
+        keys = self.make_user(name)
+        self.call("iam", "PutUserPolicy", UserName=name, PolicyName="all", PolicyDocument=_policy("*", Resource="*"))
+        return keys
+
+    def make_session(self, role: str, session: str, path: str = "/") -> AWSKeys:
+        """A session of a new role."""
+        trust = _policy("sts:AssumeRole", Principal={"AWS": "*"})
+        made = self.call("iam", "CreateRole", RoleName=role, Path=path, AssumeRolePolicyDocument=trust)
+        arn = made.findtext(".//{*}Role/{*}Arn")
+        return _keys(self.call("sts", "AssumeRole", RoleArn=arn, RoleSessionName=session))
+
+    def demand_signatures(self) -> None:
+        """From now on requests are checked as AWS does; an administrator signs those of this class."""
+        self.admin = self.make_administrator("admin")
+        request = urllib.request.Request(f"{self.address}/moto-api/reset-auth", b"0", {"Content-Type": "text/plain"})
+        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX):
+            pass
+
+    def make_key(self, alias: str = "") -> str:
+        """The ARN of a new key; an alias that exists is led to it."""
+        arn = self.kms("CreateKey")["KeyMetadata"]["Arn"]
+        if alias:
+            known = {entry["AliasName"] for entry in self.kms("ListAliases")["Aliases"]}
+            self.kms("UpdateAlias" if alias in known else "CreateAlias", AliasName=alias, TargetKeyId=arn)
+        return arn
+
+
+def _policy(action: str, **more: object) -> str:
+    return json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": action, **more}]})
+
+
+def _keys(answer: ET.Element) -> AWSKeys:
+    return AWSKeys(
+        *(answer.findtext(f".//{{*}}{name}", "") for name in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
+    )
+
+
+def proof(
+    keys: AWSKeys,
+    url: str = "https://sts.amazonaws.com/",
+    body: bytes = b"Action=GetCallerIdentity&Version=2011-06-15",
+    region: str = "us-east-1",
+    **more: str,
+) -> dict[str, str]:
+    """What a caller sends to log in: a request to AWS that is signed and not sent. `more` are headers."""
+    headers = signed(keys, "sts", region, url, body, time.time(), {name.replace("_", "-"): more[name] for name in more})
+    return {
+        "iam_http_request_method": "POST",
+        "iam_request_url": encoded(url.encode()),
+        "iam_request_body": encoded(body),
+        "iam_request_headers": encoded(json.dumps(headers).encode()),
+    }
+
+
+def encoded(raw: bytes) -> str:
+    return base64.b64encode(raw).decode()
+
+
+@contextmanager
+def running_moto() -> Iterator[Moto]:
+    with tempfile.TemporaryDirectory(prefix="strongroom-moto-") as folder:
+        home, port = Path(folder), free_port()
+        command = [sys.executable, "-W", "ignore", "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
+        with (home / "moto.log").open("wb") as log:
+            process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=home,
+                env=clean_environment(home), start_new_session=True,
+            )  # fmt: skip
+        try:
+            _wait(process, f"http://127.0.0.1:{port}", home / "moto.log")
+            yield Moto(f"http://127.0.0.1:{port}")
+        finally:
+            stop(process)
+
+
+def _wait(process: subprocess.Popen[bytes], address: str, log: Path) -> None:
+    deadline = time.monotonic() + START_SECONDS_MAX
+    while time.monotonic() < deadline and not ended_within(process, POLL_SECONDS):
+        try:
+            with urllib.request.urlopen(f"{address}/moto-api/data.json", timeout=1):
+                return
+        except OSError:
+            continue
+    raise AssertionError(log.read_text()[-2000:])

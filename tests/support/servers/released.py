@@ -1,0 +1,33 @@
+"""An earlier release of this program, taken from the repository's history and run with the dependencies of today."""
+
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+PROJECT = Path(__file__).resolve().parents[3]
+FIRST = "3d9ad31"
+LAYERS = ("storage", "cluster", "node")
+
+
+class ReleaseMissing(Exception):
+    """This copy of the repository has no such commit; the message says how to get it."""
+
+
+def unpack(folder: Path, commit: str = FIRST) -> Path:
+    """Put a release into an empty folder; its command. Raises ReleaseMissing."""
+    archived = subprocess.run(
+        ["git", "archive", "--format=tar", commit, *LAYERS], cwd=PROJECT, capture_output=True, check=False
+    )
+    if archived.returncode:
+        raise ReleaseMissing(
+            f"commit {commit} is not in this copy of the repository; `git fetch --unshallow` brings it"
+        )
+    subprocess.run(["tar", "-x", "-C", folder], input=archived.stdout, check=True)
+    command = folder / "strongroom"
+    paths = ":".join(str(folder / layer) for layer in LAYERS)
+    command.write_text(
+        f'#!/bin/sh\nPYTHONPATH={shlex.quote(paths)} exec {shlex.quote(sys.executable)} -P -m strongroom_node "$@"\n'
+    )
+    command.chmod(0o755)
+    return command

@@ -1,0 +1,26 @@
+"""The services that stood behind the recorded answers, from the folder of the recordings."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from support.servers.server import POLL_SECONDS, answers, ended_within, free_port, stop
+
+PROJECT = Path(__file__).resolve().parents[3]
+RECORDINGS = PROJECT / (os.environ.get("STRONGROOM_SHARED") or "../shared") / "conformance"
+
+
+@contextmanager
+def running_upstream() -> Iterator[str]:
+    """The address of the key sets, the OpenID provider and the Kubernetes API of the recordings."""
+    port = free_port()
+    process = subprocess.Popen([sys.executable, RECORDINGS / "helpers" / "fake_upstream.py", str(port)])
+    try:
+        while not answers(f"http://127.0.0.1:{port}"):
+            assert not ended_within(process, POLL_SECONDS)
+        yield f"http://127.0.0.1:{port}"
+    finally:
+        stop(process)

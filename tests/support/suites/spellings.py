@@ -1,0 +1,185 @@
+"""Random policies, and requests that spell one thing in two ways, asked of a whole core and of a slow oracle."""
+
+import random
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from urllib.parse import quote
+
+from support.harness.node import running_node
+from support.suites.acl_oracle import oracle_capabilities
+
+from strongroom_node.http.decode import split_target
+from strongroom_node.policy.acl import compile_policies
+from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.errors import PolicyDenied
+from strongroom_node.sdk.naming import NamedPath
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.token import TokenEntry
+
+NEEDS = {Operation.READ: "read", Operation.UPDATE: "update", Operation.DELETE: "delete", Operation.LIST: "list"}
+TEMPLATE = "{{identity.entity.metadata.m}}"
+NAMES = ("boss", "Team-A", "myApp", "a", "x1")
+CAPABILITIES = (["deny"], ["deny"], ["read", "list"], ["update"], list(NEEDS.values()), [*NEEDS.values(), "sudo"])
+
+
+@dataclass(frozen=True)
+class Thing:
+    """A path of a mount with a name in it: `before` and `after` are what stands around the name."""
+
+    named: NamedPath
+    before: str
+    after: str
+    is_rest: bool
+
+    @property
+    def is_place(self):
+        return self.named.spelling.has_slash
+
+
+def things(core):
+    """Every path of every mount whose name has several spellings, as the declarations say."""
+    found = []
+    for mount in core.parts.mounts.all().values():
+        for named in core.parts.router.get_route(mount).names.values():
+            if not named.path.unauthenticated:
+                marks = dict.fromkeys(named.path.captures, "x") | {named.field: "<name>"}
+                before, after = (mount.path + named.written(marks)).split("<name>")
+                found.append(Thing(named, before, after, f"{{{named.field}}}" not in named.path.pattern))
+    return found
+
+
+def in_letters(chance, text):
+    """The same text in other letters."""
+    return "".join(chance.choice((character.lower(), character.upper())) for character in text)
+
+
+def spelled(chance, thing, name, operation):
+    """A target as some client writes it."""
+    if thing.is_place:
+        name += "/" if operation in {Operation.READ, Operation.DELETE} and chance.random() < 0.5 else ""
+    else:
+        name = in_letters(chance, name)
+    path = "/v1/" + thing.before + name + thing.after
+    path = "".join(f"%{ord(c):02x}" if c.isalnum() and chance.random() < 0.1 else quote(c, safe="/") for c in path)
+    return path + "/" if operation is Operation.LIST else path
+
+
+def rules(chance, thing, name):
+    """Patterns that are about the thing or near it, with capabilities."""
+    for _ in range(chance.randint(1, 5)):
+        written = chance.choice(
+            (name, name if thing.is_place else in_letters(chance, name), chance.choice(NAMES), TEMPLATE)
+        )
+        parts = (thing.before + written + thing.after).split("/")
+        if chance.random() < 0.3:
+            parts[chance.randrange(len(parts))] = "+"
+        pattern = "/".join(parts)
+        end = chance.random()
+        if end < 0.2:
+            pattern += "/"
+        elif end < 0.4 and not pattern.endswith("+"):
+            pattern += chance.choice(("*", "/*"))
+        elif end < 0.6 and TEMPLATE not in pattern:
+            pattern = pattern[: chance.randint(1, len(pattern))].rstrip("+") + "*"
+        yield pattern, chance.choice(CAPABILITIES)
+
+
+def oracle(thing, written, value, path, operation):
+    """What the rules say of a thing, found slowly: one spelling for everything, then rule by rule."""
+    first = thing.before.count("/")
+    last = None if thing.is_rest else first + 1
+
+    def one(text):
+        parts = text.split("/")
+        if len(parts) <= first:
+            return text
+        if not thing.is_place:
+            parts[first:last] = [part.lower() for part in parts[first:last]]
+        text = "/".join(parts)
+        return text + "/" if thing.is_place and not text.endswith(("/", "*")) else text
+
+    asked, table = one(path), []
+    for pattern, names in written:
+        if TEMPLATE in pattern:
+            if not value:
+                continue
+            filling = value
+            if "/" in value:
+                here = pattern.split("/").index(next(part for part in pattern.split("/") if TEMPLATE in part))
+                if "deny" not in names or here >= len(asked.split("/")) or not asked.split("/")[here]:
+                    continue
+                filling = asked.split("/")[here]
+            table.append((one(pattern.replace(TEMPLATE, filling)), set(names)))
+        else:
+            table.append((one(pattern), set(names)))
+    return oracle_capabilities(table, asked, is_list=operation is Operation.LIST)
+
+
+class World:
+    """A core that is asked only for its decisions."""
+
+    def __init__(self, core):
+        self.core, self.things = core, things(core)
+
+    def may(self, acl, operation, target):
+        path, _ = split_target(target)
+        request = Request(operation, path.removeprefix("/v1/"), auth=TokenEntry(key="k"))
+        route = self.core.pipeline._route(request)
+        self.core.parts.acl_resolver.get_acl = lambda _entry, _identity, **_: acl
+        try:
+            self.core.pipeline._authorize(request, route).send(None)  # waits for long policies only
+        except StopIteration:
+            return True
+        except PolicyDenied:
+            return False
+        raise AssertionError("the decision waits for something")
+
+    def check_all(self, seeds):
+        """Random pairs, one of each seed."""
+        assert len(self.things) > 40
+        for seed in seeds:
+            self.check(seed)
+
+    def check(self, seed):
+        """One random pair of policies and requests."""
+        chance = random.Random(seed)
+        thing, name = chance.choice(self.things), chance.choice(NAMES)
+        if thing.is_rest and chance.random() < 0.2:
+            name += "/b"
+        operation = chance.choice([op for op in NEEDS if op in thing.named.path.handlers])
+        written = list(rules(chance, thing, name))
+        value = chance.choice((name, in_letters(chance, name), "", "a/b")) if "/" not in name else ""
+        text = "".join(
+            f'path "{pattern}" {{ capabilities = [{", ".join(f"{chr(34)}{one}{chr(34)}" for one in names)}] }}\n'
+            for pattern, names in written
+        )
+        caller = IdentityContext("e", "ann", metadata={"m": value})
+        acl = compile_policies([parse_policy("p", text)], identity=caller)
+        path = thing.before + name + thing.after + ("/" if operation is Operation.LIST else "")
+        names = oracle(thing, written, value, path, operation)
+        expected = NEEDS[operation] in names and ("sudo" in names or not thing.named.path.sudo)
+        for target in (spelled(chance, thing, name, operation) for _ in range(2)):
+            got = self.may(acl, operation, target)
+            assert got == expected, f"seed {seed}: {operation} {target} with m={value!r} and\n{text}"
+
+
+@asynccontextmanager
+async def running_world():
+    """A node with a mount of every auth method."""
+    async with running_node() as node:
+        for method in (
+            "approle",
+            "aws",
+            "azure",
+            "cert",
+            "github",
+            "jwt",
+            "kubernetes",
+            "ldap",
+            "okta",
+            "radius",
+            "userpass",
+        ):
+            await node.request("update", f"sys/auth/{method}", type=method)
+        yield node
