@@ -16,7 +16,7 @@ from support.harness.node import running_node
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
-from strongroom_node.server.tuning import tune_interpreter
+from strongroom_node.process.tuning import tune_interpreter
 
 RENAME_MILLISECONDS_MAX = 150.0
 """The target for 5,000 secrets."""

@@ -13,7 +13,7 @@ from support.samples.crowds import CROWDS, send
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
 from strongroom_node.http.response import encode_response
-from strongroom_node.server.tuning import tune_interpreter
+from strongroom_node.process.tuning import tune_interpreter
 
 STALL_MS_MAX = 20
 

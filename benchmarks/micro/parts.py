@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from benchmarks.micro.case import Place, Work, case
 from strongroom_cluster.journal import FileJournal
 from strongroom_node import hcl
-from strongroom_node.expiration.index import LeaseIndex
+from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.sdk.request import Operation

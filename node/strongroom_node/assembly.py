@@ -5,10 +5,10 @@ from collections.abc import Callable
 from functools import partial
 
 from strongroom_cluster.port import NodeStore
-from strongroom_node.core.cluster.interface import ClusterBackend, StandaloneBackend
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.core import Core
-from strongroom_node.core.host import HostServices
+from strongroom_node.runtime.cluster.interface import ClusterBackend, StandaloneBackend
+from strongroom_node.runtime.core import Core
+from strongroom_node.runtime.host import HostServices
 from strongroom_node.system.engine import SharedSystemState
 from strongroom_node.system.paths import declare_system_type
 from strongroom_storage.seal.protocol import Seal

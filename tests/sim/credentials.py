@@ -19,11 +19,11 @@ from unittest.mock import patch
 import structlog
 from support.harness.tokens import DAY, LIMITS, Clock, TokenHarness
 
-from strongroom_node.expiration import lease as lease_module
-from strongroom_node.expiration import time_slices
-from strongroom_node.expiration.index import build_records
-from strongroom_node.expiration.lease import PendingCreation, decode_lease
 from strongroom_node.expiration.tasks import build_task_key, decode_task
+from strongroom_node.lease_index import lease as lease_module
+from strongroom_node.lease_index import time_slices
+from strongroom_node.lease_index.index import build_records
+from strongroom_node.lease_index.lease import PendingCreation, decode_lease
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import Task

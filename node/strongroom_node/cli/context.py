@@ -12,7 +12,7 @@ from strongroom_node.cli.errors import SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flags
 from strongroom_node.cli.http_flags import build_client_settings
 from strongroom_node.cli.streams import Streams
-from strongroom_node.cli.token_helper import TokenHelper, load_token_helper
+from strongroom_node.config.token_helper import TokenHelper, load_token_helper
 
 PROGRAM: Final = "strongroom"
 """The program's name, unless it was started as `vault` or `bao`."""

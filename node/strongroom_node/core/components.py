@@ -20,13 +20,13 @@ from strongroom_node.core.token_support import CoreTokenSupport, declare_token_t
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines.identity import declare_identity_engine
-from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.tasks import TaskRunner, TaskStore
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.sdk.errors import RootNamespaceOnly

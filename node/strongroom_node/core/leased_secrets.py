@@ -7,7 +7,7 @@ import structlog
 
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.core.mounts.table import MountTable
-from strongroom_node.expiration.lease import Lease
+from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Internal, RequestError, SystemUnreachable
 from strongroom_node.sdk.request import Operation, Request

@@ -11,9 +11,9 @@ from strongroom_node.core.mounts.plugins import find_installed_plugins
 from strongroom_node.core.mounts.router import PathTables
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, POLICY_THREADS, ThreadPool
-from strongroom_node.expiration.time_slices import Pacer
 from strongroom_node.identity.lockout import LockoutTables
 from strongroom_node.identity.store import ENTITY_CACHE_BYTES_MAX
+from strongroom_node.lease_index.time_slices import Pacer
 from strongroom_node.policy.acl_cache import PolicyCacheBudgets
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore

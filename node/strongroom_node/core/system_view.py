@@ -10,8 +10,8 @@ from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.expiration.intents import IntentStore
-from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
+from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection

@@ -8,8 +8,8 @@ import math
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
-from strongroom_node.expiration.index import PAGE_SIZE, build_due_key
-from strongroom_node.expiration.lease import DECODE_ERRORS
+from strongroom_node.lease_index.index import PAGE_SIZE, build_due_key
+from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.sdk.pacing import pace
 from strongroom_storage.view import StorageView
 

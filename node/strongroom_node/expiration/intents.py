@@ -9,9 +9,9 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import LeaseIndex
-from strongroom_node.expiration.lease import Lease, PendingCreation, encode_lease, generate_lease_id
 from strongroom_node.expiration.owners import GUEST_ORIGIN, describe_origin
+from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.lease_index.lease import Lease, PendingCreation, encode_lease, generate_lease_id
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Write
 from strongroom_node.sdk.request import Request

@@ -7,9 +7,9 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import LeaseIndex
-from strongroom_node.expiration.lease import Lease, decode_lease
 from strongroom_node.expiration.revocation import LeaseRevoker, SecretRevoker
+from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.store import TokenStore

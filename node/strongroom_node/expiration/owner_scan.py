@@ -2,8 +2,8 @@
 
 from collections.abc import Container
 
-from strongroom_node.expiration.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.expiration.owners import OwnedLease, Owner, derive_owner, describe_origin
+from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.view import StorageView
 

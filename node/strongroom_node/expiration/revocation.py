@@ -6,10 +6,10 @@ from typing import Final, Protocol, TypeVar
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import LeaseIndex
-from strongroom_node.expiration.lease import Lease
 from strongroom_node.expiration.schedule import compute_retry
-from strongroom_node.expiration.time_slices import CommitPipeline
+from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.lease_index.lease import Lease
+from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid, InputRefused, StorageError
 from strongroom_storage.transaction import Transaction

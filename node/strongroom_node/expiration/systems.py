@@ -7,11 +7,11 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.index import LeaseIndex, build_system_key
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, count_keys
-from strongroom_node.expiration.lease import DECODE_ERRORS, Lease
 from strongroom_node.expiration.revocation import OUTAGE_ERRORS, LeaseRevoker, Results
 from strongroom_node.expiration.schedule import SystemQueue
+from strongroom_node.lease_index.index import LeaseIndex, build_system_key
+from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 

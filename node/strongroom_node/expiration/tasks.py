@@ -16,10 +16,10 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_node.expiration.clock_steps import ClockStepDetector, encode_write_time, iter_entries_from_future
-from strongroom_node.expiration.index import LeaseIndex, build_due_key, parse_due_key
-from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGE_ERRORS, is_fatal_error
 from strongroom_node.expiration.schedule import RETRY_BACKOFF
+from strongroom_node.lease_index.index import LeaseIndex, build_due_key, parse_due_key
+from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import StorageError

@@ -6,9 +6,9 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.index import LeaseIndex, build_due_key
-from strongroom_node.expiration.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.expiration.leases import LeaseStore
+from strongroom_node.lease_index.index import LeaseIndex, build_due_key
+from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.transaction import Transaction
 

@@ -9,13 +9,13 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.index import DueEntry, LeaseIndex, build_due_key, parse_due_key
-from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.schedule import plan_revocations
 from strongroom_node.expiration.systems import RevocationQueues
 from strongroom_node.expiration.tasks import TaskRunner
 from strongroom_node.expiration.tidy import LeaseTidy
+from strongroom_node.lease_index.index import DueEntry, LeaseIndex, build_due_key, parse_due_key
+from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.tokens.record import build_due_name
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.errors import StorageError

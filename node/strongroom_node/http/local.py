@@ -18,7 +18,7 @@ from strongroom_node.sites.messages import LINK_PATH
 from strongroom_storage.crypto.entropy import random_uuid
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 _CODES: Final = {
     "activecode": 200,

@@ -10,15 +10,15 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
-from strongroom_node.core import usage_service
 from strongroom_node.core.ceremonies import endpoints, seal_peers
-from strongroom_node.core.cluster.interface import PeerHandlers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
 from strongroom_node.ha.gateway import KIND, REDIRECT_FIELD, TERM_FIELD, Gateway
 from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
+from strongroom_node.runtime import usage_service
+from strongroom_node.runtime.cluster.interface import PeerHandlers
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
@@ -28,7 +28,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import CommitUnknown, StorageError
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 _OPERATIONS: Final = {
     "GET": Operation.READ,

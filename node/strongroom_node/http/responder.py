@@ -28,8 +28,8 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
     from strongroom_node.http.server.connection import HTTPConnection
+    from strongroom_node.runtime.core import Core
 
 API_PREFIX: Final = "/v1/"
 NAMESPACE_HEADER: Final = "X-Vault-Namespace"

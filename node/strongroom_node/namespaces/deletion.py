@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from strongroom_node.core.components import Components
-from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.revocation import is_fatal_error
-from strongroom_node.expiration.time_slices import CommitPipeline
+from strongroom_node.lease_index.lease import DECODE_ERRORS
+from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.tokens import SHADOW, build_link_key
 from strongroom_node.sdk.namespace import ROOT_ID

@@ -11,8 +11,9 @@ import structlog
 from msgspec.structs import replace
 
 from strongroom_node.core.mounts.table import MountTable, build_default_mounts
-from strongroom_node.expiration.index import DUE_IMMEDIATELY
+from strongroom_node.lease_index.index import DUE_IMMEDIATELY
 from strongroom_node.namespaces.ledger import WorkKind
+from strongroom_node.namespaces.limits import NO_USAGE, Usage
 from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_suffix, validate_name
 from strongroom_node.namespaces.store import (
     Lineage,
@@ -21,7 +22,6 @@ from strongroom_node.namespaces.store import (
     build_locked_error,
     build_not_found_error,
 )
-from strongroom_node.namespaces.usage import NO_USAGE, Usage
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.errors import BadRequest, NotFound

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 from strongroom_cluster.fsm import list_generation_classes
 from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
 from strongroom_node.expiration.clock_steps import encode_write_time, iter_entries_from_future
-from strongroom_node.expiration.index import build_due_key, parse_due_key
+from strongroom_node.lease_index.index import build_due_key, parse_due_key
+from strongroom_node.namespaces.limits import NO_USAGE, Usage, find_exceeded_limit, summarize_write
 from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, NamespaceStore, build_not_found_error
-from strongroom_node.namespaces.usage import NO_USAGE, Usage, find_exceeded_limit, summarize_write
 from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.barrier.barrier import Barrier

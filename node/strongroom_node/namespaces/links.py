@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.components import Components
 from strongroom_node.core.wrapping import ResponseWrapper
-from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.namespaces.descendants import Descendants
 from strongroom_node.namespaces.guests import TenantACLResolver
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, build_locked_error

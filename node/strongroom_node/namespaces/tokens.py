@@ -9,7 +9,7 @@ import hmac
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from strongroom_node.expiration.index import LeaseIndex
+from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.record import decode_entry, encode_entry, is_alive

@@ -1,1 +1,1 @@
-"""What the server and the agent share as long-running processes: the PID file and systemd notifications."""
+"""The setup of a long-running process: hardening, interpreter tuning, the PID file and systemd notifications."""

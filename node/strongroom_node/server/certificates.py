@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.core.core import Core
 from strongroom_node.http.server.tls import TLSInvalid
+from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request

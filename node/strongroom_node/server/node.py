@@ -18,15 +18,16 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.development import set_up_development
-from strongroom_node.core.host import HostServices
 from strongroom_node.http.peers import PeerRequests
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
+from strongroom_node.process import hardening
 from strongroom_node.quotas.bucket import RateLimitBuckets
-from strongroom_node.server import hardening
+from strongroom_node.runtime.gauges import UsageCollector, collect_cheap_readings
+from strongroom_node.runtime.host import HostServices
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
 from strongroom_node.server.cpu_count import count_spare_cores
 from strongroom_node.server.listeners import (
@@ -53,7 +54,6 @@ from strongroom_node.telemetry.metrics import Metrics, get_hostname
 from strongroom_node.telemetry.monitor import LogStream
 from strongroom_node.telemetry.runtime import RuntimeMetrics
 from strongroom_node.telemetry.series import WatchedCounter
-from strongroom_node.telemetry.usage import UsageCollector, collect_cheap_readings
 from strongroom_node.telemetry.watchdog import STALL_METRIC, StallWatchdog
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.pool import WorkerPool

@@ -17,7 +17,7 @@ from strongroom_node.config.sanitize import sanitize_config
 from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
-from strongroom_node.server.membership import build_join_targets, extract_dial_address
+from strongroom_node.storages.membership import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
 from strongroom_node.telemetry.metrics import MetricsSettings, get_hostname
 

@@ -7,9 +7,9 @@ import structlog
 
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.core.core import Core
 from strongroom_node.registration.publisher import StatePublisher
 from strongroom_node.registration.registry import ServiceEndpoint, ServiceState, create_registration
+from strongroom_node.runtime.core import Core
 
 _log = structlog.get_logger("server")
 

@@ -11,15 +11,16 @@ from typing import Final, TextIO
 import structlog
 import uvloop
 
-from strongroom_node.cli.token_helper import TOKEN_FILE, FileTokenHelper, TokenHelperFailed
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.config.token_helper import TOKEN_FILE, FileTokenHelper, TokenHelperFailed
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.tls import TLSInvalid
+from strongroom_node.process import tuning
 from strongroom_node.process.notify import READY, STOPPING, notify, reloading
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.sdk.namespace import get_tenant_id
-from strongroom_node.server import banner, tuning
+from strongroom_node.server import banner
 from strongroom_node.server.development import DevCertificates, generate_certificates, generate_root_token, with_tls
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import ServerPlan, build_log_settings, load_server_plan

@@ -22,7 +22,7 @@ from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.codec import pack
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 T = TypeVar("T")
 

@@ -8,8 +8,8 @@ import structlog
 from msgspec.structs import replace
 
 from strongroom_node.core.components import Components
-from strongroom_node.expiration.index import DUE_IMMEDIATELY, PAGE_SIZE, LeaseIndex
-from strongroom_node.expiration.lease import Lease, decode_lease
+from strongroom_node.lease_index.index import DUE_IMMEDIATELY, PAGE_SIZE, LeaseIndex
+from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations, UnrevokedLease
 from strongroom_node.sites.loss_scan import iter_yielding

@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
 from strongroom_cluster.shipping.timelines import Position
-from strongroom_node.expiration.index import DUE_IMMEDIATELY, parse_due_key
-from strongroom_node.expiration.lease import Lease, decode_lease
+from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
+from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.pacing import pace
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations

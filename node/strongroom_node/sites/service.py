@@ -12,8 +12,8 @@ import msgspec
 from msgspec import msgpack
 
 from strongroom_node.core.ceremonies.generate_root import GenerateRoot
-from strongroom_node.core.cluster.interface import Loop
 from strongroom_node.ha.gateway import KIND
+from strongroom_node.runtime.cluster.interface import Loop
 from strongroom_node.sdk.errors import RequestError, Sealed, Unavailable
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.sites import status
@@ -30,7 +30,7 @@ from strongroom_node.watch.indexes import compute_site_offset
 from strongroom_storage.errors import CommitUnknown, StorageError
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 LINK_KIND: Final = "site-link"
 """A message to the active node: another site's request, as a standby received it."""

@@ -18,10 +18,10 @@ from strongroom_node.config.addresses import split_address
 from strongroom_node.config.local_copy import claim_legacy_directory
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.core.cluster.database import DatabaseBackend
 from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.registration.lock import SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN, ConsulLock
-from strongroom_node.server.membership import extract_dial_address, load_or_create_node_id
+from strongroom_node.runtime.cluster.database import DatabaseBackend
+from strongroom_node.storages.membership import extract_dial_address, load_or_create_node_id
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, find_storage
 from strongroom_node.telemetry.metrics import get_hostname
 from strongroom_storage.errors import StoreLocked

@@ -4,8 +4,8 @@ from functools import partial
 
 from strongroom_cluster.raft.store import open_raft_store
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.core.cluster.raft import RaftBackend
-from strongroom_node.server.membership import build_raft_settings, record_data_owner, require_own_data
+from strongroom_node.runtime.cluster.raft import RaftBackend
+from strongroom_node.storages.membership import build_raft_settings, record_data_owner, require_own_data
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
 

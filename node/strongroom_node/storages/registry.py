@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from strongroom_cluster.forwarding.outcome import ForwardHandler
     from strongroom_cluster.port import NodeStore
     from strongroom_node.config.schema import ServerConfig
-    from strongroom_node.core.cluster.interface import ClusterBackend
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.cluster.interface import ClusterBackend
+    from strongroom_node.runtime.core import Core
 
 BUILTIN: Final = {
     "file": "strongroom_node.storages.local",

@@ -15,8 +15,8 @@ from strongroom_cluster.store import open_store
 from strongroom_cluster.transfer import ExportedState, TransferRejected, import_state_into_directory, open_state
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.membership import build_raft_settings
 from strongroom_node.storages.database import build_dialect
+from strongroom_node.storages.membership import build_raft_settings
 
 SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-node cluster to apply the rest of its log."""

@@ -21,8 +21,8 @@ from typing import Final
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import build_due_key, parse_due_key
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
+from strongroom_node.lease_index.index import build_due_key, parse_due_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync.records import Association, Destination, RemoteSecret, SyncConfig, SyncedSecret, SyncStatus

@@ -28,7 +28,7 @@ from strongroom_node.system.usage_query import iter_in_slices
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
     from strongroom_node.system.engine import SystemEngine
 
 PEER_REQUEST_KIND: Final = "audit-find"

@@ -15,7 +15,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 
 class SharedSystemState:

@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.expiration.lease import Lease
 from strongroom_node.expiration.leases import LeaseStore
+from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces

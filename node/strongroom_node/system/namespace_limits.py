@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import asdict, replace
 
+from strongroom_node.namespaces.limits import Usage
 from strongroom_node.namespaces.store import NamespaceLimits, NamespaceRecord
-from strongroom_node.namespaces.usage import Usage
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Int, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces

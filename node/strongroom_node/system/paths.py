@@ -56,7 +56,7 @@ from strongroom_node.system import (
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 PATHS: tuple[Path, ...] = (
     *mounts.PATHS,

@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import DUE_IMMEDIATELY, LeaseIndex
-from strongroom_node.expiration.lease import DECODE_ERRORS
-from strongroom_node.expiration.time_slices import CommitPipeline
+from strongroom_node.lease_index.index import DUE_IMMEDIATELY, LeaseIndex
+from strongroom_node.lease_index.lease import DECODE_ERRORS
+from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.tokens import ids
 from strongroom_node.tokens.record import build_due_name, decode_accessor, decode_entry, encode_entry
 from strongroom_storage.scope import Scope

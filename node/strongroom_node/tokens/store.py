@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import LeaseIndex
+from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry

@@ -17,7 +17,7 @@ import msgspec
 
 from strongroom_node.ha.snapshots.verdict import FailureReason, VerificationFailed
 from strongroom_node.ha.snapshots.verifier import KeyRequest, KeyResponse, VerifierMessage, VerifierTask, encode_line
-from strongroom_node.server import hardening
+from strongroom_node.process import hardening
 from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
 from strongroom_node.verification.export import export_secrets
 from strongroom_storage import process_memory

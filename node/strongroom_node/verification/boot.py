@@ -13,13 +13,13 @@ from strongroom_node.audit.manager import AuditManager
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.components import Components
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.host import HostServices
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.runtime.host import HostServices
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import Operation, Request

@@ -20,7 +20,7 @@ def main(own: int, requests: int, board: int, version: str) -> None:
     import uvloop  # noqa: PLC0415  -- importing takes half a second, so ignore the signals first
 
     from strongroom_node.core.bootstrap import PRODUCT_VERSION  # noqa: PLC0415
-    from strongroom_node.server import hardening  # noqa: PLC0415
+    from strongroom_node.process import hardening  # noqa: PLC0415
     from strongroom_node.workers.service import WorkerService  # noqa: PLC0415
     from strongroom_node.workers.shared_memory import NodeSharedMemory  # noqa: PLC0415
     from strongroom_storage import process_memory  # noqa: PLC0415

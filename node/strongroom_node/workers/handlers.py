@@ -41,7 +41,7 @@ from strongroom_node.workers.messages import (
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
     from strongroom_node.workers.process import WorkerProcess
 
 _DONE: Final = ForwardedResponse({}, b"")

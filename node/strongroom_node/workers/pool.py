@@ -14,7 +14,7 @@ from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage.backends.lmdb import LMDBBackend
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 START_DELAY_SECONDS: Final = 0.25
 """Delay after unsealing. Waiting requests are served first, and a node that was just initialized seals again."""

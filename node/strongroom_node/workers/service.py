@@ -18,7 +18,7 @@ from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
-from strongroom_node.server import hardening, tuning
+from strongroom_node.process import hardening, tuning
 from strongroom_node.telemetry.watchdog import StallWatchdog
 from strongroom_node.workers.channel import Channel
 from strongroom_node.workers.log import ForwardedLog

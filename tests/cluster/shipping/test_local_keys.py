@@ -27,7 +27,7 @@ MIXED_VIEWS = {
     "core/": {
         "node/strongroom_node/core/components.py",  # wrapping-key
         "node/strongroom_node/core/mounts/table.py",  # mounts/, auth/
-        "node/strongroom_node/core/usage_service.py",  # usage-began
+        "node/strongroom_node/runtime/usage_service.py",  # usage-began
         "node/strongroom_node/ha/drill.py",  # drill
     },
     "core/audit/": {"node/strongroom_node/audit/table.py"},

@@ -6,7 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_node.cli.token_helper import FileTokenHelper, ProgramTokenHelper, TokenHelperFailed, load_token_helper
+from strongroom_node.config.token_helper import (
+    FileTokenHelper,
+    ProgramTokenHelper,
+    TokenHelperFailed,
+    load_token_helper,
+)
 
 
 def test_file_is_private_and_bare(tmp_path: Path) -> None:

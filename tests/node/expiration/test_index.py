@@ -1,5 +1,5 @@
-from strongroom_node.expiration.index import build_due_key
-from strongroom_node.expiration.lease import Lease, decode_lease, encode_lease
+from strongroom_node.lease_index.index import build_due_key
+from strongroom_node.lease_index.lease import Lease, decode_lease, encode_lease
 
 
 async def test_the_listener_hears_of_every_entry(harness):

@@ -4,7 +4,7 @@ import pytest
 from support.harness.tokens import DAY, LIMITS, MOUNT
 
 from strongroom_node.expiration.intents import IntentStore
-from strongroom_node.expiration.lease import PendingCreation
+from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, Unavailable
 from strongroom_storage.errors import NotActive
 

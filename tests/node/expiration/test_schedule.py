@@ -2,8 +2,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.expiration.index import DueEntry, build_due_key, parse_due_key
 from strongroom_node.expiration.schedule import ATTEMPTS_MAX, IRREVOCABLE_RETRY_SECONDS, compute_retry, plan_revocations
+from strongroom_node.lease_index.index import DueEntry, build_due_key, parse_due_key
 
 
 def due(at, name="x"):

@@ -9,7 +9,7 @@ from support.harness.tokens import DAY, Stretches
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import schedule
 from strongroom_node.expiration import systems as systems_module
-from strongroom_node.expiration.lease import PendingCreation
+from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid
 

@@ -3,7 +3,7 @@ import itertools
 
 import pytest
 
-from strongroom_node.expiration.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, Pacer
+from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, Pacer
 
 
 async def test_work_that_shares_its_turns_never_has_two_at_a_time():

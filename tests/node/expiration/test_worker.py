@@ -11,8 +11,8 @@ from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import schedule
 from strongroom_node.expiration import tidy as tidy_module
 from strongroom_node.expiration import worker as worker_module
-from strongroom_node.expiration.index import build_due_key
-from strongroom_node.expiration.lease import Lease, encode_lease
+from strongroom_node.lease_index.index import build_due_key
+from strongroom_node.lease_index.lease import Lease, encode_lease
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
 

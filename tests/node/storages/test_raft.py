@@ -8,8 +8,8 @@ from support.servers.server import free_port
 from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.server.membership import VOTER_FILE
 from strongroom_node.server.plan import load_server_plan
+from strongroom_node.storages.membership import VOTER_FILE
 from strongroom_node.storages.registry import StorageContext, find_storage
 
 

@@ -8,9 +8,9 @@ from support.fakes.accounts import KEY, FakeAccounts
 from support.fakes.example_engine import ENGINE
 from support.harness.node import running_node
 
+from strongroom_node.runtime.gauges import UsageCollector, collect_cheap_readings
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.telemetry.usage import UsageCollector, collect_cheap_readings
 from strongroom_storage.errors import FrameInvalid
 
 

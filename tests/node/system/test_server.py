@@ -3,7 +3,7 @@
 import pytest
 from support.harness.node import running_node
 
-from strongroom_node.core.host import HostServices
+from strongroom_node.runtime.host import HostServices
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from support.harness.node import running_node
 
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
-from strongroom_node.core.host import HostServices
+from strongroom_node.runtime.host import HostServices
 
 _MARKER_NUMBERS = itertools.count()
 

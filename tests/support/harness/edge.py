@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from types import SimpleNamespace
 
-from strongroom_node.core.cluster.interface import StandaloneBackend
-from strongroom_node.core.core import Core
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.settings import ListenerSettings
+from strongroom_node.runtime.cluster.interface import StandaloneBackend
+from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sites.state import SiteState
 

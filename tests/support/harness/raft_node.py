@@ -10,8 +10,8 @@ from support.servers.server import free_port
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.cluster.raft import RaftBackend
 from strongroom_node.core.config import CoreConfig
+from strongroom_node.runtime.cluster.raft import RaftBackend
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.seals.registry import create_seal

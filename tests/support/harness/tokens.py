@@ -3,12 +3,12 @@
 import asyncio
 
 from strongroom_cluster.store import open_store
-from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.intents import IntentStore
-from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.tasks import TaskRunner, TaskStore
 from strongroom_node.expiration.worker import ExpirationWorker
+from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Secret

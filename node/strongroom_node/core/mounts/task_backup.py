@@ -8,8 +8,8 @@ from typing import Final
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.trash import erase_mount_data
-from strongroom_node.expiration.index import PAGE_SIZE, LeaseIndex
 from strongroom_node.expiration.tasks import TaskStore, decode_task
+from strongroom_node.lease_index.index import PAGE_SIZE, LeaseIndex
 from strongroom_node.sdk.mount import Mount
 
 _TRASH_FORMAT: Final = 3

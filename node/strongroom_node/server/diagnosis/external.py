@@ -12,8 +12,8 @@ from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
-from strongroom_node.server.membership import build_join_targets
 from strongroom_node.server.seals import create_seals
+from strongroom_node.storages.membership import build_join_targets
 from strongroom_node.storages.registry import find_storage
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid

@@ -9,10 +9,10 @@ from typing import Final
 from strongroom_cluster.raft.disk.space import RESERVE_BYTES, compute_reserve
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server import hardening
+from strongroom_node.process import hardening
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
-from strongroom_node.server.membership import require_own_data
 from strongroom_node.server.plan import get_storage_directory
+from strongroom_node.storages.membership import require_own_data
 from strongroom_storage import process_memory
 from strongroom_storage.memory_file import check_memory_files
 

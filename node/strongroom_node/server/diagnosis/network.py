@@ -18,8 +18,8 @@ from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
 from strongroom_node.server.certificates import load_stored_certificate
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.listeners import build_listener_settings
-from strongroom_node.server.membership import extract_dial_address
 from strongroom_node.server.plan import WILDCARDS
+from strongroom_node.storages.membership import extract_dial_address
 
 VALIDITY_DAYS_MIN: Final = 30
 """A certificate that expires within this many days should be renewed, as most CAs also recommend."""

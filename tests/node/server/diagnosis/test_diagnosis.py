@@ -15,7 +15,7 @@ from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.server.diagnosis import diagnose
 from strongroom_node.server.diagnosis.machine import check_ownership, find_file_system_type
-from strongroom_node.server.membership import VOTER_FILE
+from strongroom_node.storages.membership import VOTER_FILE
 
 RENEWED_BY_ITSELF = "Start the server and unseal it: it requests a new one automatically."
 

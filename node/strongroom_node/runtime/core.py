@@ -14,23 +14,23 @@ from msgspec import msgpack
 from strongroom_cluster.port import NodeStore
 from strongroom_node.audit.anchors import ReportedLink
 from strongroom_node.audit.manager import AuditManager
-from strongroom_node.core import status
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.bootstrap import write_initial_records
 from strongroom_node.core.ceremonies import SealManager
-from strongroom_node.core.cluster.interface import ClusterBackend, StandaloneBackend
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
-from strongroom_node.core.host import HostServices
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
-from strongroom_node.core.usage_service import UsageService
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.runtime import status
+from strongroom_node.runtime.cluster.interface import ClusterBackend, StandaloneBackend
+from strongroom_node.runtime.host import HostServices
+from strongroom_node.runtime.usage_service import UsageService
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sites.admission import CoreSiteGate

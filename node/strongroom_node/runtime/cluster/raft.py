@@ -6,17 +6,17 @@ from typing import TYPE_CHECKING
 
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.core.cluster.hooks import build_hooks, build_node_info
-from strongroom_node.core.cluster.interface import Loop
-from strongroom_node.core.cluster.join import ClusterJoiner
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.readiness import ReadinessProbe
+from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
+from strongroom_node.runtime.cluster.interface import Loop
+from strongroom_node.runtime.cluster.join import ClusterJoiner
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 
 class RaftBackend(RaftCluster):

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from strongroom_node.server import hardening
+from strongroom_node.process import hardening
 from strongroom_storage import process_memory
 
 pytestmark = pytest.mark.integration

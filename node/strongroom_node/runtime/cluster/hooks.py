@@ -3,12 +3,12 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
-from strongroom_node.core import status
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
+from strongroom_node.runtime import status
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 
 def build_node_info(node_id: str, core: "Core") -> ClusterNodeInfo:

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from strongroom_node.expiration.index import parse_due_key
+from strongroom_node.lease_index.index import parse_due_key
 from strongroom_node.namespaces.store import NamespaceLimits
 from strongroom_storage.scope import CHANGE_MARKERS
 

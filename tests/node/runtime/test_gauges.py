@@ -5,8 +5,8 @@ from strongroom_cluster.store import open_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import set_up_development
+from strongroom_node.runtime.gauges import LeaseExpiryHistogram, UsageCollector, collect_cheap_readings
 from strongroom_node.telemetry.metrics import Metrics, MetricsSettings
-from strongroom_node.telemetry.usage import LeaseExpiryHistogram, UsageCollector, collect_cheap_readings
 from strongroom_storage.seal.errors import SealUnavailable
 
 

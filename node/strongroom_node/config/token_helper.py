@@ -55,7 +55,7 @@ class FileTokenHelper:
 
     def store(self, token: str) -> None:
         """Write a new file that only its owner can read."""
-        from strongroom_client.files import write_atomically  # only a login needs it
+        from strongroom_client.files import write_atomically  # noqa: PLC0415 -- only a login needs it
 
         try:
             write_atomically(self.path, token.encode(), 0o600)
@@ -79,7 +79,7 @@ class ProgramTokenHelper:
         self._run("store", token.encode())
 
     def _run(self, verb: str, given: bytes = b"") -> bytes:
-        import subprocess
+        import subprocess  # noqa: PLC0415 -- keeps the start of the CLI fast
 
         try:
             done = subprocess.run(  # noqa: S603  -- no shell; the user's own configuration names the program
@@ -116,7 +116,7 @@ def _read_configured_program(path: str) -> str:
         return ""
     except OSError as error:
         raise TokenHelperFailed(f"error reading {path}: {error.strerror}") from error
-    from strongroom_node.hcl import Literal, parse
+    from strongroom_node.hcl import Literal, parse  # noqa: PLC0415 -- keeps the start of the CLI fast
 
     try:
         found = parse(decode_document(content, path)).find("token_helper")

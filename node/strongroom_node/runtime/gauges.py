@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_node.expiration.index import build_system_key
 from strongroom_node.expiration.key_scan import count_keys, iter_key_pages
+from strongroom_node.lease_index.index import build_system_key
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
@@ -22,7 +22,7 @@ from strongroom_storage.errors import StorageError
 if TYPE_CHECKING:
     from strongroom_node.core.components import Components
     from strongroom_node.core.connections import ConfiguredSystem
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 FIRST_SCAN_DELAY_SECONDS: Final = 2.0
 """A scan imports the engine of every mount, which must not delay the first requests after startup."""

@@ -19,8 +19,8 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.expiration.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
-from strongroom_node.expiration.time_slices import Pacer
+from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
+from strongroom_node.lease_index.time_slices import Pacer
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction

@@ -29,7 +29,7 @@ from strongroom_node.usage.totals import (
 from strongroom_storage.errors import CommitUnknown, StorageError
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 FLUSH_INTERVAL_SECONDS: Final = 60.0
 

@@ -5,13 +5,13 @@ from typing import Any, Protocol
 
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.core.cluster.join import ClusterJoiner
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.gateway import Gateway
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotStreamer
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
+from strongroom_node.runtime.cluster.join import ClusterJoiner
 from strongroom_node.telemetry.metrics import Metrics
 
 Loop = Callable[[], Coroutine[Any, Any, None]]

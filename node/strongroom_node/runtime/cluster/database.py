@@ -15,8 +15,6 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.core.cluster.hooks import build_hooks, build_node_info
-from strongroom_node.core.cluster.interface import Loop
 from strongroom_node.ha.address_change import ADDRESS_QUERY, has_left_address
 from strongroom_node.ha.cluster import ECHO, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.components import ClusterComponents
@@ -27,6 +25,8 @@ from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.ha.roster import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.registration.lock import ConsulLock
+from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
+from strongroom_node.runtime.cluster.interface import Loop
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
@@ -34,7 +34,7 @@ from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
-    from strongroom_node.core.core import Core
+    from strongroom_node.runtime.core import Core
 
 _log = structlog.get_logger("core.ha")
 

@@ -1,0 +1,1 @@
+"""A running node: its lifecycle (`Core`), its status, and its interface to the cluster."""
