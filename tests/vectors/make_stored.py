@@ -170,9 +170,10 @@ READS = (
 
 async def record():
     """Everything that was stored, by its path, and the answers."""
+    from strongroom_node.core.core import CoreConfig
+
     from strongroom_cluster.store import open_store
     from strongroom_node.assembly import create_core
-    from strongroom_node.core.core import CoreConfig
     from strongroom_node.sdk.request import Operation, Request
     from strongroom_node.seals.registry import create_seal
     from strongroom_storage.errors import FrameInvalid
