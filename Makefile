@@ -215,7 +215,7 @@ drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --t
 
 .PHONY: drill-command
 drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft, PostgreSQL and MariaDB
-	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/test_drill.py
+	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/cluster/test_drill.py
 
 .PHONY: sync-full
 sync-full: $(READY) ## Sync 200 changes of 50 secrets to three fake clouds, through an outage and a failover

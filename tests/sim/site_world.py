@@ -25,7 +25,7 @@ from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse
 from strongroom_node.sites import sender
 from strongroom_node.sites.state import Phase
-from strongroom_node.system import replication
+from strongroom_node.system.cluster import replication
 from strongroom_storage.entry import FLAGS_OFFSET
 from strongroom_storage.errors import StorageError
 

@@ -23,7 +23,7 @@ from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestErro
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.sites import service as sites
-from strongroom_node.system import audit_find
+from strongroom_node.system.audit import find as audit_find
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import CommitUnknown, StorageError
 

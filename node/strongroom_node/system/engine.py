@@ -9,7 +9,7 @@ from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
 from strongroom_node.sync.client import ClientCache
-from strongroom_node.system.openapi_cache import DocumentCache
+from strongroom_node.system.openapi.cache import DocumentCache
 from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive

@@ -11,8 +11,8 @@ from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.system.mount_entries import describe_mount
-from strongroom_node.system.openapi import list_visible_mounts
+from strongroom_node.system.mounts.entries import describe_mount
+from strongroom_node.system.openapi.document import list_visible_mounts
 
 if TYPE_CHECKING:
     from strongroom_node.sdk.mount import Mount

@@ -6,54 +6,39 @@ from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.path import Path
 from strongroom_node.system import (
-    audit,
-    audit_find,
-    auth,
-    auto_snapshots,
     capabilities,
-    ceremonies,
-    cluster_ca,
     config,
     connections,
-    drill,
-    explain,
-    imports,
     internal,
-    keys,
-    lease_owners,
     leases,
     locked_users,
     mfa,
     monitor,
-    mounts,
-    move,
-    namespace_limits,
     namespaces,
-    plugins,
     policies,
-    policy_tests,
     profiles,
     quotas,
-    raft,
     raw,
-    replay,
-    replication,
-    seal_change,
-    search,
     server,
     settings,
-    snapshots,
     sync,
     tools,
-    trash,
-    undo,
-    undo_snapshot,
-    usage_reports,
     watch,
-    who,
     wrapping,
 )
+from strongroom_node.system.audit import devices as audit
+from strongroom_node.system.audit import find as audit_find
+from strongroom_node.system.cluster import auto_snapshots, drill, raft, replication, snapshots
+from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
+from strongroom_node.system.kv_tools import imports, move, search, trash, undo, undo_snapshot
+from strongroom_node.system.mounts import auth, plugins
+from strongroom_node.system.mounts import engines as mounts
+from strongroom_node.system.policy_tools import explain, policy_tests, replay, who
+from strongroom_node.system.seal import ceremonies, keys
+from strongroom_node.system.seal import change as seal_change
+from strongroom_node.system.usage import lease_owners, namespace_limits
+from strongroom_node.system.usage import reports as usage_reports
 
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core

@@ -11,7 +11,7 @@ from strongroom_node.ha import drill
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.drill_record import MOUNT_PATH, Standbys
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.system.mount_entries import build_mount_entry
+from strongroom_node.system.mounts.entries import build_mount_entry
 
 
 class FakeCluster:

@@ -22,7 +22,7 @@ from strongroom_node.sync.copies import plan_copies, select_template
 from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType
 from strongroom_node.sync.records import Association, SyncStatus
 from strongroom_node.sync.store import SyncStore, build_secret_id
-from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVLocation, load_caller
+from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVLocation, load_caller
 from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.delivery import read_current_version
 from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_purged

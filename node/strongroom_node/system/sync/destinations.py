@@ -21,7 +21,7 @@ from strongroom_node.sync.destination_types import DESTINATION_TYPES, Destinatio
 from strongroom_node.sync.network import parse_networks
 from strongroom_node.sync.records import SECRET_PATH, Destination
 from strongroom_node.sync.store import SyncStore
-from strongroom_node.system.kv_location import load_caller
+from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.task import compute_owner, wait_for_task
 from strongroom_storage.transaction import Transaction

@@ -1,0 +1,1 @@
+"""Audit devices, and the search of their logs."""

@@ -1,0 +1,98 @@
+"""Apply the `deny` rules of a caller of `sys/audit-find` to its query and to the entries that it finds.
+
+A caller must not be able to guess a denied name letter by letter from the number of skipped entries, or from a cursor.
+The nodes therefore never search a denied path, and search a prefix only up to its last slash.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.audit.search import Access, matches_any
+from strongroom_node.policy.visibility import ANY_NAME, get_folder
+from strongroom_node.sdk.errors import NotFound, PermissionDenied
+from strongroom_node.sdk.request import Request
+from strongroom_node.system.kv_tools.location import load_caller
+from strongroom_node.system.usage.path_filter import PathFilter
+from strongroom_node.system.usage.query import iter_in_slices
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+_PATH_CARRIERS: Final = (
+    "sys/internal/ui/mounts/",
+    "sys/import/secret/",
+    *(f"sys/leases/{action}/" for action in ("lookup", "renew", "revoke", "revoke-prefix", "revoke-force")),
+    *(f"sys/{action}/" for action in ("renew", "revoke", "revoke-prefix", "revoke-force")),
+)
+"""Prefixes that another path follows. Every `kv` command sends the name of its secret to the first."""
+_FOLDER_TOOLS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
+"""Paths whose errors name secrets."""
+
+
+class AuditFilter:
+    """The filter of one request. All paths start at the root namespace."""
+
+    def __init__(self, engine: "SystemEngine", request: Request, patterns: tuple[str, ...]) -> None:
+        """Set up the filter for the patterns of the request."""
+        self.denied_patterns: list[str] = []
+        self.hidden_count = 0
+        self._is_root = False
+        self._engine, self._request, self._patterns = engine, request, patterns
+
+    async def select_patterns(self) -> tuple[str, ...]:
+        """Return the patterns for the nodes to search. Raises PermissionDenied if the caller's policies deny all."""
+        self._is_root = (await load_caller(self._engine.parts, self._request)).acl.is_root
+        if self._is_root:
+            return self._patterns
+        probes = {pattern: pattern[:-1] + ANY_NAME if pattern.endswith("*") else pattern for pattern in self._patterns}
+        denied = await self._find_denied(probes.values())
+        self.denied_patterns = [pattern for pattern, probe in probes.items() if probe in denied]
+        allowed = [pattern for pattern, probe in probes.items() if probe not in denied]
+        if not allowed:
+            self._request.is_allowed = False
+            raise PermissionDenied(f'permission denied: the token has "deny" on {self._patterns[0]}')
+        return tuple(dict.fromkeys(get_folder(one) + "*" if one.endswith("*") else one for one in allowed))
+
+    async def select_accesses(self, accesses: list[Access]) -> list[Access]:
+        """Return the entries that match the caller's patterns, and count the denied ones whether or not they match."""
+        denied = await self._find_denied({access.path for access in accesses})
+        self.hidden_count = sum(access.path in denied for access in accesses)
+        return [one for one in accesses if one.path not in denied and matches_any(one.path, self._patterns)]
+
+    def redact_error(self, access: Access) -> str:
+        """Return the error of an entry, unless it may name a denied secret."""
+        names_secrets = access.path.removeprefix(access.namespace).rstrip("/") in _FOLDER_TOOLS
+        if access.error and names_secrets and not self._is_root:
+            return "the error is withheld, because it may name a secret"
+        return access.error
+
+    async def _find_denied(self, paths: Iterable[str]) -> set[str]:
+        """Return the paths that are denied, or that carry a denied path."""
+        carried = {path: self._get_carried_path(path) async for path in iter_in_slices(self._engine, paths)}
+        denied = await self._check_paths({*carried, *carried.values()})
+        return {path for path, carried_path in carried.items() if path in denied or carried_path in denied}
+
+    def _get_carried_path(self, path: str) -> str:
+        """Return the path that follows one of _PATH_CARRIERS, or else the path itself."""
+        relative = self._engine.parts.descendants.locate(path)[1]
+        prefix = next(filter(relative.startswith, _PATH_CARRIERS), "")
+        return path.removesuffix(relative) + relative.removeprefix(prefix)
+
+    async def _check_paths(self, paths: Iterable[str]) -> set[str]:
+        """Return the denied paths. Each is checked in its namespace, where a group may add policies to the caller's."""
+        engine, descendants = self._engine, self._engine.parts.descendants
+        by_namespace: dict[str, dict[str, str]] = {}
+        async for path in iter_in_slices(engine, paths):
+            namespace_id, relative = descendants.locate(path)
+            by_namespace.setdefault(namespace_id, {})[path] = relative
+        denied: set[str] = set()
+        for namespace_id, relatives in by_namespace.items():
+            denied.update(relatives)  # fail closed if the namespace is deleted during the request
+            with suppress(NotFound), descendants.keep_open(namespace_id) as parts:
+                path_filter = PathFilter(parts, (await load_caller(parts, self._request)).acl)
+                async for path, relative in iter_in_slices(engine, relatives.items()):
+                    if not path_filter.is_denied(relative):
+                        denied.remove(path)
+            await engine.scans.wait_for_turn()
+        return denied

@@ -1,0 +1,224 @@
+"""`sys/audit-find`: who accessed a path, according to a file audit device.
+
+Each node audits the requests that it handles, so the receiving node searches its own file and queries all its peers.
+"""
+
+import asyncio
+import base64
+from contextlib import suppress
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
+from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_searchable_file_path, search_device
+from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
+from strongroom_node.expiration.owners import Owner
+from strongroom_node.ha.gateway import KIND
+from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
+from strongroom_node.sdk.fields import AnyValue, Int, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.audit.deny_filter import AuditFilter
+from strongroom_node.system.usage.lease_owners import describe_owner
+from strongroom_node.system.usage.query import iter_in_slices
+from strongroom_storage.errors import StorageError
+
+if TYPE_CHECKING:
+    from strongroom_node.runtime.core import Core
+    from strongroom_node.system.engine import SystemEngine
+
+PEER_REQUEST_KIND: Final = "audit-find"
+PEER_TIMEOUT_SECONDS: Final = 10.0
+ENTRIES_DEFAULT: Final = 100
+ENTRIES_MAX: Final = 1000
+
+_Positions = dict[str, tuple[int, int]]
+"""The content of a cursor: the position of each node whose search is incomplete."""
+
+
+async def find_entries(engine: "SystemEngine", request: Request) -> Response:
+    """Search the audit logs of all nodes, and merge the results."""
+    core, query = engine.core, _parse_query(engine, request)
+    audit_filter = AuditFilter(engine, request, query.paths)
+    query = msgspec.structs.replace(query, paths=await audit_filter.select_patterns())
+    own_id, peers = core.cluster.node_id, core.cluster.list_peers()
+    positions = _decode_cursor(request.get("after")) if request.get("after") else dict.fromkeys([own_id, *peers])
+
+    async def search_node(node_id: str) -> SearchResult:
+        node_query = msgspec.structs.replace(query, position=positions[node_id])
+        if node_id == own_id:
+            return await _search_locally(core, node_query)
+        if node_id not in peers:
+            return SearchResult(error="the node is no longer a member")
+        return await _search_peer(peers[node_id], node_query)
+
+    node_ids = sorted(positions)
+    results = dict(zip(node_ids, await asyncio.gather(*map(search_node, node_ids)), strict=True))
+    data = await _merge_results(engine, results, audit_filter)
+    warnings = [
+        f'{pattern} was not searched, because the token has "deny" on it.' for pattern in audit_filter.denied_patterns
+    ]
+    return Response(data={"device": query.device, **data}, warnings=warnings)
+
+
+async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse:
+    """Search this node's file for another node, which has authorized and audited the request."""
+    try:
+        result = await _search_locally(core, msgspec.msgpack.decode(payload, type=SearchQuery))
+    except (msgspec.DecodeError, RequestError, StorageError) as error:
+        result = SearchResult(error=f"the search failed: {type(error).__name__}")
+    result = msgspec.structs.replace(result, has_namespaces=True)
+    return ForwardedResponse({KIND: PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
+
+
+async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
+    device = core.auditing.table.all().get(query.device)
+    if device is None:
+        return SearchResult(error="the device is not enabled on this node")
+    return await core.parts.long_work.run(search_device, device, core.auditing.rules.folders, query)
+
+
+async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
+    try:
+        response = await peer.send({KIND: PEER_REQUEST_KIND}, msgspec.msgpack.encode(query), PEER_TIMEOUT_SECONDS)
+        if response.header.get(KIND) == PEER_REQUEST_KIND:
+            result = msgspec.msgpack.decode(response.payload, type=SearchResult)
+            if result.has_namespaces:
+                return result
+    except (ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError):
+        pass
+    return SearchResult(error="the node is unreachable, sealed or of an older version")
+
+
+async def _merge_results(
+    engine: "SystemEngine", results: dict[str, SearchResult], audit_filter: AuditFilter
+) -> dict[str, Any]:
+    """Merge the nodes' entries. Nodes that share a file return the same entries, which are reported once."""
+    sources = {access: node_id for node_id, result in reversed(results.items()) for access in result.accesses}
+    ordered = sorted(await audit_filter.select_accesses(list(sources)), key=lambda access: access.time, reverse=True)
+    positions = {node_id: result.position for node_id, result in results.items() if result.position}
+    entries = [
+        {
+            **msgspec.structs.asdict(access),
+            "error": audit_filter.redact_error(access),
+            "caller": _name_caller(engine, access),
+            "node_id": sources[access],
+        }
+        async for access in iter_in_slices(engine, ordered)
+    ]
+    return {
+        "entries": entries,
+        "hidden": audit_filter.hidden_count,
+        "nodes": [
+            {"node_id": node_id, "searched_from": result.searched_from or None, "error": result.error}
+            for node_id, result in results.items()
+        ],
+        "remaining_bytes": sum(offset for _, offset in positions.values()),
+        "next": base64.urlsafe_b64encode(msgspec.msgpack.encode(positions)).decode() if positions else "",
+    }
+
+
+def _name_caller(engine: "SystemEngine", access: Access) -> str:
+    """Name a caller as `sys/leases/owners` does. A display name starts with its auth mount, with dashes for slashes."""
+    descendants, name = engine.parts.descendants, access.display_name
+    mount_paths = [*engine.parts.mounts.all()]
+    if access.namespace:
+        with suppress(NotFound), descendants.keep_open(descendants.locate(access.path)[0]) as parts:
+            mount_paths += parts.mounts.all()
+    prefixes = {path: path.removeprefix("auth/").replace("/", "-") for path in mount_paths if path.startswith("auth/")}
+    mount = max((path for path, prefix in prefixes.items() if f"{name}-".startswith(prefix)), key=len, default="")
+    if access.role:
+        return f"{mount or name} role {access.role}"
+    if mount == "auth/token/" and access.entity_id and engine.parts.identity.get_entity(access.entity_id):
+        return str(describe_owner(engine.parts, Owner(access.entity_id, mount))["name"])
+    if mount == "auth/token/":
+        return f"{mount} {name} [{', '.join(sorted(access.policies))}]"
+    return f"{mount} {name[len(prefixes[mount]) :]}".strip() if mount else name
+
+
+def _decode_cursor(cursor: str) -> _Positions:
+    try:
+        return msgspec.msgpack.decode(base64.urlsafe_b64decode(cursor), type=_Positions)
+    except (ValueError, msgspec.DecodeError):
+        raise BadRequest("after is not a cursor of sys/audit-find") from None
+
+
+def _parse_query(engine: "SystemEngine", request: Request) -> SearchQuery:
+    path, limit = request.get("path", "").removeprefix("/"), request.get("limit")
+    if not path or not path.isprintable():
+        raise BadRequest("path must be an API path, or a prefix that ends with *")
+    if not 1 <= limit <= ENTRIES_MAX:
+        raise BadRequest(f"limit must be between 1 and {ENTRIES_MAX}")
+    start_time, end_time = _parse_time(request, "from"), _parse_time(request, "to")
+    if 0 < end_time < start_time:
+        raise BadRequest('"from" is later than "to"')
+    return SearchQuery(_select_device(engine, request), _expand_kv_v2_path(engine, path), start_time, end_time, limit)
+
+
+def _parse_time(request: Request, name: str) -> float:
+    text = request.get(name, "")
+    try:
+        time = datetime.fromisoformat(text) if text else None
+        if time is None or time.tzinfo is not None:
+            return 0.0 if time is None else max(time.timestamp(), 1.0)
+    except ValueError:
+        pass
+    raise BadRequest(f'"{name}" must be an RFC 3339 time, such as 2030-01-02T15:04:05Z')
+
+
+def _select_device(engine: "SystemEngine", request: Request) -> str:
+    devices = sorted(
+        path for path, device in engine.core.auditing.table.all().items() if get_searchable_file_path(device)
+    )
+    if not devices:
+        raise BadRequest("no audit device writes to a file; enable one with: audit enable file file_path=PATH")
+    name: str = request.get("device", "").strip("/")
+    if name and name + "/" not in devices:
+        raise BadRequest(f"device must be an audit device that writes to a file: {', '.join(devices)}")
+    return name + "/" if name else devices[0]
+
+
+def _expand_kv_v2_path(engine: "SystemEngine", path: str) -> tuple[str, ...]:
+    """Add the API paths of a KV v2 secret that is given as the `kv` commands name it."""
+    namespace_id, relative = engine.parts.descendants.locate(path)
+    with suppress(NotFound), engine.parts.descendants.keep_open(namespace_id) as parts:
+        for mount in parts.mounts.all().values():
+            name = relative.removeprefix(mount.path)
+            if name != relative and is_versioned_mount(mount) and name.partition("/")[0] not in VERSIONED_PREFIXES:
+                return path, *(f"{parts.namespace.path}{mount.path}{prefix}/{name}" for prefix in VERSIONED_PREFIXES)
+    return (path,)
+
+
+PATHS: Final = (
+    Path(
+        "audit-find",
+        fields={
+            "path": Text("An API path, a KV v2 secret, or a prefix that ends with *.", required=True, max_length=4096),
+            "from": Text("Earliest time, in RFC 3339 format.", max_length=64),
+            "to": Text("Latest time, in RFC 3339 format.", max_length=64),
+            "device": Text("The file audit device to search; by default the first one."),
+            "limit": Int(
+                f"Maximum number of entries per node, up to {ENTRIES_MAX}.", default=ENTRIES_DEFAULT, ignores_null=True
+            ),
+            "after": Text("The `next` cursor of the previous response.", max_length=16 << 10),
+        },
+        update=find_entries,
+        sudo=True,
+        where=Where.OWN,
+        answer={
+            "device": Text("The device that was searched."),
+            "entries": AnyValue("The requests, newest first: when, by whom, from where, and with what outcome."),
+            "hidden": Int("Number of entries in the searched folders that were skipped because of a `deny`."),
+            "nodes": AnyValue("For each node: the time that its search reached, and its error if it failed."),
+            "remaining_bytes": Int("The size of the parts of the files that are still to be searched."),
+            "next": Text("The cursor for `after`; empty when the search is complete."),
+        },
+        help="Find the audited requests to a path.",
+        description="Searches the current file of a file audit device on every node, backwards. Entries contain no "
+        "request or response data. Paths start at the root namespace.",
+    ),
+)

@@ -1,0 +1,1 @@
+"""The cluster's membership, certificates, snapshots, failover drills and replication."""

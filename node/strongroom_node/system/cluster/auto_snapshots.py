@@ -1,0 +1,119 @@
+"""`sys/storage/raft/snapshot-auto/`: automatic snapshots, which the active node saves on a schedule."""
+
+from typing import TYPE_CHECKING, Any
+
+from strongroom_node.ha.snapshots.automated import AutoSnapshots, compute_next_start
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import ByteSize, Duration, Int, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.cluster.snapshots import require_snapshot_support
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+_CONFIG_FIELDS = ("retain", "path_prefix", "file_prefix", "storage_type", "local_max_space")
+
+
+def _get_schedules(engine: "SystemEngine") -> AutoSnapshots:
+    return require_snapshot_support(engine).auto_snapshots
+
+
+async def list_configs(engine: "SystemEngine", _request: Request) -> Response | None:
+    """List the snapshot schedules."""
+    return listing(_get_schedules(engine).list_names())
+
+
+async def read_config(engine: "SystemEngine", request: Request) -> Response | None:
+    """Return a snapshot schedule."""
+    schedule = _get_schedules(engine).get_schedule(str(request.get("name")))
+    if schedule is None:
+        return None
+    return Response(data={"interval": schedule.interval, **{name: getattr(schedule, name) for name in _CONFIG_FIELDS}})
+
+
+async def write_config(engine: "SystemEngine", request: Request) -> None:
+    """Create or update a snapshot schedule."""
+    changes: dict[str, Any] = {name: request.get(name) for name in _CONFIG_FIELDS if request.has(name)}
+    if request.has("interval"):
+        changes["interval"] = int(request.get("interval"))
+    if not changes:
+        raise BadRequest("no configuration fields were provided")
+    await _get_schedules(engine).configure(str(request.get("name")), changes)
+
+
+async def delete_config(engine: "SystemEngine", request: Request) -> None:
+    """Delete a snapshot schedule."""
+    await _get_schedules(engine).delete(str(request.get("name")))
+
+
+async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
+    """Return a schedule's latest result, its snapshot in progress and its next start time."""
+    schedules, name = _get_schedules(engine), str(request.get("name"))
+    schedule = schedules.get_schedule(name)
+    if schedule is None:
+        return None
+    outcome, attempt = schedules.get_status(name), schedules.get_attempt(name)
+    return Response(
+        data={
+            "consecutive_errors": outcome.errors,
+            "last_snapshot_start": _format_time(outcome.started),
+            "last_snapshot_end": _format_time(outcome.ended),
+            "last_snapshot_error": outcome.error,
+            "last_snapshot_url": outcome.url,
+            "next_snapshot_start": _format_time(compute_next_start(schedule, outcome, engine.parts.now())),
+            "snapshot_start": _format_time(attempt.started if attempt is not None else 0),
+            "snapshot_url": attempt.url if attempt is not None else "",
+            "verified_time": _format_time(outcome.verified),
+            "verified_result": outcome.verified_result,
+            "verified_error": outcome.verified_error,
+        }
+    )
+
+
+def _format_time(seconds: float) -> str:
+    return format_micros(micros(int(seconds))) if seconds else ""
+
+
+_NAME = {"name": Text("Name of the schedule.")}
+
+PATHS = (
+    Path(
+        "storage/raft/snapshot-auto/config",
+        list=list_configs,
+        sudo=True,
+        help="List the schedules of automatic snapshots.",
+    ),
+    Path(
+        "storage/raft/snapshot-auto/config/{name}",
+        fields={
+            **_NAME,
+            "interval": Duration("Time between two snapshots."),
+            "retain": Int("Number of snapshots to retain; older ones are deleted.", ignores_null=True),
+            "path_prefix": Text(
+                "Directory for the files: below snapshots/ in the storage directory, or an allowed directory.",
+                ignores_null=True,
+            ),
+            "file_prefix": Text("Prefix of the file names.", ignores_null=True),
+            "storage_type": Text("Where snapshots go: local.", ignores_null=True),
+            "local_max_space": ByteSize(
+                "Total size of the schedule's snapshots: bytes, or a size such as 10GB.", ignores_null=True
+            ),
+        },
+        read=read_config,
+        update=write_config,
+        delete=delete_config,
+        sudo=True,
+        help="Configure automatic snapshots.",
+    ),
+    Path(
+        "storage/raft/snapshot-auto/status/{name}",
+        fields=_NAME,
+        read=read_status,
+        sudo=True,
+        where=Where.ACTIVE,
+        help="Status of automatic snapshots.",
+    ),
+)

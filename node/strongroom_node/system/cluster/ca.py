@@ -1,0 +1,43 @@
+"""`sys/storage/raft/authority`: inspect and rotate the CA that signs the certificates of the cluster port."""
+
+from typing import TYPE_CHECKING
+
+from strongroom_node.ha.cluster_ca import find_signing_ca
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.cluster.raft import require_raft_cluster
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
+    cluster = require_raft_cluster(engine)
+    authorities = cluster.authority.all
+    latest = authorities[-1].name
+    descriptions = [
+        {"name": each.name, "made": format_micros(micros(each.made)), "signs": each is find_signing_ca(authorities)}
+        for each in authorities
+    ]
+    waiting = [name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).shows != latest]
+    return Response(data={"authorities": descriptions, "waiting_for": waiting})
+
+
+async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:
+    """Rotate the CA. Older CAs are retired once every member has a certificate from the new one."""
+    await require_raft_cluster(engine).authority.replace()
+
+
+PATHS = (
+    Path(
+        "storage/raft/authority",
+        read=read_cluster_ca,
+        update=rotate_cluster_ca,
+        sudo=True,
+        where=Where.ACTIVE,
+        help="The CA that signs the cluster port's certificates. A write rotates it, as a rekey does.",
+    ),
+)

@@ -1,0 +1,334 @@
+"""`sys/replication/`: disaster recovery replication to another site, with Vault's paths."""
+
+import asyncio
+import re
+from pathlib import Path as FilePath
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import asdict, replace
+
+from strongroom_node.core.ceremonies import endpoints
+from strongroom_node.core.ceremonies.access import CeremonyFamily
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.path import Handler, Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, WrapInfo
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.web import create_tls_context, parse_base_url
+from strongroom_node.sites import activation, loss_report, roles
+from strongroom_node.sites.activation import PeerAccess
+from strongroom_node.sites.admission import OPERATION_TOKEN_FIELD, require_secondary
+from strongroom_node.sites.loss_report import LossReport
+from strongroom_node.sites.messages import TOKEN_CHARACTERS_MAX
+from strongroom_node.system.seal.ceremonies import ROOT_FIELDS, SECRET_FIELDS, SHARE_FIELDS, authorize_step
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+TOKEN_TTL_SECONDS_DEFAULT: Final = 1800.0
+TOKEN_TTL_SECONDS_MAX: Final = 7 * 24 * 3600.0
+
+KEEP_LOG_BYTES_MIN: Final = 1 << 20
+
+STALENESS_SECONDS_MIN: Final = 2.0
+"""The lag of an idle secondary's standby reaches 1.25 seconds."""
+
+CA_BYTES_MAX: Final = 48 << 10
+"""About 25 certificates. The CAs of all links must fit in one record."""
+
+
+async def read_status(engine: "SystemEngine", _request: Request) -> Response:
+    """Return this site's replication status."""
+    return Response(data=await engine.core.replication.read_status())
+
+
+async def read_combined_status(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the status of both of Vault's kinds of replication."""
+    return Response(data={"dr": await engine.core.replication.read_status(), "performance": {"mode": "disabled"}})
+
+
+async def enable_primary(engine: "SystemEngine", request: Request) -> None:
+    """Make this cluster a primary."""
+    await roles.enable_primary(engine.core.replication.context, _parse_keep_log_bytes(request))
+
+
+async def disable_primary(engine: "SystemEngine", _request: Request) -> None:
+    """End replication on a primary."""
+    await roles.disable(engine.core.replication.context, "primary")
+
+
+async def demote_primary(engine: "SystemEngine", _request: Request) -> None:
+    """Stop accepting writes, so that a secondary can take over with all of them."""
+    await roles.demote(engine.core.replication.context)
+
+
+async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Response:
+    """Issue an activation token, in the place where Vault returns its wrapped one."""
+    ttl: float = request.get("ttl")
+    if not 1 <= ttl <= TOKEN_TTL_SECONDS_MAX:
+        raise BadRequest("ttl must be between 1 second and 7 days")
+    access = await _parse_access(request, "secondary_api_addr")
+    token = await activation.issue_token(engine.core.replication.context, request.get("id", ""), ttl, access)
+    return Response(wrap_info=WrapInfo(token, "", int(ttl), format_micros(micros(engine.parts.now())), request.path))
+
+
+async def revoke_secondary(engine: "SystemEngine", request: Request) -> None:
+    """Revoke a secondary, or its unused activation token."""
+    await activation.revoke_secondary(engine.core.replication.context, request.get("id", ""))
+
+
+async def enable_secondary(engine: "SystemEngine", request: Request) -> None:
+    """Make this cluster a secondary."""
+    service, access = engine.core.replication, await _parse_access(request, "primary_api_addr")
+    await activation.enable_secondary(
+        service.context, service.client, request.get("token", ""), access, is_forced=request.get("force")
+    )
+
+
+async def update_primary(engine: "SystemEngine", request: Request) -> None:
+    """Follow the primary that issued an activation token."""
+    service, access = engine.core.replication, await _parse_access(request, "primary_api_addr")
+    await activation.update_primary(
+        service.context, service.client, request.get("token", ""), access, is_forced=request.get("force")
+    )
+
+
+async def promote_secondary(engine: "SystemEngine", request: Request) -> Response:
+    """Make this secondary the primary."""
+    service = engine.core.replication
+    report = await roles.promote(service.context, service.client, service.receiver, is_forced=request.get("force"))
+    return Response(data=_format_report(report))
+
+
+async def disable_secondary(engine: "SystemEngine", _request: Request) -> None:
+    """End replication on a secondary."""
+    await roles.disable(engine.core.replication.context, "secondary")
+
+
+async def read_config(engine: "SystemEngine", _request: Request) -> Response:
+    """Return this site's settings for the time that it is a secondary."""
+    state = engine.core.replication.store.state
+    return Response(data={"serve_reads": state.serves_reads, "max_staleness": int(state.max_staleness_seconds)})
+
+
+async def write_config(engine: "SystemEngine", request: Request) -> None:
+    """Update the settings. Omitted fields are unchanged."""
+    store = engine.core.replication.store
+    state = store.read_latest()
+    seconds = request.get("max_staleness", state.max_staleness_seconds)
+    if seconds < STALENESS_SECONDS_MIN:
+        raise BadRequest(f"max_staleness must be at least {STALENESS_SECONDS_MIN:.0f} seconds")
+    serves_reads = request.get("serve_reads", state.serves_reads)
+    await store.write(replace(state, serves_reads=serves_reads, max_staleness_seconds=float(int(seconds))))
+
+
+async def read_lost(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the writes that were lost in the last promotion."""
+    return Response(data=_format_report(loss_report.read(engine.core.parts.barrier)))
+
+
+async def delete_operation_token(engine: "SystemEngine", request: Request) -> None:
+    """Revoke the DR operation token of the request."""
+    await engine.core.replication.gate.revoke_operation_token(request.token)
+
+
+def _create_ceremony_handler(method: str, *, is_share: bool = False) -> Handler:
+    async def handle(engine: "SystemEngine", request: Request) -> Response | None:
+        service, request.wrap_ttl = engine.core.replication, 0.0
+        require_secondary(service.store.state)
+        body = {**request.data, **request.fields} if method == "POST" else None
+        is_authorized = await authorize_step(engine, request, CeremonyFamily.GENERATE_OPERATION_TOKEN)
+        step = endpoints.CeremonyRequest(method, body, is_authorized)
+        handler = endpoints.handle_token_update if is_share else endpoints.handle_token_attempt
+        response = await handler(service.operation_tokens, step)
+        return None if response is None else Response(data=response, flat=True)
+
+    return handle
+
+
+def _format_report(report: LossReport) -> dict[str, Any]:
+    return {
+        "exact": report.is_exact,
+        "last_index": report.last_index,
+        "last_time": format_micros(micros(report.last_time)) if report.last_time else "",
+        "changes": [
+            {
+                "path": change.path if change.is_named else "sys/raw/" + change.path,
+                "operation": "deleted" if change.is_deleted else "written",
+            }
+            for change in report.changes
+        ],
+        "unrevoked_leases": [asdict(lease) for lease in report.unrevoked],
+        "snapshot": report.snapshot,
+        "snapshot_node": report.snapshot_node,
+    }
+
+
+def _parse_keep_log_bytes(request: Request) -> int | None:
+    keep_log_bytes: int | None = request.get("keep_log_bytes")
+    if keep_log_bytes is not None and keep_log_bytes < KEEP_LOG_BYTES_MIN:
+        raise BadRequest(f"keep_log_bytes must be at least {KEEP_LOG_BYTES_MIN}")
+    return keep_log_bytes
+
+
+async def _parse_access(request: Request, address_field: str) -> PeerAccess:
+    address = request.get(address_field, "")
+    try:
+        address = address and parse_base_url(address)
+    except ValueError as error:
+        raise BadRequest(
+            f"{address_field} must be an http or https URL, such as https://dr.example.com:8200"
+        ) from error
+    return PeerAccess(
+        address, await asyncio.to_thread(_load_cas, request.get("ca_file", ""), request.get("ca_path", ""))
+    )
+
+
+def _load_cas(file: str, directory: str) -> str:
+    """Return the certificates in a file and in a directory, and nothing else of them. Raises BadRequest."""
+    if not file and not directory:
+        return ""
+    try:
+        if file and not FilePath(file).is_file():
+            raise BadRequest("ca_file is not a file on the active node; give its absolute path on the server")
+        paths = [*([FilePath(file)] if file else []), *(sorted(FilePath(directory).iterdir()) if directory else [])]
+        blocks: dict[str, None] = {}
+        for path in filter(FilePath.is_file, paths):
+            with path.open("rb") as opened:
+                blocks |= dict.fromkeys(_CERTIFICATE.findall(opened.read(16 * CA_BYTES_MAX).decode("latin-1")))
+        pem = "\n".join(blocks)
+        if not pem or len(pem) > CA_BYTES_MAX:
+            raise BadRequest("ca_file or ca_path must hold PEM certificates on the active node, at most 48 KiB of them")
+        create_tls_context(pem)
+    except OSError as error:
+        raise BadRequest(f"ca_file or ca_path cannot be read on the active node: {error.strerror}") from error
+    except ValueError as error:
+        raise BadRequest("ca_file or ca_path holds an invalid certificate") from error
+    return pem
+
+
+_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----", re.ASCII)
+
+_CLUSTER_ADDRESS: Final[dict[str, Field]] = {"primary_cluster_addr": Ignored("sites communicate over the API port")}
+_OPERATION_TOKEN: Final[dict[str, Field]] = {
+    OPERATION_TOKEN_FIELD: Text("DR operation token, or a token of the primary, in place of the header.", secret=True)
+}
+_TRUST: Final[dict[str, Field]] = {
+    "ca_file": Text("PEM file on the active node with the CAs of the other site's listeners."),
+    "ca_path": Text("Directory on the active node with such files."),
+}
+_ACTIVATION: Final[dict[str, Field]] = {
+    "token": Text("Activation token from the primary.", required=True, secret=True, max_length=TOKEN_CHARACTERS_MAX),
+    "primary_api_addr": Text("Address of the primary, such as its load balancer, in place of its nodes' api_addr."),
+    **_TRUST,
+}
+_ID: Final[dict[str, Field]] = {"id": Text("Name of the secondary.", required=True)}
+
+
+def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[str, Field] | None = None) -> Path:
+    needs_sudo = name.startswith("primary/") or name.endswith("/enable")
+    return Path(
+        f"replication/dr/{name}",
+        fields={**(fields or {}), **({} if needs_sudo else _OPERATION_TOKEN)},
+        update=handler,
+        sudo=needs_sudo,
+        where=Where.ACTIVE,
+        help=help_text,
+    )
+
+
+PATHS: Final = (
+    Path(
+        "replication/status",
+        read=read_combined_status,
+        unauthenticated=True,
+        where=Where.OWN,
+        help="Show the status of replication.",
+    ),
+    Path(
+        "replication/dr/status",
+        read=read_status,
+        unauthenticated=True,
+        where=Where.OWN,
+        help="Show the status of disaster recovery replication.",
+    ),
+    Path("replication/dr/lost", read=read_lost, help="List the writes that the last promotion lost."),
+    _declare_action(
+        "primary/enable",
+        enable_primary,
+        "Make this cluster a primary.",
+        {
+            "keep_log_bytes": Int("How much of the log to retain for secondaries that lag.", ignores_null=True),
+            **_CLUSTER_ADDRESS,
+        },
+    ),
+    _declare_action("primary/disable", disable_primary, "End replication on this primary."),
+    _declare_action("primary/demote", demote_primary, "Stop accepting writes, so that a secondary can take over."),
+    _declare_action(
+        "primary/secondary-token",
+        issue_secondary_token,
+        "Issue the activation token of a secondary.",
+        {
+            **_ID,
+            "ttl": Duration("How long the token can be used.", default=TOKEN_TTL_SECONDS_DEFAULT, ignores_null=True),
+            "secondary_api_addr": Text("Address of the secondary, in place of its nodes' api_addr."),
+            "secondary_public_key": Unsupported("the activation token is not encrypted"),
+            **_TRUST,
+        },
+    ),
+    _declare_action("primary/revoke-secondary", revoke_secondary, "Revoke a secondary.", _ID),
+    _declare_action(
+        "secondary/enable",
+        enable_secondary,
+        "Make this cluster a secondary, and replace all its data.",
+        {**_ACTIVATION, "force": Bool("Discard the mounts, policies and entities of this cluster.", default=False)},
+    ),
+    _declare_action(
+        "secondary/update-primary",
+        update_primary,
+        "Follow another primary.",
+        {**_ACTIVATION, "force": Bool("Follow a primary with an earlier timeline.", default=False)},
+    ),
+    _declare_action(
+        "secondary/promote",
+        promote_secondary,
+        "Make this secondary the primary.",
+        {"force": Bool("Promote even if that can lose writes.", default=False), **_CLUSTER_ADDRESS},
+    ),
+    _declare_action("secondary/disable", disable_secondary, "End replication, and keep the data."),
+    _declare_action("secondary/operation-token/delete", delete_operation_token, "Revoke the DR operation token."),
+    Path(
+        "replication/dr/secondary/config",
+        fields={
+            "serve_reads": Bool("Serve reads while this site is a secondary.", ignores_null=True),
+            "max_staleness": Duration("The lag above which reads are rejected.", ignores_null=True),
+            **_OPERATION_TOKEN,
+        },
+        read=read_config,
+        update=write_config,
+        help="Configure reads on this secondary.",
+    ),
+    Path(
+        "replication/dr/secondary/generate-operation-token/attempt",
+        fields=ROOT_FIELDS,
+        read=_create_ceremony_handler("GET"),
+        update=_create_ceremony_handler("POST"),
+        delete=_create_ceremony_handler("DELETE"),
+        unauthenticated=True,
+        arbitrary=True,
+        unrecorded=SECRET_FIELDS,
+        where=Where.ACTIVE,
+        help="Start, show or cancel the generation of a DR operation token.",
+    ),
+    Path(
+        "replication/dr/secondary/generate-operation-token/update",
+        fields=SHARE_FIELDS,
+        update=_create_ceremony_handler("POST", is_share=True),
+        unauthenticated=True,
+        arbitrary=True,
+        unrecorded=SECRET_FIELDS,
+        where=Where.ACTIVE,
+        help="Submit a key share of this site for a DR operation token.",
+    ),
+)

@@ -1,0 +1,235 @@
+"""`sys/import`: the writes of `operator import` that keep another server's version numbers, timestamps and IDs.
+
+Each request writes one object that its path names, so each has its own audit records. It needs `sudo` here, and the
+capabilities of the ordinary write too: a `deny` on a secret also holds against an import.
+"""
+
+import re
+from typing import TYPE_CHECKING, Final, cast
+
+import msgspec
+
+from strongroom_node.core.components import Components
+from strongroom_node.engines.identity import imported
+from strongroom_node.engines.kv.catalog import is_versioned_mount
+from strongroom_node.engines.kv.history import parse_history, replace_history
+from strongroom_node.engines.registry import LEGACY_TYPES
+from strongroom_node.policy.builtin import DEFAULT_TEXT
+from strongroom_node.policy.parse import UNENFORCED_KEYS
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.fields import AnyValue, Bool, Field, Ignored, KeyValue, Map, MountPath, StringList, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.mounts.entries import ENABLE_FIELDS, build_mount_entry
+from strongroom_node.system.self_service import deny_request
+
+if TYPE_CHECKING:
+    from strongroom_node.engines.identity.engine import IdentityEngine
+    from strongroom_node.engines.kv.engine import KVEngine
+    from strongroom_node.engines.transit.engine import TransitEngine
+    from strongroom_node.system.engine import SystemEngine
+
+OBJECT_BYTES_MAX: Final = 7 << 20
+"""One object is one transaction, of at most 8 MiB. The CLI sends a longer history in several requests."""
+
+_KEY_PURPOSE: Final = b"import state fingerprints "
+_ACCESSOR: Final = re.compile(r"auth_[A-Za-z0-9_-]{1,100}")
+
+
+async def _authorize(
+    parts: Components, request: Request, operation: Operation, path: str, *, sudo: bool = False
+) -> None:
+    """Raise PolicyDenied unless the caller could send this operation to the path itself, with any parameters.
+
+    An import's body differs from the ordinary one, so a rule's constraints cannot be applied to it.
+    """
+    if request.auth is None:
+        raise PermissionDenied
+    acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+    if (spelling := parts.router.find_spelling(path)) is not None:
+        acl, path = await parts.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
+    decision, permission = acl.check(operation, path), acl.find_permission(operation, path)
+    is_constrained = permission is not None and permission.is_constrained(operation)
+    if not decision.allowed or is_constrained or (sudo and not decision.sudo):
+        raise deny_request(request)
+
+
+async def read_support(engine: "SystemEngine", _request: Request) -> Response:
+    """Return what an import must know about this server before it plans."""
+    parts = engine.parts
+    return Response(
+        data={
+            "auth_types": parts.plugins.list_names("auth"),
+            "secret_types": [*parts.plugins.list_names("secret"), *LEGACY_TYPES],
+            "default_policy": DEFAULT_TEXT,
+            # An older node ignores these keys, and would grant the rule's capabilities to the requests that it serves.
+            "denying_policy_keys": list(UNENFORCED_KEYS) if engine.has_uniform_version() else [],
+            "fingerprint_key": parts.tokens.derive_key(_KEY_PURPOSE + parts.namespace.id.encode()).hex(),
+        }
+    )
+
+
+async def read_fields(engine: "SystemEngine", request: Request) -> Response | None:
+    """Return the fields that a write to a path accepts, without the secret ones."""
+    path: str = request.fields["path"]
+    await _authorize(engine.parts, request, Operation.READ, path)
+    route = engine.parts.router.find(path)
+    matched = None if route is None else route.match(path[len(route.mount.path) :], Operation.UPDATE)
+    if matched is None:
+        return None
+    fields = {
+        name: type(field).__name__.lower()
+        for name, field in matched[0].fields.items()
+        if name not in matched[0].captures and not (field.secret or isinstance(field, Ignored))
+    }
+    return Response(data={"fields": fields})
+
+
+async def import_secret(engine: "SystemEngine", request: Request) -> None:
+    """Replace the whole history of a KV v2 secret."""
+    parts, path = engine.parts, request.fields["path"]
+    route = parts.router.find(path)
+    if route is None or route.mount.tainted or not is_versioned_mount(route.mount):
+        await _authorize(parts, request, Operation.UPDATE, path)  # only a caller with access learns of mounts
+        raise BadRequest("the path is not in a KV version 2 mount")
+    mount, name, cas = route.mount.path, path[len(route.mount.path) :], request.get("cas", "")
+    await _authorize(parts, request, Operation.READ, f"{mount}metadata/{name}")
+    for prefix in ("data", "metadata", "delete", "undelete", "destroy") if cas else ("data", "metadata"):
+        await _authorize(parts, request, Operation.UPDATE if cas else Operation.CREATE, f"{mount}{prefix}/{name}")
+    if not name or name.endswith("/"):
+        raise BadRequest("cannot write to a path ending in '/'")
+    await replace_history(cast("KVEngine", route.engine), name, parse_history(request.get("history", {})), cas)
+
+
+async def import_transit_key(engine: "SystemEngine", request: Request) -> None:
+    """Store a transit key from another server's export, as `restore` stores a backup."""
+    from strongroom_node.engines.transit.exported import restore_exported_key  # noqa: PLC0415 -- loaded on first use
+
+    mount, _, name = request.fields["path"].rpartition("/")
+    await _authorize(engine.parts, request, Operation.UPDATE, f"{mount}/restore/{name}")
+    route = engine.parts.router.find(f"{mount}/")
+    if route is None or route.mount.tainted or (route.mount.path, route.mount.type) != (f"{mount}/", "transit"):
+        raise BadRequest("the path is not in a transit mount")
+    transit = cast("TransitEngine", route.engine)
+    await restore_exported_key(transit, name, request.get("key", {}), force=request.get("force", False))
+
+
+async def import_auth_method(engine: "SystemEngine", request: Request) -> None:
+    """Enable an auth method under a given accessor, which policy templates and aliases refer to."""
+    parts, accessor = engine.parts, request.get("accessor", "")
+    await _authorize(parts, request, Operation.UPDATE, f"sys/auth/{request.get('path')}", sudo=True)
+    mount = build_mount_entry(parts, request.get("path"), request.fields, is_auth=True)
+    if mount.type == "token":
+        raise BadRequest("token credential backend cannot be instantiated")
+    if not _ACCESSOR.fullmatch(accessor):
+        raise BadRequest("accessor must look like auth_userpass_1a2b3c4d")
+    if parts.mounts.get_by_accessor(accessor) is not None:
+        raise BadRequest(f"the accessor {accessor} is already in use")
+    await engine.moves.enable(msgspec.structs.replace(mount, accessor=accessor))
+
+
+async def _authorize_identity(parts: Components, request: Request, kind: str) -> "IdentityEngine":
+    for suffix in ("", "-alias", f"/id/{request.fields['id']}", f"/name/{request.get('name', '')}"):
+        await _authorize(parts, request, Operation.UPDATE, f"identity/{kind}{suffix}")
+    return cast("IdentityEngine", parts.router.get_route(parts.mounts.all()["identity/"]).engine)
+
+
+async def import_entity(engine: "SystemEngine", request: Request) -> None:
+    """Create or replace an entity under a given ID."""
+    await imported.put_entity(await _authorize_identity(engine.parts, request, "entity"), request.fields)
+
+
+async def import_group(engine: "SystemEngine", request: Request) -> None:
+    """Create or replace a group under a given ID."""
+    await imported.put_group(await _authorize_identity(engine.parts, request, "group"), request.fields)
+
+
+_IDENTITY_FIELDS: Final[dict[str, Field]] = {
+    "id": Text("ID on the other server."),
+    "name": Text("Name."),
+    "metadata": KeyValue("Metadata."),
+    "policies": StringList("Policies."),
+    "aliases": AnyValue("All aliases, each with id, name, mount_accessor, custom_metadata and local."),
+}
+
+PATHS: Final = (
+    Path(
+        "import",
+        read=read_support,
+        sudo=True,
+        in_namespaces=True,
+        answer={
+            "auth_types": StringList("Types of the auth methods that can be enabled."),
+            "secret_types": StringList("Types of the secrets engines that can be enabled."),
+            "default_policy": Text("The default policy as it is before anyone edits it."),
+            "denying_policy_keys": StringList("Unsupported keys that turn a rule into a deny rule on every node."),
+            "fingerprint_key": Text("HMAC key for the fingerprints in an import's state file.", secret=True),
+        },
+        help="Read what an import needs to know about this server.",
+    ),
+    Path(
+        "import/fields/{path+}",
+        opaque=True,
+        fields={"path": Text("Path of a role or a configuration.")},
+        read=read_fields,
+        sudo=True,
+        in_namespaces=True,
+        answer={"fields": Map("The type of each field, by name.")},
+        help="List the fields that an import can write to a path.",
+    ),
+    Path(
+        "import/secret/{path+}",
+        opaque=True,
+        fields={
+            "path": Text("Mount and name of the secret, such as secret/team/db."),
+            "history": Map("The metadata and all versions.", secret=True, max_length=OBJECT_BYTES_MAX),
+            "cas": Text("SHA-256 of the current metadata as compact, sorted JSON; empty for a new secret."),
+        },
+        update=import_secret,
+        sudo=True,
+        in_namespaces=True,
+        help="Import a KV version 2 secret with its history.",
+    ),
+    Path(
+        "import/transit-key/{path+}",
+        opaque=True,
+        fields={
+            "path": Text("Mount and name of the key, such as transit/orders."),
+            "key": Map("The key's settings and exported versions.", secret=True, max_length=OBJECT_BYTES_MAX),
+            "force": Bool("Whether to replace an existing key of that name."),
+        },
+        update=import_transit_key,
+        sudo=True,
+        in_namespaces=True,
+        help="Import a transit key from its exported versions.",
+    ),
+    Path(
+        "import/auth/{path+}",
+        fields={
+            **ENABLE_FIELDS,
+            "path": MountPath("Path of the mount below auth/."),
+            "accessor": Text("Accessor on the other server."),
+        },
+        update=import_auth_method,
+        sudo=True,
+        in_namespaces=True,
+        help="Enable an auth method with its accessor from another server.",
+    ),
+    Path(
+        "import/entity/{id}",
+        fields={**_IDENTITY_FIELDS, "disabled": Bool("Whether the entity is disabled.")},
+        update=import_entity,
+        sudo=True,
+        in_namespaces=True,
+        help="Import an entity and its aliases with their IDs.",
+    ),
+    Path(
+        "import/group/{id}",
+        fields={**_IDENTITY_FIELDS, "type": Text("internal or external.", ignores_null=True)},
+        update=import_group,
+        sudo=True,
+        in_namespaces=True,
+        help="Import a group and its alias with their IDs.",
+    ),
+)

@@ -1,0 +1,257 @@
+"""`sys/move`: move or copy a KV v2 secret or folder, with all versions, in one transaction.
+
+A scan in slices first authorizes and checks every secret. The transaction then rereads each record, so it moves what
+was written in the meantime, and fails if a secret was added or removed. See ADR 0032.
+"""
+
+from collections.abc import Generator, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.engines.kv import record
+from strongroom_node.engines.kv.engine import METADATA
+from strongroom_node.engines.kv.move import MountTransaction, SecretMover, is_copy_of
+from strongroom_node.engines.kv.record import SecretMetadata
+from strongroom_node.engines.kv.store import load_config
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
+from strongroom_node.system.kv_tools.location import (
+    PATH_CHARACTERS_MAX,
+    KVCaller,
+    KVLocation,
+    load_caller,
+    resolve_location,
+)
+from strongroom_node.system.kv_tools.move_access import MoveAuthorizer, SecretTraits
+from strongroom_node.system.kv_tools.move_readers import compare_readers
+from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, Position, decrypt_cursor, encrypt_cursor
+from strongroom_storage.entry import TRANSACTION_BYTES_MAX
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+@dataclass(slots=True)
+class MoveSize:
+    """An amount of work: secrets, values to copy, and bytes to write."""
+
+    secrets: int = 0
+    values: int = 0
+    bytes: int = 0
+
+    def exceeds(self, limit: "MoveSize") -> bool:
+        """Return whether any count is above the limit's."""
+        return self.secrets > limit.secrets or self.values > limit.values or self.bytes > limit.bytes
+
+
+ATOMIC_MAX: Final = MoveSize(5000, 5000, TRANSACTION_BYTES_MAX)
+"""One transaction, which delays other requests by 0.1 to 0.2 s. A leader must not be silent for 0.3 s."""
+BATCH_MAX: Final = MoveSize(250, 500, 1 << 20)
+"""One batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
+
+
+class _Item(NamedTuple):
+    """A checked secret. `packed` is its record as stored."""
+
+    name: str
+    target_name: str
+    packed: bytes
+    secret: SecretMetadata
+
+
+class _Move:
+    """The scan and the transaction of one request. `items` holds the secrets for the transaction."""
+
+    def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation) -> None:
+        request = caller.request
+        self.source, self.target = source, target
+        self.is_batched: bool = request.get("batched")
+        self.mover = SecretMover(source.engine, target.engine, is_copy=request.get("copy"))
+        self.authorizer = MoveAuthorizer(caller, source, target, is_copy=self.mover.is_copy)
+        self.items: list[_Item] = []
+        self.size = MoveSize()
+        self.version_count = self.copied_count = 0
+        self._has_hidden = False
+        self._now = source.engine.now()
+
+    def scan(self, after: str) -> Iterator[None]:
+        """Check the secrets, one per step. After a cursor, check only the next batch: the first request checked all.
+
+        A hidden secret fails the first or the last batch, whatever its position and whatever else fails. Otherwise a
+        caller could find its name by bisection of the sort order.
+        """
+        try:
+            is_complete = yield from self._check_secrets(after)
+        except (BadRequest, PermissionDenied):
+            if not after:
+                yield from self._require_all_visible()
+            raise
+        if is_complete and (after or self._has_hidden):
+            yield from self._require_all_visible()
+
+    def _check_secrets(self, after: str) -> Generator[None, None, bool]:
+        """Check the visible secrets, and return whether the end of the source was reached."""
+        limit, size, is_full = BATCH_MAX if self.is_batched else ATOMIC_MAX, self.size, False
+        source_view, target_view = self.source.engine.view, self.target.engine.view
+        for name in self.source.iter_names(after):
+            yield
+            if not self.authorizer.is_visible(name):
+                self._has_hidden = True
+                continue
+            item = self._check_secret(target_view, name, source_view.get(METADATA + name))
+            if item is None:
+                continue
+            values, byte_count = self.mover.measure(name, item.target_name, item.secret, len(item.packed))
+            if byte_count > ATOMIC_MAX.bytes:
+                path = self.source.engine.mount.path + name
+                raise BadRequest(f"the versions of {path} exceed {ATOMIC_MAX.bytes >> 20} MiB; destroy some of them")
+            size.secrets += 1
+            size.values += values
+            size.bytes += byte_count
+            self.version_count += len(item.secret.versions)
+            is_full = is_full or (size.secrets > 1 and size.exceeds(limit))
+            if not is_full:
+                self.items.append(item)
+            elif after:
+                return False
+        return True
+
+    def _require_all_visible(self) -> Iterator[None]:
+        """Scan to the end in any case, so that the duration does not depend on a hidden secret's position."""
+        hidden_name = ""
+        for name in self.source.iter_names():
+            yield
+            if not self.authorizer.is_visible(name):
+                hidden_name = name
+        if hidden_name:
+            self.authorizer.require_visible(hidden_name)
+
+    def _check_secret(self, target: StorageView | Transaction, name: str, packed: bytes | None) -> _Item | None:
+        """Authorize and check one secret. Return None if it is gone, or if an interrupted run has copied it."""
+        if packed is None:
+            return None
+        secret, target_name = record.decode_secret(packed), self.target.name + name[len(self.source.name) :]
+        traits = SecretTraits(secret.current > 1, secret.has_deleted_versions(self._now), secret.has_own_metadata())
+        self.authorizer.require(name, target_name, traits)
+        self.target.require_storable(target_name)
+        if self.mover.is_same_mount and self.source.contains(target_name):
+            mount = self.source.engine.mount.path
+            raise BadRequest(f"the target of {mount}{name}, {mount}{target_name}, is within {self.source.path}")
+        existing = target.get(METADATA + target_name)
+        if existing is None:
+            return _Item(name, target_name, packed, secret)
+        if self.is_batched and self.mover.is_copy and is_copy_of(record.decode_secret(existing), secret):
+            self.copied_count += 1
+            return None
+        raise BadRequest(f"{self.target.engine.mount.path}{target_name} already exists")
+
+    def iter_accesses(self) -> Iterator[SecretAccess]:
+        """Yield the operations on the source and the target of each secret."""
+        source, target = self.source, self.target
+        operation, prefix = (Operation.READ, "data") if self.mover.is_copy else (Operation.DELETE, "metadata")
+        for item in self.items:
+            yield SecretAccess(operation, source.engine.mount, source.build_api_path(prefix, item.name))
+            yield SecretAccess(Operation.CREATE, target.engine.mount, target.build_api_path("data", item.target_name))
+
+    def write(self, tx: Transaction) -> None:
+        """Transfer the items in their current state. `tx` is on the source's view."""
+        target_tx, folder = tx.at(self.target.engine.view), self.source.name
+        if not self.is_batched and self.source.is_folder:
+            names = tx.walk(METADATA + folder, limit=len(self.items) + 1)
+            if names != [item.name[len(folder) :] for item in self.items]:
+                raise self._build_conflict_error()
+        source, target = MountTransaction(tx, load_config(tx)), MountTransaction(target_tx, load_config(target_tx))
+        for planned in self.items:
+            item: _Item | None = planned
+            packed = tx.get(METADATA + planned.name)
+            if packed != planned.packed or target_tx.get(METADATA + planned.target_name) is not None:
+                item = self._check_secret(target_tx, planned.name, packed)
+            if item is None:
+                raise self._build_conflict_error()
+            self.mover.transfer(source, target, item.name, item.target_name, item.secret)
+
+    def _build_conflict_error(self) -> BadRequest:
+        return BadRequest(f"secrets at {self.source.path} were added or removed during the request; repeat it")
+
+
+def _resolve_target(source: KVLocation, target: KVLocation) -> KVLocation:
+    """Return the target as the same kind of location as the source. A secret keeps its name in a target folder."""
+    if source.is_folder:
+        return target if target.is_folder else KVLocation(target.engine, target.name + "/")
+    return KVLocation(target.engine, target.name + source.name.rpartition("/")[2]) if target.is_folder else target
+
+
+async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
+    """Move or copy the secrets, or their next batch. With `dry_run`, only check and count them."""
+    parts = engine.parts
+    caller = await load_caller(parts, request)
+    source = await resolve_location(parts, caller, "from")
+    target = _resolve_target(source, await resolve_location(parts, caller, "to"))
+    if source.path == target.path:
+        raise BadRequest(f"from and to are both {source.path}")
+    move = _Move(caller, source, target)
+    move.authorizer.require_locations()
+    key = parts.tokens.derive_key(KEY_PURPOSE)
+    binding = msgspec.json.encode([request.token, source.path, target.path, move.mover.is_copy, move.is_batched])
+    after = decrypt_cursor(key, binding, cursor).name if (cursor := request.get("after", "")) else ""
+    await engine.scans.run_steps(move.scan(after))
+    if not after and not move.size.secrets + move.copied_count:
+        raise NotFound(source.describe_absence())
+    is_partial = len(move.items) < move.size.secrets
+    if is_partial and not move.is_batched:
+        raise BadRequest(
+            f"{source.path} is too large for one transaction, which holds {ATOMIC_MAX.secrets:,} secrets, "
+            f"{ATOMIC_MAX.values:,} copied versions or {ATOMIC_MAX.bytes >> 20} MiB; use -batched"
+        )
+    data = {"from": source.path, "to": target.path, "already_copied": move.copied_count, "next": ""}
+    if request.get("dry_run"):
+        policies = await compare_readers(engine, caller, source, target, is_copy=move.mover.is_copy)
+        counts = {"secrets": move.size.secrets, "versions": move.version_count}
+        return Response(data={**data, **counts, "policies": policies})
+    async with audit_accesses(parts.audit, caller, move.iter_accesses()):
+        for location in (source, target):
+            parts.mounts.require_live(location.engine.mount, location.path)
+        with source.engine.view.transaction() as tx:
+            move.write(tx)
+        await tx.commit()
+    if is_partial:
+        data["next"] = encrypt_cursor(key, binding, Position(name=move.items[-1].name))
+    version_count = sum(len(item.secret.versions) for item in move.items)
+    return Response(data={**data, "secrets": len(move.items), "versions": version_count})
+
+
+PATHS: Final = (
+    Path(
+        "move",
+        fields={
+            "from": Text("A secret, or a folder with a slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
+            "to": Text("The new path, in any KV v2 mount.", max_length=PATH_CHARACTERS_MAX),
+            "copy": Bool("Keep the source.", default=False),
+            "batched": Bool("Transfer one batch per request, for a folder of any size.", default=False),
+            "after": Text("With batched: the `next` cursor of the previous response."),
+            "dry_run": Bool("Check and count the secrets, and change nothing.", default=False),
+        },
+        update=move_secrets,
+        in_namespaces=True,
+        body_bytes_max=64 << 10,
+        answer={
+            "from": Text("The source."),
+            "to": Text("The target."),
+            "secrets": Int("Number of secrets that this request transferred, or that a dry run found."),
+            "versions": Int("Number of their versions."),
+            "already_copied": Int("Number of secrets that an earlier batched copy has left at the target."),
+            "policies": AnyValue("Of a dry run: the policies whose `read` changes, with name, gains and losses."),
+            "next": Text("The cursor for `after`; empty when everything is transferred."),
+        },
+        help="Move or copy KV v2 secrets with all their versions.",
+        description="Policies apply to each secret. If one is denied or its target exists, nothing changes.",
+    ),
+)

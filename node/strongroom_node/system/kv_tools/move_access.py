@@ -1,0 +1,79 @@
+"""The capabilities that moving or copying a KV v2 secret needs. No I/O. See ADR 0051."""
+
+from typing import Final, NamedTuple
+
+from strongroom_node.policy.visibility import Visibility, get_folder
+from strongroom_node.sdk.request import Operation
+from strongroom_node.system.kv_tools.location import KVCaller, KVLocation
+
+_CHECKED_PREFIXES: Final = ("data", "metadata", "undelete")
+
+
+class SecretTraits(NamedTuple):
+    """The properties of a secret that need further capabilities."""
+
+    has_several_versions: bool = False
+    has_deleted_versions: bool = False
+    has_own_metadata: bool = False
+
+
+class MoveAuthorizer:
+    """Checks the secrets of one move or copy. Its methods raise PermissionDenied."""
+
+    def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation, *, is_copy: bool) -> None:
+        self._caller, self._source, self._target, self._is_copy = caller, source, target, is_copy
+        self._filter = source.create_filter(caller.acl)
+        self._allowed: set[tuple[str, SecretTraits]] = set()
+        """The folders whose secrets all have the same rules, each with traits that passed."""
+
+    def require_locations(self) -> None:
+        """Check what does not depend on the store, so that these errors reveal nothing about it.
+
+        A folder must be listable. The error for a hidden secret in it then says no more than a listing does.
+        """
+        if self._source.is_folder:
+            self._caller.require(Operation.LIST, self._source.build_api_path("metadata", self._source.name))
+        else:
+            self.require(self._source.name, self._target.name, SecretTraits())
+            self.require_visible(self._source.name)
+
+    def is_visible(self, name: str) -> bool:
+        """Return whether the caller may see a secret of the source."""
+        check = self._filter.check if self._source.is_folder else self._filter.check_named
+        return check(name) is not Visibility.HIDDEN
+
+    def require_visible(self, name: str) -> None:
+        """Check that the caller may see a secret of the source. The error does not name a secret of a folder."""
+        if not self.is_visible(name):
+            subject = f"every secret below {self._source.path}" if self._source.is_folder else self._source.path
+            raise self._caller.deny(f"the token may not list or read {subject}")
+
+    def require(self, name: str, target_name: str, traits: SecretTraits) -> None:
+        """Check one visible secret.
+
+        The caller must be able to read every value, and the history with its authors. It chooses the target, and may
+        hold another token that reads there.
+        """
+        caller, source, target = self._caller, self._source, self._target
+        folder = get_folder(name)
+        if caller.acl.is_root or (folder, traits) in self._allowed:
+            return
+        source_metadata = source.build_api_path("metadata", name)
+        target_metadata = target.build_api_path("metadata", target_name)
+        caller.require(Operation.READ, source.build_api_path("data", name))
+        caller.require(Operation.READ, source_metadata)
+        if traits.has_deleted_versions:
+            caller.require(Operation.UPDATE, source.build_api_path("undelete", name))
+        if not self._is_copy:
+            caller.require(Operation.DELETE, source_metadata)
+        caller.require(Operation.CREATE, target.build_api_path("data", target_name))
+        if traits.has_several_versions:
+            caller.require(Operation.UPDATE, target.build_api_path("data", target_name))
+        if traits.has_own_metadata and caller.find_denial(Operation.UPDATE, target_metadata):
+            caller.require(Operation.CREATE, target_metadata)
+        if all(
+            caller.acl.is_uniform(source.build_api_path(prefix, folder))
+            and caller.acl.is_uniform(target.build_api_path(prefix, get_folder(target_name)))
+            for prefix in _CHECKED_PREFIXES
+        ):
+            self._allowed.add((folder, traits))

@@ -1,0 +1,128 @@
+"""`sys/trash/mounts`: list, restore and erase the secrets engines that were disabled within the `undo_window`."""
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+import structlog
+
+from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
+from strongroom_node.core.mounts.task_backup import delete_task_backup, restore_tasks
+from strongroom_node.core.mounts.trash import TrashedMount
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.kv_tools.location import load_caller
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+_log = structlog.get_logger("core")
+
+
+def _list_restorable(engine: "SystemEngine") -> list[TrashedMount]:
+    now = engine.parts.now()
+    return [entry for entry in engine.parts.mounts.trash.list_entries() if entry.expires > now]
+
+
+def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
+    """Return the one entry that the request's path and accessor select. Raises NotFound or BadRequest."""
+    path, accessor = request.get("path") + "/", request.get("accessor", "")
+    entries = [entry for entry in _list_restorable(engine) if entry.mount.path == path]
+    selected = [entry for entry in entries if accessor in {"", entry.mount.accessor}]
+    if len(selected) > 1:
+        choices = ", ".join(f"{entry.mount.accessor} ({_format_time(entry.disabled)})" for entry in selected[:10])
+        raise BadRequest(f"{len(selected)} mounts were disabled at {path}; select one by its accessor: {choices}")
+    if not selected:
+        reason = "" if entries or engine.parts.config.undo_window else "; undo_window is not set, so disabling is final"
+        raise NotFound(f"the trash has no {'such ' if accessor else ''}mount from {path}{reason}")
+    return selected[0]
+
+
+def _format_time(seconds: float) -> str:
+    return format_micros(micros(seconds))
+
+
+def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
+    mount = entry.mount
+    return {
+        "path": mount.path,
+        "type": mount.legacy_type or mount.type,
+        "accessor": mount.accessor,
+        "description": mount.description,
+        "disabled_time": _format_time(entry.disabled),
+        "expire_time": _format_time(entry.expires),
+    }
+
+
+async def list_trash(engine: "SystemEngine", _request: Request) -> Response:
+    """List the mounts that can be restored, the most recently disabled first."""
+    mounts = [_describe_entry(entry) for entry in _list_restorable(engine)]
+    return Response(data={"mounts": mounts, "undo_window": int(engine.parts.config.undo_window)})
+
+
+async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
+    """Enable a disabled mount again, with its data, settings and accessor."""
+    parts = engine.parts
+    target = normalize_mount_path(request.get("to", "") or request.get("path"))
+    if target.startswith(PROTECTED_PATHS):
+        raise BadRequest(f'cannot restore to "{target}"')
+    caller = await load_caller(parts, request)
+    mount_path = f"sys/mounts/{target.removesuffix('/')}"
+    entry = _select_entry(engine, request)
+    if not caller.acl.check(Operation.UPDATE, mount_path, {"type": entry.mount.type}).allowed:
+        raise caller.deny(f'the token lacks "update" on {mount_path}')
+    if target != entry.mount.path:  # the new path decides which policies apply to the data
+        decision = caller.acl.check(Operation.UPDATE, "sys/remount", {"from": entry.mount.path, "to": target})
+        if not (decision.allowed and decision.sudo):
+            raise caller.deny('a restore at another path needs "update" and "sudo" on sys/remount')
+    parts.mounts.check_free(target)
+    if not request.get("dry_run"):
+        await restore_tasks(parts, entry.mount)
+        await parts.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))
+        await delete_task_backup(parts, entry.mount)
+        await parts.sync.enqueue_mount(entry.mount.accessor)
+        _log.info("mount restored", path=target, type=entry.mount.type)
+    return Response(data={**_describe_entry(entry), "to": target})
+
+
+async def erase_mount(engine: "SystemEngine", request: Request) -> None:
+    """Erase a disabled mount's data before its window has passed."""
+    await engine.parts.mounts.trash.erase(_select_entry(engine, request))
+
+
+async def erase_expired_mounts(engine: "SystemEngine") -> float:
+    """Erase the mounts whose window has passed, and return the next expiry."""
+    return await engine.parts.mounts.trash.erase_expired(engine.parts.now())
+
+
+PATHS: Final = (
+    Path(
+        "trash/mounts",
+        read=list_trash,
+        in_namespaces=True,
+        answer={
+            "mounts": AnyValue("Mounts, with path, type, accessor, description, disabled_time, expire_time."),
+            "undo_window": Int("The server's undo_window in seconds."),
+        },
+        help="List the disabled secrets engines that can be restored.",
+    ),
+    Path(
+        "trash/mounts/{path+}",
+        fields={
+            "path": MountPath("Path at which the mount was disabled."),
+            "accessor": Text("Selects one of several mounts that had this path.", query=True),
+            "to": Text("Path to restore it at. Default: its former path."),
+            "dry_run": Bool("Check the restore, and change nothing.", default=False),
+        },
+        update=restore_mount,
+        delete=erase_mount,
+        sudo=True,
+        in_namespaces=True,
+        help="Restore a disabled secrets engine, or erase it now.",
+        description="A restore also needs `update` on the target's path below sys/mounts, and at another path the "
+        "right to remount. Leases stay revoked.",
+    ),
+)

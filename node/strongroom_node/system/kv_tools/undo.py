@@ -1,0 +1,378 @@
+"""`sys/undo`: return a KV v2 secret or folder to its state at an earlier time, by adding to its history.
+
+A scan in slices plans and authorizes each secret. If a secret changes before the transaction, it is planned again,
+and the request fails unless the plan is the same. See ADR 0033.
+"""
+
+import heapq
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.core.components import Components
+from strongroom_node.engines.kv.author import identify_author
+from strongroom_node.engines.kv.engine import METADATA
+from strongroom_node.engines.kv.trash import iter_trash
+from strongroom_node.engines.kv.undo import ArchivedFolder, SecretUndo, SecretUndoer
+from strongroom_node.engines.kv.undo_plan import NO_CHANGE, Problem, Step, has_existed
+from strongroom_node.policy.visibility import ANY_NAME, Visibility
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
+from strongroom_node.system.kv_tools.location import (
+    PATH_CHARACTERS_MAX,
+    KVCaller,
+    KVLocation,
+    load_caller,
+    resolve_location,
+)
+from strongroom_node.system.kv_tools.search_cursor import (
+    CURSOR_CHARACTERS_MAX,
+    KEY_PURPOSE,
+    Position,
+    decrypt_cursor,
+    encrypt_cursor,
+)
+from strongroom_node.system.scans import ScanScheduler
+from strongroom_storage.transaction import Transaction
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+CHANGES_MAX: Final = 5000
+CHANGE_BYTES_MAX: Final = 7 << 20
+"""The work of one request. It fits one transaction, with room for the versions that it trims."""
+PARTIAL_BATCH_SECRETS: Final = 200
+"""Secrets per transaction of a partial undo, which need not be atomic: about 10 ms."""
+PROBLEMS_LISTED_MAX: Final = 1000
+
+_STEP_ACCESSES: Final = {
+    Step.ROLL_BACK: (Operation.UPDATE, "data"),
+    Step.UNDELETE: (Operation.UPDATE, "undelete"),
+    Step.DELETE: (Operation.DELETE, "data"),
+}
+_READ_ACCESS: Final = (Operation.READ, "data")
+_METADATA_ACCESS: Final = (Operation.UPDATE, "metadata")
+_RESTORE_ACCESSES: Final = ((Operation.CREATE, "data"), _STEP_ACCESSES[Step.UNDELETE])
+_PROBLEM_TEXTS: Final = {
+    Problem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
+    Problem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
+    Problem.HISTORY_INCOMPLETE: "it was undeleted too often since then to determine its state; a snapshot may have it",
+    Problem.OUT_OF_ORDER: "the clock has stepped back since then, so its state is unknown; use `kv rollback`",
+    Problem.PATH_REUSED: "it was removed, and another secret has its path; move that one elsewhere first",
+    Problem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
+}
+_NO_TRASH: Final = "secrets whose metadata was deleted can only come from a snapshot"
+
+
+class _Continuation(NamedTuple):
+    """The content of a cursor: the last secret that was changed, and what follows it."""
+
+    name: str
+    remaining: int
+    needs_trash: int
+    """Nonzero if a later name is in the trash, which is read in full unless this node has saved its keys."""
+
+
+class FolderUndo:
+    """The scan and the transactions of one request."""
+
+    def __init__(
+        self, parts: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
+    ) -> None:
+        """Check what does not depend on the store, so that these errors reveal nothing. Raises PermissionDenied."""
+        self.archive = ArchivedFolder()
+        self._parts, self._scans = parts, scans
+        self._caller, self._location, self._time = caller, location, time
+        self._filter = location.create_filter(caller.acl)
+        self._trash_keys: dict[str, str] = {}
+        author = identify_author(caller.request, "undo")
+        self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.archive)
+        self._changes: list[SecretUndo] = []
+        self._change_descriptions: list[dict[str, Any]] = []
+        self._problems: list[dict[str, str]] = []
+        self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
+        self._folder_problems: set[str] = set()
+        """Denials whose secrets must not be named."""
+        self._key = parts.tokens.derive_key(KEY_PURPOSE)
+        self._binding = msgspec.json.encode([caller.request.token, location.engine.mount.uuid, location.path, time])
+        self._start = self._parse_cursor()
+        if location.is_folder:
+            caller.require(Operation.LIST, location.build_api_path("metadata", location.name))
+        elif (reason := self._find_history_denial(location.name)) is not None:
+            raise caller.deny(reason)
+
+    def _parse_cursor(self) -> _Continuation | None:
+        request = self._caller.request
+        if not (cursor := request.get("after", "")):
+            return None
+        if not request.get("partial") or request.get("dry_run"):
+            raise BadRequest("after needs partial, and cannot be combined with dry_run")
+        position = decrypt_cursor(self._key, self._binding, cursor)
+        return _Continuation(position.name, *position.counts)
+
+    def _build_cursor(self) -> str:
+        request = self._caller.request
+        if not self._remaining_count or request.get("dry_run"):
+            return ""
+        name = self._changes[-1].name
+        later_trash = {path: key for path, key in self._trash_keys.items() if path > name}
+        position = Position("", name, (self._remaining_count, bool(later_trash)))
+        cursor = encrypt_cursor(self._key, self._binding, position)
+        if later_trash:
+            self._scans.save_index(cursor, later_trash)
+        return cursor
+
+    async def run(self) -> Response:
+        """Plan the undo, and carry it out unless this is a dry run."""
+        request, location = self._caller.request, self._location
+        await self._scans.run_steps(self._scan())
+        warnings = self._list_warnings()
+        if not self._secret_count and self._start is None:
+            raise NotFound("; ".join([location.describe_absence(), "undo does not reverse a move", *warnings]))
+        if not request.get("dry_run"):
+            if not request.get("partial"):
+                self._require_no_problems()
+            batch_size = PARTIAL_BATCH_SECRETS if request.get("partial") else CHANGES_MAX
+            for start in range(0, len(self._changes), batch_size):
+                await self._apply(self._changes[start : start + batch_size])
+        data = {
+            "path": location.path,
+            "to": format_micros(self.archive.time if self._time is None else self._time),
+            "changes": self._change_descriptions,
+            "remaining": self._remaining_count,
+            "next": self._build_cursor(),
+            "problems": self._problems,
+            "problem_count": self._problem_count,
+        }
+        return Response(data=data, warnings=warnings)
+
+    def _scan(self) -> Iterator[None]:
+        """Plan the secrets, one per step. After a cursor, stop at the first change that does not fit."""
+        location, start = self._location, self._start
+        after = "" if start is None else start.name
+        if self._time is not None and (start is None or start.needs_trash):
+            # Each plan reads its trash entry again, so saved keys cannot be stale.
+            if (saved := self._scans.take_index(self._caller.request.get("after", ""))) is None:
+                yield from self._scan_trash(self._time, after)
+            else:
+                self._trash_keys.update(saved)
+        archived = self.archive.names[bisect_right(self.archive.names, after) :]
+        for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived)):
+            yield
+            self._visit_name(name)
+            if start is not None and self._remaining_count:
+                self._remaining_count = max(start.remaining - len(self._changes), 1)
+                break
+        # Whether or not they changed, which the caller must not learn. After a cursor, this would show where they sort.
+        for message in sorted(self._folder_problems) if start is None else ():
+            self._secret_count += 1
+            self._add_problem(location.name, Problem.DENIED, message)
+
+    def _visit_name(self, name: str) -> None:
+        """Plan a name if the caller may learn of it. No listing shows a removed secret until it is restored."""
+        location = self._location
+        is_removed = not location.engine.view.index_of(METADATA + name)
+        if is_removed and self._find_restore_denial(name):
+            return
+        if location.is_folder and self._filter.check(name) is Visibility.HIDDEN:
+            if not is_removed:
+                self._folder_problems.add("the token may not list or read every secret below it")
+            return
+        self._secret_count += 1
+        if (reason := self._find_history_denial(name)) is not None:
+            self._add_problem(name, Problem.DENIED, reason)
+            return
+        undo = self._undoer.plan(location.engine.view, name)
+        has_metadata = is_removed and undo.secret is not None and undo.secret.has_own_metadata()
+        if has_metadata and location.is_folder and self._find_denial(name, [_METADATA_ACCESS]):
+            self._folder_problems.add('the token lacks "update" on the metadata of a removed secret below it')
+        elif undo.plan != NO_CHANGE:
+            self._add_plan(undo)
+
+    def _find_denial(self, name: str, accesses: Iterable[tuple[Operation, str]]) -> str | None:
+        """Return the reason for the first access that is denied, if any."""
+        for operation, prefix in accesses:
+            if (reason := self._caller.find_denial(operation, self._location.build_api_path(prefix, name))) is not None:
+                return reason
+        return None
+
+    def _find_history_denial(self, name: str) -> str | None:
+        """Return why the caller may not learn when a secret changed, which plans for different times would show."""
+        reason = self._find_denial(name, [_READ_ACCESS])
+        return reason if reason and self._find_denial(name, [(Operation.READ, "metadata")]) else None
+
+    def _find_restore_denial(self, name: str) -> str | None:
+        return self._find_denial(name, [_READ_ACCESS, *_RESTORE_ACCESSES])
+
+    def _scan_trash(self, time: int, after: str) -> Iterator[None]:
+        """Find the secret that was at each path at the time. If several qualify, the one removed first was there."""
+        removal_times: dict[str, int] = {}
+        for key, entry in iter_trash(self._location.engine):
+            yield
+            is_earliest = time < entry.removed < removal_times.get(entry.path, entry.removed + 1)
+            is_selected = entry.path > after and self._location.contains(entry.path)
+            if is_earliest and is_selected and has_existed(entry.secret, time):
+                removal_times[entry.path], self._trash_keys[entry.path] = entry.removed, key
+
+    def _add_plan(self, undo: SecretUndo) -> None:
+        """Add a plan as a change or as a problem."""
+        # An old value must be readable for the caller, or another of its tokens could read it as the latest one.
+        name, reads = undo.name, [_READ_ACCESS] if undo.plan.restore or undo.plan.step is Step.ROLL_BACK else []
+        if (reason := self._find_denial(name, reads + self._list_accesses(undo))) is not None:
+            self._add_problem(name, Problem.DENIED, reason)
+            return
+        size = 0 if undo.plan.problem else self._undoer.measure(undo)
+        if problem := undo.plan.problem or (Problem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
+            self._add_problem(name, problem, _PROBLEM_TEXTS[problem])
+        elif self._remaining_count or len(self._changes) == CHANGES_MAX or self._byte_count + size > CHANGE_BYTES_MAX:
+            self._remaining_count += 1
+        else:
+            self._byte_count += size
+            self._changes.append(undo)
+            self._change_descriptions.append(self._describe_change(undo))
+
+    def _list_accesses(self, undo: SecretUndo) -> list[tuple[Operation, str]]:
+        """Return the operation and API prefix of each write that would make the same change by hand."""
+        plan, secret = undo.plan, undo.secret
+        accesses = [*_RESTORE_ACCESSES] if plan.restore else []
+        if plan.step is Step.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
+            version = secret.get_version(plan.version)
+            if version is not None and version.is_deleted(self._location.engine.now()):
+                accesses.append(_STEP_ACCESSES[Step.UNDELETE])
+        if plan.step:
+            accesses.append(_STEP_ACCESSES[plan.step])
+        if plan.restores_metadata or (plan.restore and secret is not None and secret.has_own_metadata()):
+            accesses.append(_METADATA_ACCESS)
+        return list(dict.fromkeys(accesses))
+
+    def _add_problem(self, name: str, problem: Problem, message: str) -> None:
+        self._problem_count += 1
+        if len(self._problems) < PROBLEMS_LISTED_MAX:
+            path = self._location.engine.mount.path + name
+            self._problems.append({"path": path, "reason": problem.value, "message": message})
+
+    def _require_no_problems(self) -> None:
+        if self._problems:
+            first = self._problems[0]
+            count = f"{self._problem_count:,} problems, the first at " if self._problem_count > 1 else ""
+            message = f"cannot undo, so nothing was changed: {count}{first['path']}: {first['message']}"
+            raise self._caller.deny(message) if first["reason"] == Problem.DENIED else BadRequest(message)
+        if self._remaining_count:
+            raise BadRequest(
+                f"the changes at {self._location.path} exceed one transaction, which holds {CHANGES_MAX:,} secrets or "
+                f"{CHANGE_BYTES_MAX >> 20} MiB; use -partial"
+            )
+
+    async def _apply(self, changes: Sequence[SecretUndo]) -> None:
+        parts, location = self._parts, self._location
+        mount = location.engine.mount
+        accesses = (
+            SecretAccess(operation, mount, location.build_api_path(prefix, undo.name))
+            for undo in changes
+            for operation, prefix in self._list_accesses(undo)
+        )
+        async with audit_accesses(parts.audit, self._caller, accesses):
+            parts.mounts.require_live(mount, location.path)
+            with location.engine.view.transaction() as tx:
+                for planned in changes:
+                    self._undoer.apply(tx, self._refresh_plan(tx, planned))
+            await tx.commit()
+
+    def _refresh_plan(self, tx: Transaction, planned: SecretUndo) -> SecretUndo:
+        """Return the plan on the current records. Raises BadRequest if it is not the one that was authorized."""
+        if self._undoer.is_current(tx, planned):
+            return planned
+        undo = self._undoer.plan(tx, planned.name)
+        if undo.plan != planned.plan or self._list_accesses(undo) != self._list_accesses(planned):
+            raise BadRequest(f"{self._location.engine.mount.path}{undo.name} changed during the request; repeat it")
+        return undo
+
+    def _describe_change(self, undo: SecretUndo) -> dict[str, Any]:
+        plan, secret = undo.plan, undo.secret
+        return {
+            "path": self._location.engine.mount.path + undo.name,
+            "restored_from": plan.restore.value or None,
+            "action": plan.step.value or None,
+            "version": plan.version or None,
+            "new_version": secret.current + 1 if secret is not None and plan.step is Step.ROLL_BACK else None,
+            "from_snapshot": plan.is_from_snapshot,
+            "custom_metadata": plan.restores_metadata,
+        }
+
+    def _list_warnings(self) -> list[str]:
+        """Warn if secrets that were removed since the time are missing. This does not depend on the store."""
+        location, kv_engine = self._location, self._location.engine
+        window, warnings = micros(kv_engine.system.undo_window()), []
+        reason = self._find_restore_denial(location.name + ANY_NAME if location.is_folder else location.name)
+        if reason and (window or self.archive.time):
+            warnings.append(f"removed secrets are skipped where {reason.replace(ANY_NAME, '*')}")
+        if self._time is not None and not self.archive.time and (not window or self._time < kv_engine.now() - window):
+            cause = "the time is before the undo_window" if window else "undo_window is not set"
+            warnings.append(f"{cause}, so {_NO_TRASH}")
+        return warnings
+
+
+def parse_time(text: str, now: int) -> int:
+    """Convert `to` into microseconds. Raises BadRequest unless it is a past RFC 3339 time."""
+    try:
+        parsed = datetime.fromisoformat(text)
+    except ValueError:
+        parsed = None
+    if parsed is None or parsed.tzinfo is None:
+        raise BadRequest("to must be an RFC 3339 time, such as 2030-01-02T15:04:05Z")
+    time = micros(parsed.timestamp())
+    if not 0 <= time <= now:
+        raise BadRequest(f"to must be in the past; the server's time is {format_micros(now)}")
+    return time
+
+
+async def undo_changes(engine: "SystemEngine", request: Request) -> Response:
+    """Return the secrets at a path to their state at a time. With `dry_run`, only return the plan."""
+    time = parse_time(request.get("to", ""), micros(engine.parts.now()))
+    caller = await load_caller(engine.parts, request)
+    return await FolderUndo(
+        engine.parts, engine.scans, caller, await resolve_location(engine.parts, caller, "path"), time
+    ).run()
+
+
+FIELDS: Final[dict[str, Field]] = {
+    "path": Text("A secret, or a folder with a slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
+    "to": Text("The time to return to, in RFC 3339.", max_length=64),
+    "partial": Bool("Change what can be changed, even if other secrets have problems.", default=False),
+    "after": Text("With partial: the `next` cursor of the previous response.", max_length=CURSOR_CHARACTERS_MAX),
+    "dry_run": Bool("Return the plan, and change nothing.", default=False),
+}
+RESPONSE_FIELDS: Final[dict[str, Field]] = {
+    "path": Text("The secret or folder."),
+    "to": Text("The time that it returns to."),
+    "changes": AnyValue("Secrets, with path, restored_from, action, version, new_version, from_snapshot."),
+    "remaining": Int("Number of changes that did not fit into this request. Repeat it with `partial`."),
+    "next": Text("The cursor for `after`, with which a repeated request plans only its own part."),
+    "problems": AnyValue(f"The first {PROBLEMS_LISTED_MAX} secrets that cannot return, with path, reason, message."),
+    "problem_count": Int("Number of all problems."),
+}
+UNRECORDED: Final = frozenset({"changes", "problems"})
+"""Each change has its own audit entries, and hashing thousands of them again would stall the node."""
+
+PATHS: Final = (
+    Path(
+        "undo",
+        fields=FIELDS,
+        update=undo_changes,
+        in_namespaces=True,
+        body_bytes_max=64 << 10,
+        answer=RESPONSE_FIELDS,
+        unrecorded=UNRECORDED,
+        help="Return KV v2 secrets to their state at an earlier time.",
+        description="Policies apply to each secret. Without `partial`, one problem prevents all changes.",
+    ),
+)

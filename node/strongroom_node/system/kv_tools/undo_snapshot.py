@@ -1,0 +1,96 @@
+"""`sys/undo/snapshot`: undo changes of KV v2 secrets with the help of an uploaded snapshot."""
+
+from datetime import datetime
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.kv.engine import METADATA
+from strongroom_node.engines.kv.undo import ArchivedFolder
+from strongroom_node.ha.snapshots.verdict import GOOD
+from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery, ExportRequest
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import coerce_fields
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import micros
+from strongroom_node.system.cluster.snapshots import require_snapshot_support
+from strongroom_node.system.kv_tools.location import KVLocation, load_caller, resolve_location
+from strongroom_node.system.kv_tools.undo import FIELDS, RESPONSE_FIELDS, UNRECORDED, FolderUndo, parse_time
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+EXPORT_BYTES_MAX: Final = 256 << 20
+"""The memory for a folder's records from the snapshot: about 250,000 secrets with one version of 500 bytes."""
+_RECORD_OVERHEAD_BYTES: Final = 150
+
+
+class _ArchiveCollector:
+    """Fills an ArchivedFolder with the parts of an export."""
+
+    def __init__(self, archive: ArchivedFolder, location: KVLocation) -> None:
+        self._archive, self._location = archive, location
+        self._byte_count = 0
+
+    def add_part(self, part: ExportedPart) -> None:
+        """Store one part. Raises BadRequest."""
+        if not part.has_mount:
+            raise BadRequest(f"the snapshot has no KV v2 mount at {self._location.engine.mount.path}")
+        if not part.key:
+            self._archive.time = micros(datetime.fromisoformat(part.created).timestamp())
+            return
+        self._byte_count += len(part.key) + len(part.value) + _RECORD_OVERHEAD_BYTES
+        if self._byte_count > EXPORT_BYTES_MAX:
+            limit = f"{EXPORT_BYTES_MAX >> 20} MiB"
+            raise BadRequest(f"{self._location.path} has more than {limit} in the snapshot; undo its subfolders")
+        self._archive.records[part.key] = part.value
+        if part.key.startswith(METADATA):
+            self._archive.names.append(part.key.removeprefix(METADATA))
+
+
+async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Response:
+    """Undo changes with the snapshot in the request body. The fields are in the query.
+
+    A snapshot holds all namespaces, so only root accepts one. The path may lead into any other namespace.
+    """
+    archives = require_snapshot_support(engine)
+    archives.restorer.require_active()
+    if unknown := sorted(request.query.keys() - FIELDS.keys()):  # a mistyped dry_run must not change anything
+        raise BadRequest(f"unknown query parameter {unknown[0][:64]!r}")
+    request.fields = coerce_fields(FIELDS, request.query)
+    if (upload := request.upload) is None:
+        raise BadRequest("no snapshot provided: send it as the request body")
+    time = parse_time(text, micros(engine.parts.now())) if (text := request.get("to", "")) else None
+    namespace_id, path = engine.parts.descendants.locate(request.get("path", "").removeprefix("/"))
+    with engine.parts.descendants.keep_open(namespace_id) as parts:
+        parts.descendants.require_unlocked()
+        if not parts.namespace.is_root:  # the audit entries of the secrets belong to their namespace
+            header, fields = parts.namespace.path.removesuffix("/"), {**request.fields, "path": path}
+            request = replace(request, namespace=header, resolved_namespace=parts.namespace, fields=fields)
+        caller = await load_caller(parts, request)
+        location = await resolve_location(parts, caller, "path")
+        undo, mount = FolderUndo(parts, engine.scans, caller, location, time), location.engine.mount
+        query = ExportQuery(mount.uuid, mount.path, location.name, parts.namespace.path)
+        export = ExportRequest(query, _ArchiveCollector(undo.archive, location).add_part)
+        verdict = await archives.verifier.verify_upload(upload, export)
+        if verdict.result != GOOD:
+            raise BadRequest(f"cannot use the snapshot ({verdict.reason}): {verdict.error}")
+        return await undo.run()
+
+
+PATHS: Final = (
+    Path(
+        "undo/snapshot",
+        fields=FIELDS,
+        update=undo_from_snapshot,
+        where=Where.OWN,
+        sudo=True,
+        answer=RESPONSE_FIELDS,
+        unrecorded=UNRECORDED,
+        help="Return KV v2 secrets to their state in a snapshot.",
+        description="The request body is the snapshot, and the fields of `sys/undo` are query parameters. With `to`, "
+        "the snapshot supplies only what the history lacks. It needs sudo, because it can bring back destroyed values.",
+    ),
+)

@@ -1,0 +1,1 @@
+"""Secrets engines, auth methods, and the catalog of their types."""

@@ -1,0 +1,78 @@
+"""`sys/auth`: auth methods."""
+
+from typing import TYPE_CHECKING
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import MountPath, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
+from strongroom_node.sdk.path import Path, allow_in_namespaces
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.mounts.engines import declare_auth_tune
+from strongroom_node.system.mounts.entries import (
+    ENABLE_FIELDS,
+    build_mount_entry,
+    describe_mount,
+    list_ineffective_setting_warnings,
+)
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
+    """List the auth methods by their path below `auth/`."""
+    mounts = engine.parts.mounts.all()
+    paths = sorted(path for path, mount in mounts.items() if mount.is_auth)
+    data = {
+        path.removeprefix("auth/"): encode_if_many(describe_mount(mounts[path]), len(paths))
+        async for path in pace(paths)
+    }
+    return Response(data=data, flat=True)
+
+
+async def read_method(engine: "SystemEngine", request: Request) -> Response:
+    """Return the mount entry of an auth method."""
+    path = request.get("path") + "/"
+    mount = engine.parts.mounts.get("auth/" + path)
+    if mount is None:
+        raise BadRequest(f"No auth engine at {path}")
+    return Response(data=describe_mount(mount), flat=True)
+
+
+async def enable_method(engine: "SystemEngine", request: Request) -> Response | None:
+    """Mount an auth method."""
+    if request.get("type") == "token":
+        raise BadRequest("token credential backend cannot be instantiated")
+    mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=True)
+    await engine.moves.enable(mount)
+    return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
+
+
+async def disable_method(engine: "SystemEngine", request: Request) -> None:
+    """Revoke the tokens that an auth method issued, delete its data and unmount it."""
+    path = request.get("path") + "/"
+    if path == "token/":
+        raise BadRequest("token credential backend cannot be disabled")
+    mount = engine.parts.mounts.get("auth/" + path)
+    if mount is not None:
+        await engine.moves.disable(mount)
+
+
+PATHS = allow_in_namespaces(
+    Path("auth", read=list_methods, help="List the enabled auth methods."),
+    declare_auth_tune("auth/{path+}/tune", sudo=True),
+    Path(
+        "auth/{path+}",
+        fields={
+            **ENABLE_FIELDS,
+            "path": MountPath("Path of the mount below auth/."),
+            "token_type": Text("Kind of tokens.", ignores_null=True),
+        },
+        read=read_method,
+        update=enable_method,
+        delete=disable_method,
+        sudo=True,
+        help="Enable, read or disable an auth method.",
+    ),
+)

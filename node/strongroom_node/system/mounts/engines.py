@@ -1,0 +1,200 @@
+"""`sys/mounts` and `sys/remount`: secrets engines."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
+from strongroom_node.sdk.errors import BadRequest, PolicyDenied
+from strongroom_node.sdk.fields import MountPath, Text
+from strongroom_node.sdk.pacing import encode_if_many, pace
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.mounts.entries import (
+    ENABLE_FIELDS,
+    TUNE_FIELDS,
+    build_mount_entry,
+    build_tuned_entry,
+    describe_mount,
+    describe_tune,
+    list_ineffective_setting_warnings,
+)
+from strongroom_storage.crypto.entropy import random_uuid
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
+    """List the secrets engines by path."""
+    mounts = engine.parts.mounts.all()
+    data = {
+        path: encode_if_many(describe_mount(mounts[path]), len(mounts))
+        async for path in pace(sorted(mounts))
+        if not mounts[path].is_auth
+    }
+    return Response(data=data, flat=True)
+
+
+async def read_mount(engine: "SystemEngine", request: Request) -> Response:
+    """Read a mount entry. Terraform reads auth methods here as `auth/<path>`, because `sys/auth` needs sudo."""
+    path = request.get("path") + "/"
+    mount = engine.parts.mounts.get(path)
+    if mount is None:
+        raise BadRequest(f"No secret engine mount at {path}")
+    return Response(data=describe_mount(mount), flat=True)
+
+
+async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:
+    """Mount a secrets engine."""
+    mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=False)
+    await engine.moves.enable(mount)
+    return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
+
+
+async def disable_mount(engine: "SystemEngine", request: Request) -> None:
+    """Revoke a mount's leases and unmount it. Its data is deleted, or moved to the trash."""
+    path = request.get("path") + "/"
+    if path in PROTECTED_PATHS:
+        raise BadRequest(f'cannot unmount "{path}"')
+    mount = engine.parts.mounts.get(path)
+    if mount is not None and mount.is_auth:
+        # Auth methods are disabled through sys/auth, which requires sudo and protects the token store.
+        raise BadRequest(f'cannot unmount "{path}"')
+    if mount is not None:
+        await engine.moves.disable(mount, engine.parts.config.undo_window)
+
+
+async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Request) -> Mount:
+    """Return the mount that contains the request's path. Terraform tunes `auth/gcp` through `auth/gcp/config`."""
+    path = f"{prefix}{request.get('path')}/"
+    mount = engine.parts.mounts.get(path)
+    if mount is not None:
+        return mount
+    if (route := engine.parts.router.find(path)) is not None:
+        # Without this check, a longer path would bypass a `deny` on the mount's own tune path.
+        own_path = f"{request.relative.removesuffix(f'{path}tune')}{route.mount.path}tune"
+        if not await engine.system.is_allowed_at(request, own_path):
+            raise PolicyDenied
+        mount = engine.parts.mounts.get(route.mount.path)
+    if mount is None:
+        raise BadRequest(f'cannot fetch sysview for path "{path}"')
+    return mount
+
+
+async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response:
+    """Read the effective settings of a mount."""
+    mount = await _find_tunable_mount(prefix, engine, request)
+    return Response(data=describe_tune(engine.parts, mount), flat=True)
+
+
+async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
+    """Change the settings that the request names. Nothing is written if they are unchanged."""
+    mount = await _find_tunable_mount(prefix, engine, request)
+    tuned = build_tuned_entry(engine.parts, mount, request.fields)
+    if tuned != mount:
+        await engine.moves.tune(mount, tuned)
+    return list_ineffective_setting_warnings(engine.parts, tuned, request.fields)
+
+
+def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
+    """Declare a path that tunes auth methods. Vault has two, and only the one below `sys/auth` needs sudo."""
+    return Path(
+        pattern,
+        fields={**TUNE_FIELDS, "path": Text("Path of the mount below auth/.")},
+        read=partial(read_tune, "auth/"),
+        update=partial(write_tune, "auth/"),
+        sudo=sudo,
+        help="Tune an auth method's mount.",
+    )
+
+
+async def remount(engine: "SystemEngine", request: Request) -> Response:
+    """Move a mount to another path. Its data is preserved and its leases are revoked."""
+    parts = engine.parts
+    given_from, given_to = request.get("from", ""), request.get("to", "")
+    if not given_from or not given_to:
+        raise BadRequest("both 'from' and 'to' path must be specified as a string")
+    source, target = (_normalize_remount_path(path) for path in (given_from, given_to))
+    for path, word in ((source, "from"), (target, "to")):
+        if (
+            path in PROTECTED_PATHS
+            or path.startswith(("sys/", "cubbyhole/", "identity/", "audit/"))
+            or path == "auth/token/"
+        ):
+            raise BadRequest(f'cannot remount "{path}"' if word == "from" else f'cannot remount to "{path}"')
+    mount = parts.mounts.get(source)
+    if mount is None:
+        raise BadRequest(f'no matching mount at "{source}"{_explain_remount_in_child(engine, source, target)}')
+    if source.startswith("auth/") != target.startswith("auth/"):
+        raise BadRequest("cannot remount between auth methods and secrets engines")
+    parts.mounts.check_free(target)
+    migration = random_uuid()
+    await engine.moves.move(mount, target, migration)
+    response = Response(data={"migration_id": migration})
+    response.warn(
+        "Mount move has been queued. Progress will be reported in Vault's server log, "
+        "tagged with the returned migration_id"
+    )
+    return response
+
+
+def _explain_remount_in_child(engine: "SystemEngine", source: str, target: str) -> str:
+    """Return advice if the source is in a descendant, whose own policies, lock and limits have to decide the move."""
+    namespace_id, relative = engine.parts.descendants.locate(source)
+    if relative in {source, ""}:
+        return ""
+    prefix = source.removesuffix(relative)
+    target_id, relative_target = engine.parts.descendants.locate(target)
+    if target_id != namespace_id:
+        return f': the path is in the namespace "{prefix}", and a mount cannot move to another namespace'
+    option = f"-namespace={engine.parts.namespace.path}{prefix}".removesuffix("/")
+    return f': the path is in a child namespace; use {option}, and move "{relative}" to "{relative_target}"'
+
+
+def _normalize_remount_path(path: str) -> str:
+    cleaned = path.strip("/")
+    is_auth = cleaned.startswith("auth/")
+    return normalize_mount_path(cleaned.removeprefix("auth/"), is_auth=is_auth)
+
+
+async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:
+    """Return the status of a mount migration."""
+    status = engine.moves.get_move_status(request.get("migration_id"))
+    return None if status is None else Response(data=status)
+
+
+PATHS = allow_in_namespaces(
+    Path("mounts", read=list_mounts, help="List the mounted secrets engines."),
+    declare_auth_tune("mounts/auth/{path+}/tune", sudo=False),
+    Path(
+        "mounts/{path+}/tune",
+        fields={**TUNE_FIELDS, "path": Text("Path of the mount.")},
+        read=partial(read_tune, ""),
+        update=partial(write_tune, ""),
+        help="Tune a secrets engine's mount.",
+    ),
+    Path(
+        "mounts/{path+}",
+        fields={**ENABLE_FIELDS, "path": MountPath("Path of the mount.")},
+        read=read_mount,
+        update=enable_mount,
+        delete=disable_mount,
+        help="Mount, read or unmount a secrets engine.",
+    ),
+    Path(
+        "remount",
+        fields={"from": Text("Path of the mount now.", required=True), "to": Text("Its new path.", required=True)},
+        update=remount,
+        sudo=True,
+        help="Move a mount to another path.",
+    ),
+    Path(
+        "remount/status/{migration_id}",
+        opaque=True,
+        fields={"migration_id": Text("Migration ID that the remount returned.")},
+        read=read_remount_status,
+        where=Where.ACTIVE,
+        help="Show the status of a mount migration.",
+    ),
+)

@@ -1,0 +1,38 @@
+"""The encoded OpenAPI documents of all namespaces. A request for one needs no token."""
+
+import asyncio
+from typing import Final
+from weakref import WeakValueDictionary
+
+from strongroom_node.core.components import Components
+from strongroom_node.system.openapi.document import encode_document
+from strongroom_storage.cache_budget import CacheBudget
+
+DOCUMENTS_BYTES_MAX: Final = 32 << 20
+"""The budget for cached documents. One takes about 1 MiB with a mount of every type."""
+
+
+class DocumentCache:
+    """Documents by namespace, options and visible mounts. Each is valid for one generation of the mount table."""
+
+    def __init__(self) -> None:
+        self.budget = CacheBudget(DOCUMENTS_BYTES_MAX)
+        self._documents: dict[tuple[str, bool, tuple[str, ...]], tuple[int, bytes]] = {}
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def load(self, parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
+        """Return the document for these mounts.
+
+        A tenant builds one document at a time. Concurrent requests would each take a slice of every loop iteration, and
+        the memory of a document.
+        """
+        key = parts.namespace.id, generic_mount_paths, mount_paths
+        tenant = parts.namespace.tenant
+        async with self._locks.setdefault(tenant, asyncio.Lock()):
+            generation = parts.mounts.generation
+            cached = self._documents.get(key)
+            if cached is not None and cached[0] == generation:
+                return cached[1]
+            document = await encode_document(parts, mount_paths, generic_mount_paths=generic_mount_paths)
+            self.budget.put(self._documents, key, (generation, document), len(document), tenant)
+            return document

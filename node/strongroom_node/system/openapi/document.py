@@ -1,0 +1,253 @@
+"""The OpenAPI 3 document, generated from the path declarations that also drive routing and validation."""
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from strongroom_node.core.bootstrap import PRODUCT_VERSION
+from strongroom_node.core.components import Components
+from strongroom_node.sdk.fields import Field, Placeholder
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.pacing import Pacer, pace
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.system.openapi import direct
+from strongroom_node.system.operation_names import get_mount_parameter, get_operation_id
+
+_VERBS = {
+    Operation.READ: "get",
+    Operation.HEAD: "head",
+    Operation.LIST: "get",
+    Operation.UPDATE: "post",
+    Operation.PATCH: "patch",
+    Operation.DELETE: "delete",
+}
+_PLACEHOLDER = re.compile(r"\{(\w+)[+*]?\}")
+_ERRORS = {
+    "4XX": {
+        "description": "The request was rejected.",
+        "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Errors"}}},
+    },
+    "5XX": {
+        "description": "The node could not handle the request.",
+        "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Errors"}}},
+    },
+}
+
+
+async def list_visible_mounts(parts: Components, request: Request) -> tuple[str, ...]:
+    """Return the paths of the mounts that the token may see. `sys/` and `auth/token/` are always visible."""
+    acl = (
+        await parts.acl_resolver.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
+    )
+    return tuple(
+        [
+            path
+            async for path, mount in pace(sorted(parts.mounts.all().items()))
+            if mount.config.listing_visibility == "unauth"
+            or path in {"sys/", "auth/token/"}
+            or (acl is not None and acl.has_mount_access(path))
+        ]
+    )
+
+
+async def encode_document(parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
+    """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled in between."""
+    written, described, pacer = _DocumentBuilder(), set[str](), Pacer()
+    for mount_path in mount_paths:
+        mount = parts.mounts.all().get(mount_path)
+        if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described):
+            continue  # with generic paths, another mount of its type has the same ones
+        described.add(get_mount_parameter(mount))
+        declared = parts.router.get_route(mount).table.paths
+        for path in (*direct.PATHS, *declared) if mount_path == "sys/" else declared:
+            _add_path(written, mount, path, generic=generic_mount_paths)
+            await pacer.add_work()
+    return msgspec.json.encode(_describe_document(written))
+
+
+def _describe_document(written: "_DocumentBuilder") -> dict[str, Any]:
+    return {
+        "openapi": "3.0.2",
+        "info": {
+            "title": "Strongroom API",
+            "description": "The HTTP API of Strongroom, compatible with HashiCorp Vault. All routes begin with `/v1/`.",
+            "version": PRODUCT_VERSION,
+            "license": {"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
+        },
+        "paths": written.paths,
+        "security": [{"token": []}],
+        "components": {
+            "schemas": {
+                "Errors": {
+                    "type": "object",
+                    "required": ["errors"],
+                    "properties": {"errors": {"type": "array", "items": {"type": "string"}}},
+                },
+                **written.bodies,
+            },
+            "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Vault-Token"}},
+        },
+    }
+
+
+class _DocumentBuilder:
+    """The document under construction: its paths, its body schemas by name, and the operation IDs in use.
+
+    Paths and schemas are stored as JSON, so that the final encoding and the garbage collector need not visit them.
+    """
+
+    def __init__(self) -> None:
+        self.paths: dict[str, msgspec.Raw] = {}
+        self.bodies: dict[str, msgspec.Raw] = {}
+        self._names: set[str] = set()
+
+    def reserve_operation_id(self, preferred_id: str, generated_id: str) -> str:
+        """Reserve a unique operation ID. Of several mounts of one type, only the first gets Vault's ID."""
+        name = generated_id if not preferred_id or preferred_id in self._names else preferred_id
+        self._names.add(name)
+        return name
+
+    def add_body_schema(
+        self, operation: str, suffix: str, properties: dict[str, Any], required: Sequence[str] = ()
+    ) -> str:
+        """Add the schema of an operation's request or response body, and return its name."""
+        name = "".join(word[:1].upper() + word[1:] for word in operation.split("-")) + suffix
+        schema: dict[str, Any] = {"type": "object", "properties": properties}
+        if required:
+            schema["required"] = list(required)
+        self.bodies[name] = msgspec.Raw(msgspec.json.encode(schema))
+        return name
+
+
+def _add_path(written: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:
+    prefix, variable = mount.path, None
+    if generic and mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
+        variable = get_mount_parameter(mount)
+        prefix = f"auth/{{{variable}}}/" if mount.is_auth else f"{{{variable}}}/"
+    url = "/" + prefix + _PLACEHOLDER.sub(r"{\1}", path.pattern)
+    url = url.rstrip("/") or "/"
+    item: dict[str, Any] = msgspec.json.decode(written.paths[url]) if url in written.paths else {}
+    fields = path.all_fields
+    captures = path.captures
+    item["description"] = path.help
+    item["parameters"] = [_describe_parameter(name, fields[name], "path") for name in captures]
+    if variable is not None:
+        item["parameters"].append(_describe_mount_parameter(variable, mount))
+    flags = {
+        "x-vault-sudo": path.sudo,
+        "x-vault-unauthenticated": path.unauthenticated,
+        "x-vault-createSupported": path.exists is not None,
+        "x-strongroom-any-token": path.any_token,
+        "x-strongroom-setting": path.setting,
+        "x-strongroom-side-effects": path.side_effects,
+    }
+    item |= {name: True for name, is_set in flags.items() if is_set}
+    for operation, verb in _VERBS.items():
+        if path.handler(operation) is None or (
+            verb in item and operation is Operation.LIST and _add_list_parameter(item)
+        ):
+            continue
+        item[verb] = _describe_operation(written, mount, path, operation, verb)
+    written.paths[url] = msgspec.Raw(msgspec.json.encode(item))
+
+
+def _add_list_parameter(item: dict[str, Any]) -> bool:
+    """Add an optional `list` parameter to the GET of a path that supports both read and list. Return True."""
+    item["get"]["parameters"].append(_describe_list_parameter(required=False))
+    return True
+
+
+def _describe_list_parameter(*, required: bool) -> dict[str, Any]:
+    schema = {"type": "string", "enum": ["true"]} if required else {"type": "string"}
+    return {
+        "name": "list",
+        "in": "query",
+        "description": "Must be `true` to list.",
+        "required": required,
+        "schema": schema,
+    }
+
+
+def _describe_mount_parameter(variable: str, mount: Mount) -> dict[str, Any]:
+    default = mount.path.removeprefix("auth/").rstrip("/")
+    schema = {"type": "string", "default": default}
+    return {"name": variable, "in": "path", "description": "Path of the mount.", "required": True, "schema": schema}
+
+
+def _describe_parameter(name: str, declared: Field, where: str) -> dict[str, Any]:
+    return {
+        "name": name,
+        "in": where,
+        "description": declared.description,
+        "required": where == "path" or declared.required,
+        "schema": _build_schema(declared, described=False),
+    }
+
+
+def _build_schema(declared: Field, *, described: bool = True) -> dict[str, Any]:
+    schema = dict(declared.schema)
+    if described and declared.description:
+        schema["description"] = declared.description
+    if declared.default is not None:
+        schema["default"] = int(declared.default) if schema.get("type") == "integer" else declared.default
+    if isinstance(declared, Placeholder):
+        schema["x-strongroom-support"] = type(declared).__name__.lower()
+    if declared.choices:
+        schema["enum"] = list(declared.choices)
+    if declared.secret and schema.get("type") == "string":
+        schema["format"] = "password"
+    if declared.secret and schema.get("type") != "string":
+        schema["x-strongroom-secret"] = True
+    if declared.deprecated:
+        schema["deprecated"] = True
+    hints = {
+        "of": declared.of,
+        "common": declared.common,
+        "base64": declared.base64,
+        "comma-separated": declared.is_comma_separated and schema.get("type") == "array",
+    }
+    return schema | {f"x-strongroom-{name}": value for name, value in hints.items() if value}
+
+
+def _describe_operation(
+    written: _DocumentBuilder, mount: Mount, path: Path, operation: Operation, verb: str
+) -> dict[str, Any]:
+    fields, captures = path.all_fields, path.captures
+    generated_id = _build_operation_id(mount, path, operation)
+    name = written.reserve_operation_id(get_operation_id(mount, path.pattern, verb), generated_id)
+    body = {name: field for name, field in fields.items() if name not in captures and not field.query}
+    # A read or delete that shares its handler with the update takes the same fields from the query.
+    takes_all = verb in {"get", "delete"} and path.update is not None and path.handler(operation) == path.update
+    query = {name: field for name, field in fields.items() if name not in captures and (field.query or takes_all)}
+    description: dict[str, Any] = {
+        "operationId": name,
+        "x-strongroom-id": generated_id,
+        "summary": path.help,
+        "tags": ["auth" if mount.is_auth else "system" if mount.path == "sys/" else "secrets"],
+        "parameters": [_describe_parameter(name, field, "query") for name, field in query.items()],
+        "responses": {"200": {"description": "OK"}, "204": {"description": "Success, with an empty body."}, **_ERRORS},
+    }
+    if path.answer and operation is (Operation.UPDATE if path.read is None else Operation.READ):
+        answer_name = written.add_body_schema(name, "Response", {n: _build_schema(f) for n, f in path.answer.items()})
+        content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{answer_name}"}}}
+        description["responses"]["200"] = {"description": "The `data` of the response.", "content": content}
+    if path.unauthenticated:
+        description["security"] = []
+    if operation is Operation.LIST:
+        description["parameters"].append(_describe_list_parameter(required=True))
+    if operation in {Operation.UPDATE, Operation.PATCH}:
+        required = [name for name, field in body.items() if field.required]
+        body_name = written.add_body_schema(name, "Request", {n: _build_schema(f) for n, f in body.items()}, required)
+        kind = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
+        content = {kind: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
+        content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.bodies)}
+        description["requestBody"] = {"content": content}
+    return description
+
+
+def _build_operation_id(mount: Mount, path: Path, operation: Operation) -> str:
+    words = re.sub(r"[^0-9A-Za-z]+", "-", f"{mount.path}{path.pattern}").strip("-")
+    return f"{words}-{operation.value}"

@@ -1,0 +1,389 @@
+"""`sys/explain`: why policies allow or deny a request.
+
+The response depends on policies, identity and path declarations. No engine's data is read, so it cannot reveal whether
+a secret exists.
+"""
+
+import ipaddress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.router import Route, trim_trailing_slash
+from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
+from strongroom_node.namespaces.acl import ACLLayer, NestedACL
+from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.policy.builtin import IMMUTABLE
+from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed
+from strongroom_node.policy.parse import PolicyInvalid, decode_text
+from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
+from strongroom_node.policy.summary import describe_explanation
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.cidr import address_in
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import LISTS, Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.system.kv_tools.location import load_caller
+from strongroom_node.system.self_service import authorize_self_service, deny_request
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+PATH_CHARACTERS_MAX: Final = 4096
+"""The limit of a request path."""
+
+PROPOSED_POLICIES_MAX: Final = 16
+BODY_BYTES_MAX: Final = 2 << 20
+"""Enough for a proposed policy of the largest size, 1 MiB, with its JSON escapes."""
+
+_WRITE: Final = (Operation.CREATE, Operation.UPDATE)
+_OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
+_SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
+DENIABLE_PATHS: Final = frozenset({"sys/explain", "sys/search", "sys/watch"})
+"""Paths that need no policy, but whose handlers honor a `deny`."""
+
+_PRECEDENCE: Final = (
+    Reason.EXPLICIT_DENY,
+    Reason.GRANTED,
+    Reason.CONSTRAINT,
+    Reason.MISSING_CAPABILITY,
+    Reason.NO_RULE,
+)
+"""Of the policies of several namespaces, those with the earliest of these reasons explain the decision."""
+
+_NO_MOUNT: Final = "No mount serves this path, so an allowed request returns 404."
+API_PREFIX_HINT: Final = 'The path starts with "v1/", which is not part of the paths in policies. Remove it.'
+_NO_VISIBLE_MOUNT: Final = (
+    "The token has no access to a mount at this path. If the mount is KV version 2, the API path has "
+    '"data/" or "metadata/" after the mount.'
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Layer:
+    """The subject's policies in one namespace. `missing` are the names that have no policy."""
+
+    namespace: Namespace
+    policies: dict[str, StoredPolicy] = field(default_factory=dict)
+    identity: IdentityContext | None = None
+    missing: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Subject:
+    """The caller whose request to `namespace` is explained. `layers` start with its home.
+
+    `rejection` is set if the request fails before the policy check.
+    """
+
+    namespace: Namespace
+    layers: list[_Layer]
+    rejection: Reason | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The request to explain. `route` is None if no mount serves the path, or the caller may not know of it."""
+
+    query: Query
+    route: Route | None = None
+    declaration: Path | None = None
+
+
+async def explain_request(engine: "SystemEngine", request: Request) -> Response:
+    """Explain a request of the caller or, with sudo, of another token, entity or list of policies."""
+    parts = engine.parts
+    caller_acl = await authorize_self_service(parts, request)
+    decision = caller_acl.check(Operation.UPDATE, request.path, request.data)
+    has_sudo = decision.allowed and decision.sudo
+    if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
+        raise deny_request(request)
+    query, entry = parse_query(request), _look_up_token(parts, request)
+    proposed = parse_proposed_policies(parts, request, caller_acl)
+    namespace_id, path = parts.descendants.locate(query.path)
+    with parts.descendants.keep_open(namespace_id) as opened:
+        opened.descendants.require_unlocked()
+        viewer = None if has_sudo else (await load_caller(opened, request)).acl
+        target = route_query(opened, replace(query, path=path), viewer)
+        subject = _resolve_subject(opened, entry, _parse_address(request))
+    if proposed:
+        subject = _add_policies(subject, parts.namespace, proposed)
+    size = sum(len(stored.text) for layer in subject.layers for stored in layer.policies.values())
+    try:
+        if size > INLINE_CHARACTERS_MAX:
+            data = await engine.system.run_blocking(_compile_and_explain, subject, target, parts.now())
+        else:
+            data = _compile_and_explain(subject, target, parts.now())
+    except PolicyInvalid as error:
+        raise BadRequest(str(error)) from None
+    if has_api_prefix(target):
+        data["hints"].append(API_PREFIX_HINT)
+    elif target.route is None:
+        # An allowed request would reveal a missing mount with its 404.
+        data["hints"].append(_NO_MOUNT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT)
+    unknown = [name for layer in subject.layers for name in layer.missing if name not in layer.policies]
+    data["hints"] += [f'The policy "{name}" does not exist, and grants nothing.' for name in unknown]
+    path = subject.namespace.path.removeprefix(parts.namespace.path) + target.query.path
+    return Response(data={"path": path, "operation": request.get("operation"), **data})
+
+
+def parse_query(request: Request) -> Query:
+    """Return the query that a request's fields describe. Raises BadRequest."""
+    name, path = request.get("operation"), request.get("path", "").removeprefix("/")
+    if name not in _OPERATIONS:
+        raise BadRequest(f"operation must be one of {', '.join(_OPERATIONS)}")
+    if not path or not path.isprintable() or "//" in "/" + path:
+        raise BadRequest("path must be an API path below /v1/, without empty segments or control characters")
+    operations = _WRITE if name == "write" else (Operation(name),)
+    if operations[0] in LISTS:
+        path = path.removesuffix("/") + "/"
+    return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
+
+
+def route_query(parts: Components, query: Query, viewer: ACL | None = None) -> Target:
+    """Route a query as the pipeline would. A mount that `viewer` may not see is treated as absent."""
+    operations, path = query.operations, query.path
+    route = _find_route(parts, path, viewer)
+    if route is None:
+        return Target(query)
+    if route.mount.config.trim_request_trailing_slashes:
+        query = replace(query, path=trim_trailing_slash(path, operations[0]))
+    match = route.match(query.path[len(route.mount.path) :], operations[-1])
+    if match is None:
+        return Target(query, route)
+    declaration = match[0]
+    if declaration.exists is None and operations[0] in _WRITE:
+        operations = (Operation.UPDATE,)  # without an existence check, every write is an update
+    spelling = route.find_spelling(declaration)
+    query = replace(
+        query, operations=operations, fields=declaration.fields, needs_sudo=declaration.sudo, spelling=spelling
+    )
+    return Target(query, route, declaration)
+
+
+def _find_route(parts: Components, path: str, viewer: ACL | None) -> Route | None:
+    try:
+        route = parts.router.find(path)
+    except NotFound:  # the mount's plugin is not installed
+        return None
+    if route is None or viewer is None or route.type.built_in_mount_only or viewer.has_mount_access(route.mount.path):
+        return route
+    match = route.match(path[len(route.mount.path) :], Operation.HELP)
+    return route if match is not None and match[0].unauthenticated else None
+
+
+def _look_up_token(parts: Components, request: Request) -> TokenEntry | None:
+    """Return the token whose request is explained, or None if it is invalid."""
+    has_token, has_accessor = request.has("token"), request.has("accessor")
+    is_hypothetical = request.has("policies") or request.has("entity_id")
+    if has_token + has_accessor + is_hypothetical > 1:
+        raise BadRequest("give only one of token, accessor, and policies or entity_id")
+    if has_token:
+        return parts.tokens.lookup(request.get("token", ""))
+    if has_accessor:
+        return parts.tokens.lookup_accessor(request.get("accessor", ""))
+    if not is_hypothetical:
+        return request.auth
+    entity_id = request.get("entity_id", "")
+    if entity_id and parts.identity.get_entity(entity_id) is None:
+        raise BadRequest("no entity has this entity_id")
+    names = tuple(name.lower() for name in request.get("policies", ()))
+    return TokenEntry(key="", policies=names, entity_id=entity_id, namespace=parts.namespace.token_home)
+
+
+def _resolve_subject(parts: Components, entry: TokenEntry | None, address: str) -> _Subject:
+    reject = partial(_Subject, parts.namespace, [_Layer(parts.namespace)])
+    if entry is None:
+        return reject(Reason.INVALID_TOKEN)
+    if address and entry.bound_cidrs and not address_in(address, entry.bound_cidrs):
+        return reject(Reason.ADDRESS_NOT_ALLOWED)
+    if (identity_policies := parts.acl_resolver.get_identity_policies(entry)) is None:
+        return reject(Reason.ENTITY_DISABLED)
+    layers = []
+    for namespace, store, names, identity in parts.acl_resolver.list_policy_sources(entry, identity_policies):
+        policies = {stored.name: stored for stored in store.load_policies(names)}
+        missing = tuple(name for name in dict.fromkeys(names) if name not in policies)
+        layers.append(_Layer(namespace, policies, identity, missing))
+    return _Subject(parts.namespace, layers)
+
+
+def _add_policies(subject: _Subject, namespace: Namespace, proposed: dict[str, StoredPolicy]) -> _Subject:
+    """Return the subject with policies that replace or join those that it has in a namespace."""
+    layers = {layer.namespace: layer for layer in subject.layers}
+    layer = layers.get(namespace, _Layer(namespace))
+    layers[namespace] = replace(layer, policies=layer.policies | proposed)
+    return replace(subject, layers=list(layers.values()))
+
+
+def _parse_address(request: Request) -> str:
+    address: str = request.get("remote_address", "")
+    try:
+        return address and str(ipaddress.ip_address(address))
+    except ValueError:
+        raise BadRequest("remote_address must be an IP address") from None
+
+
+def parse_proposed_policies(parts: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
+    """Return the policies to preview. The caller must be allowed to write each of them."""
+    proposed = {}
+    for given_name, text in request.get("proposed_policies", {}).items():
+        name = given_name.lower()
+        if not isinstance(text, str) or not name or name in IMMUTABLE:
+            raise BadRequest("proposed_policies must map the names of writable policies to their texts")
+        path = f"sys/policies/acl/{name}"
+        query = Query(_WRITE, path, {"policy": text}, spelling=parts.router.find_spelling(path))
+        if not is_allowed(caller_acl, query, Operation.UPDATE):
+            raise deny_request(request)
+        proposed[name] = StoredPolicy(name, decode_text(text))
+    return proposed
+
+
+def _explain_layers(subject: _Subject, query: Query, now: float) -> tuple[ACL, Explanation, Namespace]:
+    """Return the subject's ACL, and the explanation and the namespace of the policies that decide."""
+    parsed = [[stored.parse() for stored in layer.policies.values()] for layer in subject.layers]
+    nested = NestedACL(
+        tuple(
+            ACLLayer(
+                layer.namespace,
+                subject.namespace.path.removeprefix(layer.namespace.path),
+                compile_policies(policies, now, layer.identity),
+            )
+            for layer, policies in zip(subject.layers, parsed, strict=True)
+        )
+    )
+    home = nested.layers[0]
+    if home.acl.is_root or (len(nested.layers) == 1 and not home.prefix):
+        return home.acl, explain(parsed[0], query, subject.layers[0].identity, now, home.acl), home.namespace
+    results = []
+    for layer, policies, compiled in zip(subject.layers, parsed, nested.layers, strict=True):
+        spelling = None if query.spelling is None else compiled.qualify_spelling(query.spelling)
+        qualified = replace(query, path=nested.qualify(compiled, query.path), spelling=spelling)
+        results.append((explain(policies, qualified, layer.identity, now, compiled.acl), layer.namespace))
+    explanation, namespace = min(results, key=lambda result: _PRECEDENCE.index(result[0].reason))
+    if all(is_allowed(nested, query, operation) for operation in query.operations):
+        # One namespace may grant "create", and another "update".
+        explanation = replace(explanation, reason=Reason.GRANTED, missing_capabilities=0, suggested_rule="")
+    return nested, explanation, namespace
+
+
+def _compile_and_explain(subject: _Subject, target: Target, now: float) -> dict[str, Any]:
+    """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
+    query, declaration = target.query, target.declaration
+    acl, explanation, namespace = _explain_layers(subject, query, now)
+    operations = query.operations
+    if operations[0] in _WRITE and (declaration is None or declaration.exists is not None):
+        operations = _WRITE
+    if subject.rejection is not None:
+        explanation = Explanation(subject.rejection)
+    if declaration is not None and not declaration.needs_policy:
+        is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in DENIABLE_PATHS
+        if declaration.unauthenticated or not (is_denied or subject.rejection):
+            explanation = Explanation(Reason.NO_POLICY_NEEDED)
+    if lacks_kv_prefix(target) or has_api_prefix(target):  # a rule for this path would only turn the 403 into a 404
+        explanation = replace(explanation, suggested_rule="")
+    is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
+    decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
+    hints = _build_hints(acl, target, decisions)
+    if namespace != subject.namespace and (explanation.rules or explanation.suggested_rule):
+        where = "the root namespace" if namespace.is_root else f"the namespace {namespace.path}"
+        prefix = subject.namespace.path.removeprefix(namespace.path)
+        hints.append(f"The rules belong to {where}, where this path starts with {prefix}.")
+    home = subject.layers[0].namespace.path
+    return {
+        **describe_explanation(explanation),
+        "policies": sorted(
+            layer.namespace.path.removeprefix(home) + name for layer in subject.layers for name in layer.policies
+        ),
+        "operations": decisions,
+        "hints": hints,
+    }
+
+
+def has_api_prefix(target: Target) -> bool:
+    """Return whether the path was copied from a URL with its `/v1/`, and is not that of a mount with this name."""
+    return target.route is None and target.query.path.startswith("v1/")
+
+
+def lacks_kv_prefix(target: Target) -> bool:
+    """Return whether the path names a KV v2 secret as the `kv` commands do, without `data/` or `metadata/`."""
+    if target.route is None or not is_versioned_mount(target.route.mount):
+        return False
+    return target.query.path[len(target.route.mount.path) :].partition("/")[0] not in (*VERSIONED_PREFIXES, "config")
+
+
+def _build_hints(acl: ACL, target: Target, decisions: dict[str, bool]) -> list[str]:
+    hints = []
+    if len(set(decisions.values())) > 1:
+        hints.append('A write needs "create" if nothing exists at the path yet, and "update" otherwise.')
+    if target.route is None or not is_versioned_mount(target.route.mount):
+        return hints
+    query, mount = target.query, target.route.mount.path
+    prefix, _, name = query.path[len(mount) :].partition("/")
+    if lacks_kv_prefix(target):
+        prefix = "metadata" if query.operations[0] in LISTS else "data"
+        hints.append(f"{mount} is KV version 2: the API path is {mount}{prefix}/{query.path[len(mount) :]}.")
+    elif not any(decisions.values()) and is_allowed(acl, replace(query, path=mount + name), query.operations[-1]):
+        hints.append(f'A rule allows {mount}{name}, but {mount} is KV version 2: its paths need "{prefix}/".')
+    return hints
+
+
+REQUEST_FIELDS: Final = {
+    "path": Text("API path of the request, below /v1/.", required=True, max_length=PATH_CHARACTERS_MAX),
+    "operation": Text(
+        "Operation of the request; write is create and update.", "read", choices=_OPERATIONS, ignores_null=True
+    ),
+}
+
+PATHS: Final = (
+    Path(
+        "explain",
+        fields={
+            **REQUEST_FIELDS,
+            "parameters": Map("Parameters of the request, for rules that constrain them.", secret=True),
+            "wrap_ttl": Duration("TTL of the request's response wrapping."),
+            "token": Text("Explain for this token. Needs sudo.", secret=True, ignores_null=True),
+            "accessor": Text("Explain for the token with this accessor. Needs sudo.", ignores_null=True),
+            "policies": StringList("Explain for a token with these policies. Needs sudo.", ignores_null=True),
+            "entity_id": Text("Explain for a token of this entity. Needs sudo.", ignores_null=True),
+            "remote_address": Text(
+                "Client address to check against the token's bound CIDRs. Needs sudo.", ignores_null=True
+            ),
+            "proposed_policies": Map(
+                "Policy texts by name, which replace or join the token's policies for this request only.",
+                max_items=PROPOSED_POLICIES_MAX,
+                ignores_null=True,
+                max_length=BULK_LENGTH_MAX,
+            ),
+        },
+        update=explain_request,
+        any_token=True,
+        where=Where.ANY,
+        in_namespaces=True,
+        body_bytes_max=BODY_BYTES_MAX,
+        answer={
+            "path": Text("The path as policies see it."),
+            "operation": Text("The operation that was explained."),
+            "allowed": Bool("Whether the request is allowed."),
+            "reason": Text("Why it is allowed or denied.", choices=tuple(reason.value for reason in Reason)),
+            "summary": Text("The decision and its reason as a sentence."),
+            "policies": StringList("The policies that were evaluated."),
+            "operations": Map("The decision by operation; for a write, both create and update."),
+            "capabilities": StringList("The capabilities of the deciding rules."),
+            "missing_capabilities": StringList("The capabilities that the request needs in addition."),
+            "rules": AnyValue("The deciding rules, each with policy, line, path, resolved_path and capabilities."),
+            "overridden_rules": AnyValue("The other rules that match the path."),
+            "skipped_rules": AnyValue("Rules that have expired, or whose template has no usable value."),
+            "constraint": AnyValue("The name and parameter of the violated constraint, or null."),
+            "suggested_rule": Text("A rule in HCL that allows the request and changes no other decision."),
+            "hints": StringList("Likely mistakes in the path or the policies."),
+        },
+        help="Explain why a request is allowed or denied.",
+        description="Any token may explain its own requests unless a policy denies this path. The response does not "
+        "depend on whether a secret exists.",
+    ),
+)

@@ -1,0 +1,394 @@
+"""`sys/policies/try` and `sys/usage/denials`: evaluate counted requests against policies, without sending them.
+
+A counter whose path the caller may not see is never evaluated. Otherwise a series of proposed rules for `a*`, `ab*` and
+so on would reveal the path through the totals.
+"""
+
+import heapq
+from collections import Counter as Tally
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from datetime import datetime
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeVar
+
+import msgspec
+
+from strongroom_node.policy.acl import ACL, PolicySet
+from strongroom_node.policy.explain import Explanation, Query, Reason, explain
+from strongroom_node.policy.impact import (
+    Effect,
+    assess_change,
+    assess_denial_change,
+    distinguishes_below,
+    list_changed_patterns,
+)
+from strongroom_node.policy.parse import PolicyInvalid
+from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
+from strongroom_node.policy.summary import summarize
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Int, Map
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
+from strongroom_node.system.policy_tools.explain import (
+    BODY_BYTES_MAX,
+    DENIABLE_PATHS,
+    PATH_CHARACTERS_MAX,
+    PROPOSED_POLICIES_MAX,
+    Target,
+    lacks_kv_prefix,
+    parse_proposed_policies,
+    route_query,
+)
+from strongroom_node.system.policy_tools.holders import is_policy_held
+from strongroom_node.system.usage.query import PERIOD_ANSWER, UsageQuery, declare_since, iter_in_slices, load_caller_acl
+from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
+from strongroom_node.usage.totals import (
+    ANONYMOUS,
+    GUEST,
+    WATCH,
+    Caller,
+    Counter,
+    CounterKey,
+    CounterTable,
+    PathKind,
+    Total,
+)
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+T = TypeVar("T")
+
+GIVEN_REQUESTS_MAX: Final = 1000
+"""Requests that a caller may supply in one call, so that every change among them fits into the response."""
+
+POLICY_SETS_MAX: Final = 256
+"""Compiled lists of policies that one request retains."""
+
+_OPERATIONS: Final = {
+    WATCH: Operation.READ,
+    **{name: Operation(name) for name in ("read", "header", "list", "scan", "create", "update", "patch", "delete")},
+}
+_ANY_NAME: Final = "\x00"
+"""Completes a prefix to a path that only a wildcard matches."""
+
+_SEVERITY: Final = {Effect.DENIED: 2, Effect.UNKNOWN: 1, Effect.ALLOWED: 0}
+
+
+class _GivenRequest(msgspec.Struct, forbid_unknown_fields=True):
+    """Requests from an audit log. `identity_policies` apply only if the entity does not exist here."""
+
+    operation: str
+    path: Annotated[str, msgspec.Meta(min_length=1, max_length=PATH_CHARACTERS_MAX)]
+    policies: tuple[str, ...]
+    identity_policies: tuple[str, ...] = ()
+    entity_id: str = ""
+    caller: str = ""
+    allowed: bool = True
+    requests: Annotated[int, msgspec.Meta(ge=1, le=1 << 48)] = 1
+    last_time: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
+
+
+class _Subject(NamedTuple):
+    """A caller's compiled policies."""
+
+    policies: tuple[Policy, ...]
+    identity: IdentityContext | None
+    acl: ACL
+
+
+class _PolicyCompiler:
+    """Compiles callers' policies, with `proposed` in place of the stored ones. It evicts no ACL that is in use."""
+
+    def __init__(self, engine: "SystemEngine", proposed: Mapping[str, StoredPolicy]) -> None:
+        self._engine, self._proposed = engine, proposed
+        self._policy_sets: dict[tuple[str, ...], PolicySet] = {}
+
+    async def compile(self, caller: Caller) -> _Subject:
+        """Compile a caller's token policies with the current policies of its entity."""
+        parts = self._engine.parts
+        names = _list_policy_names(self._engine, caller)
+        identity = parts.identity.get_template_context(caller.entity_id) if caller.entity_id else None
+        policy_set = self._policy_sets.get(names)
+        if policy_set is None:
+            stored = {policy.name: policy for policy in parts.policies.load_policies(names)}
+            stored |= {name: self._proposed[name] for name in names if name in self._proposed}
+            if len(self._policy_sets) >= POLICY_SETS_MAX:
+                self._policy_sets.clear()
+            policy_set = self._policy_sets[names] = PolicySet(await parse_policies(self._engine, list(stored.values())))
+            acl = await run_by_size(self._engine, policy_set.policies, policy_set.compile_acl, identity, parts.now())
+        else:
+            acl = policy_set.compile_acl(identity, parts.now())
+        return _Subject(policy_set.policies, identity, acl)
+
+
+async def run_by_size(
+    engine: "SystemEngine", policies: Iterable[Policy | StoredPolicy], work: Callable[..., T], *arguments: Any
+) -> T:
+    """Run work on policies inline, or on a thread if they are large."""
+    if sum(len(policy.text) for policy in policies) > INLINE_CHARACTERS_MAX:
+        return await engine.system.run_blocking(work, *arguments)
+    return work(*arguments)
+
+
+async def parse_policies(engine: "SystemEngine", stored: list[StoredPolicy]) -> tuple[Policy, ...]:
+    """Parse policies, on a thread if that is slow. Raises BadRequest."""
+    unparsed = [policy for policy in stored if policy.policy is None]
+    try:
+        return await run_by_size(engine, unparsed, lambda: tuple(policy.parse() for policy in stored))
+    except PolicyInvalid as error:
+        raise BadRequest(str(error)) from None
+
+
+def _list_policy_names(engine: "SystemEngine", caller: Caller) -> tuple[str, ...]:
+    return (*caller.policies, *(engine.parts.identity.get_policies(caller.entity_id) if caller.entity_id else ()))
+
+
+def _is_entity_rejected(engine: "SystemEngine", caller: Caller) -> bool:
+    return bool(caller.entity_id) and not engine.parts.identity.is_active(caller.entity_id)
+
+
+def _route_counter(engine: "SystemEngine", key: CounterKey) -> Target:
+    path = key.path if key.kind is PathKind.EXACT else key.path + _ANY_NAME
+    return route_query(engine.parts, Query((_OPERATIONS[key.operation],), path))
+
+
+# --- sys/policies/try
+
+
+class _Trial:
+    """The evaluation of proposed policies."""
+
+    def __init__(self, query: UsageQuery, proposed: Mapping[str, StoredPolicy], changed_patterns: set[str]) -> None:
+        self.totals = Tally(dict.fromkeys(("callers", "requests", "hidden", *(effect.value for effect in Effect)), 0))
+        self.changes: list[tuple[Effect, Counter]] = []
+        self._query, self._engine, self._proposed = query, query.engine, proposed
+        self._changed_patterns = changed_patterns
+        self._is_prefix_split: dict[str, bool] = {}
+        self._before, self._after = _PolicyCompiler(query.engine, {}), _PolicyCompiler(query.engine, proposed)
+
+    async def run(self, counters: Mapping[CounterKey, Total], *, are_given: bool) -> None:
+        """Evaluate the counters of the callers who have a proposed policy."""
+        by_caller: dict[Caller, list[Counter]] = {}
+        async for counter in iter_in_slices(self._engine, counters.items()):
+            by_caller.setdefault(counter[0].caller, []).append(counter)
+        async for caller in iter_in_slices(self._engine, by_caller):
+            names = _list_policy_names(self._engine, caller)
+            if not self._proposed.keys().isdisjoint(names) and not _is_entity_rejected(self._engine, caller):
+                self.totals["callers"] += 1
+                before, after = await self._before.compile(caller), await self._after.compile(caller)
+                async for key, total in iter_in_slices(self._engine, by_caller[caller]):
+                    self.totals["requests"] += total.requests
+                    if not (are_given or self._query.is_visible(key)):
+                        self.totals["hidden"] += total.requests
+                    elif (effect := self._assess(before.acl, after.acl, key)) is not None:
+                        self.totals[effect.value] += total.requests
+                        self._add_change(effect, (key, total))
+
+    def _add_change(self, effect: Effect, counter: Counter) -> None:
+        self.changes.append((effect, counter))
+        if len(self.changes) >= 4 * RESULTS_MAX:
+            self.changes = self.rank_changes(RESULTS_MAX)
+
+    def rank_changes(self, limit: int) -> list[tuple[Effect, Counter]]:
+        """Return the most severe changes, and among them those with the most requests."""
+        return heapq.nlargest(limit, self.changes, key=lambda change: (_SEVERITY[change[0]], change[1][1].requests))
+
+    def _assess(self, before: ACL, after: ACL, key: CounterKey) -> Effect | None:
+        if key.kind is not PathKind.EXACT:
+            if key.path not in self._is_prefix_split:
+                self._is_prefix_split[key.path] = self._is_split_by_changes(key.path)
+            if self._is_prefix_split[key.path]:
+                return Effect.UNKNOWN
+        target = _route_counter(self._engine, key)
+        if target.declaration is not None and not target.declaration.needs_policy:
+            return assess_denial_change(before, after, key.path) if key.path in DENIABLE_PATHS else None
+        return assess_change(before, after, target.query, was_allowed=key.is_allowed)
+
+    def _is_split_by_changes(self, prefix: str) -> bool:
+        """Return whether a changed rule matches only some paths with a prefix. "" means outside of all mounts."""
+        mount_paths = () if prefix else tuple(self._engine.parts.mounts.all())
+        return any(
+            distinguishes_below(pattern, prefix) and not pattern.startswith(mount_paths)
+            for pattern in self._changed_patterns
+        )
+
+    async def describe_change(self, effect: Effect, counter: Counter) -> dict[str, Any]:
+        """Format a change, with the proposed rule that decides."""
+        summary = "The path was not recorded in full, and the changed rules depend on the rest of it."
+        if not self._is_prefix_split.get(counter[0].path) or counter[0].kind is PathKind.EXACT:
+            explanation = await _explain_counter(self._engine, self._after, counter[0])
+            summary = summarize(explanation)
+            if effect is Effect.UNKNOWN:
+                rules = " and ".join(f'policy "{name}", line {rule.line}' for name, _, rule in explanation.rules[:3])
+                summary = f"Depends on parameters or wrapping, which are not recorded: {rules}."
+        return {"effect": effect.value, **self._query.describe_counter(counter), "summary": summary}
+
+
+async def try_policies(engine: "SystemEngine", request: Request) -> Response:
+    """Report the recorded requests whose decision would change under the proposed policies."""
+    query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
+    proposed = parse_proposed_policies(engine.parts, request, query.acl)
+    if not proposed:
+        raise BadRequest("proposed_policies must have at least one policy")
+    after = await parse_policies(engine, list(proposed.values()))
+    before = await parse_policies(engine, engine.parts.policies.load_policies(tuple(proposed)))
+    are_given = request.has("requests")
+    if are_given and request.has("since"):
+        raise BadRequest("give either requests or since")
+    if are_given:
+        counters = _parse_given_requests(engine, request.get("requests"))
+    else:
+        await query.start(request.get("since"))
+        counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_hold(key.caller, proposed))
+    if any(key.kind is PathKind.OVERFLOW and key.caller == ANONYMOUS for key in counters):
+        query.warnings.append("The counters reached a limit, and some requests were counted without their callers.")
+    if any(key.caller == GUEST for key in counters):
+        query.warnings.append("Requests with tokens of ancestor namespaces are not evaluated, even for group members.")
+    trial = _Trial(query, proposed, await run_by_size(engine, before + after, list_changed_patterns, before, after))
+    await trial.run(counters, are_given=are_given)
+    changes = []
+    for change in trial.rank_changes(limit):
+        await engine.scans.wait_for_turn()
+        changes.append(await trial.describe_change(*change))
+    unknown = [  # given requests arrive in many batches, and show the holders themselves
+        {"name": name, "is_held": not are_given and await is_policy_held(engine, request, name)}
+        for name in sorted(proposed.keys() - {policy.name for policy in before})
+    ]
+    return query.respond(totals=dict(trial.totals), changes=changes, unknown_policies=unknown)
+
+
+def _may_hold(caller: Caller, names: Mapping[str, object]) -> bool:
+    """Return False if a caller certainly has none of these policies."""
+    return bool(caller.entity_id) or not caller.policies or not names.keys().isdisjoint(caller.policies)
+
+
+def _parse_given_requests(engine: "SystemEngine", value: Any) -> dict[CounterKey, Total]:
+    try:
+        rows = msgspec.convert(value, list[_GivenRequest])
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"requests is invalid: {error}") from None
+    table = CounterTable(GIVEN_REQUESTS_MAX)
+    for row in rows:
+        if row.operation not in _OPERATIONS:
+            raise BadRequest(f"the operation of each request must be one of {', '.join(_OPERATIONS)}")
+        if row.entity_id and engine.parts.identity.get_entity(row.entity_id) is not None:
+            caller = Caller(row.entity_id, label=row.caller, policies=row.policies)
+        else:
+            caller = Caller(label=row.caller, policies=row.policies + row.identity_policies)
+        time = 0 if row.last_time is None else min(max(int(row.last_time.timestamp()), 0), int(engine.parts.now()))
+        key = CounterKey(caller, row.operation, row.path, PathKind.EXACT, row.allowed)
+        table.add([(key, Total(row.requests, time, time))])
+    return table.totals
+
+
+# --- sys/usage/denials
+
+
+async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, key: CounterKey) -> Explanation:
+    if key.caller == ANONYMOUS:
+        return Explanation(Reason.INVALID_TOKEN)
+    if _is_entity_rejected(engine, key.caller):
+        return Explanation(Reason.ENTITY_DISABLED)
+    target, (policies, identity, acl) = _route_counter(engine, key), await compiler.compile(key.caller)
+    explanation = await run_by_size(
+        engine, policies, explain, policies, target.query, identity, engine.parts.now(), acl
+    )
+    is_exempt = target.declaration is not None and not target.declaration.needs_policy
+    if is_exempt and not (key.path in DENIABLE_PATHS and explanation.reason is Reason.EXPLICIT_DENY):
+        return Explanation(Reason.NO_POLICY_NEEDED)
+    if key.kind is not PathKind.EXACT or lacks_kv_prefix(target):
+        return replace(explanation, suggested_rule="")
+    return explanation
+
+
+async def _describe_denial(engine: "SystemEngine", compiler: _PolicyCompiler, key: CounterKey) -> dict[str, Any]:
+    if key.caller == GUEST:
+        summary = "The token's policies belong to an ancestor namespace."
+    elif key.caller != ANONYMOUS and not key.path:
+        summary = "The path was not recorded: it is in a child namespace, or no mount serves it."
+    else:
+        explanation = await _explain_counter(engine, compiler, key)
+        decision = {"allowed": explanation.is_allowed, "reason": explanation.reason.value}
+        return {**decision, "summary": summarize(explanation), "suggested_rule": explanation.suggested_rule}
+    return {"allowed": False, "reason": "unknown", "summary": summary, "suggested_rule": ""}
+
+
+async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
+    """Explain the most frequent denials of a period, under the current policies."""
+    query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
+    await query.start(request.get("since"))
+    counters = await query.load(lambda key: not key.is_allowed and key.operation in _OPERATIONS)
+    totals = {"requests": 0, "hidden": 0}
+    frequent: list[Counter] = []
+    async for key, total in iter_in_slices(engine, counters.items()):
+        totals["requests"] += total.requests
+        if not query.is_visible(key):
+            totals["hidden"] += total.requests
+            continue
+        frequent.append((key, total))
+        if len(frequent) >= 4 * RESULTS_MAX:
+            frequent = heapq.nlargest(limit, frequent, key=lambda counter: counter[1].requests)
+    compiler, denials = _PolicyCompiler(engine, {}), []
+    for counter in heapq.nlargest(limit, frequent, key=lambda counter: counter[1].requests):
+        await engine.scans.wait_for_turn()
+        denials.append(query.describe_counter(counter) | await _describe_denial(engine, compiler, counter[0]))
+    return query.respond(totals=totals, denials=denials)
+
+
+PATHS: Final = (
+    Path(
+        "policies/try",
+        fields={
+            "proposed_policies": Map(
+                "Policy texts by name. An empty text means deleting the policy.",
+                required=True,
+                max_items=PROPOSED_POLICIES_MAX,
+                max_length=BULK_LENGTH_MAX,
+            ),
+            "since": declare_since(RETENTION_SECONDS),
+            "requests": AnyValue(
+                "Requests to evaluate instead of the usage counters, each with operation, path and policies.",
+                max_items=GIVEN_REQUESTS_MAX,
+                max_length=BULK_LENGTH_MAX,
+            ),
+            "limit": Int(f"Maximum number of changes, up to {RESULTS_MAX}.", default=100, ignores_null=True),
+        },
+        update=try_policies,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        unrecorded=frozenset({"requests"}),
+        body_bytes_max=2 * BODY_BYTES_MAX,
+        answer={
+            **PERIOD_ANSWER,
+            "totals": Map("The numbers of callers and requests, and of the hidden, denied, allowed and unknown ones."),
+            "changes": AnyValue("Changes, with effect, caller, operation, path, requests, last_time and summary."),
+            "unknown_policies": AnyValue("The proposed policies that do not exist yet, with name and is_held."),
+        },
+        help="Show which recent requests a policy change would deny or allow.",
+        description="Changes nothing. The token also needs `update` on each policy. Requests to paths that it may not "
+        "see are counted as hidden, and not evaluated.",
+    ),
+    Path(
+        "usage/denials",
+        fields={
+            "since": declare_since(DAY, query=True),
+            "limit": Int(f"Maximum number of results, up to {RESULTS_MAX}.", default=100, query=True),
+        },
+        read=explain_denials,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        answer={
+            **PERIOD_ANSWER,
+            "totals": Map("The numbers of denied requests, and of those to paths that the token may not see."),
+            "denials": AnyValue("Denials, with caller, operation, path, requests, summary and suggested_rule."),
+        },
+        help="Explain the most frequent recent denials.",
+    ),
+)

@@ -1,0 +1,201 @@
+"""`sys/who`: which policies allow a request, who holds them, and who has sent it."""
+
+import heapq
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.expiration.owners import Owner
+from strongroom_node.policy.acl import compile_policies
+from strongroom_node.policy.explain import Query, explain
+from strongroom_node.policy.holders import Access, decide_access, reduce_policy
+from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.fields import AnyValue, Bool, Int, Map, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
+from strongroom_node.system.policy_tools.explain import (
+    API_PREFIX_HINT,
+    REQUEST_FIELDS,
+    has_api_prefix,
+    lacks_kv_prefix,
+    parse_query,
+    route_query,
+)
+from strongroom_node.system.policy_tools.holders import iter_holders
+from strongroom_node.system.policy_tools.replay import parse_policies, run_by_size
+from strongroom_node.system.usage.query import (
+    PERIOD_ANSWER,
+    UsageQuery,
+    declare_since,
+    format_time,
+    iter_in_slices,
+    load_caller_acl,
+)
+from strongroom_node.usage.rollup import RETENTION_SECONDS
+from strongroom_node.usage.totals import WATCH, Caller, PathKind, Total
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+async def find_holders(engine: "SystemEngine", request: Request) -> Response:
+    """Report the policies that allow a request, their holders, and the callers that sent it."""
+    usage, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
+    target = route_query(engine.parts, parse_query(request))
+    query = target.query
+    if target.route is not None:
+        query = replace(query, path=target.route.canonicalize_path(query.path))
+    if has_api_prefix(target):
+        usage.warnings.append(API_PREFIX_HINT)
+    if lacks_kv_prefix(target):
+        usage.warnings.append('The mount is KV version 2: its API paths have "data/" or "metadata/" after the mount.')
+    if target.declaration is not None and not target.declaration.needs_policy:
+        usage.warnings.append("This path needs no policy.")
+    policies = await _load_matching_policies(engine, query)
+    granting = {name: access for name, policy in policies.items() if (access := _decide(engine, [policy], query))}
+    callers = await _load_callers(usage, query, request.get("since"))
+    by_usage_key = await _index_callers(usage, callers or {})
+    holders: list[dict[str, Any]] = []
+    totals = {"holders": 0, "hidden_holders": 0, "callers": len(callers or ())}
+    async for holder in iter_holders(engine, request, granting):
+        is_visible = usage.paths.is_visible(holder.path)
+        totals["holders" if is_visible else "hidden_holders"] += 1
+        if is_visible and len(holders) < limit:
+            held = [policies[name] for name in dict.fromkeys(holder.policy_names) if name in policies]
+            identity = engine.parts.identity.get_template_context(holder.entity_id) if holder.entity_id else None
+            usage_key = None if callers is None else holder.usage_key
+            total = None if usage_key is None else by_usage_key.get(usage_key, Total(0, 0, 0))
+            holders.append(
+                {
+                    "kind": holder.kind,
+                    "path": holder.path,
+                    "policies": sorted(policy.name for policy in held if policy.name in granting),
+                    "access": (_decide(engine, held, query, identity) or Access.OVERRIDDEN).value,
+                    **_describe_total(total),
+                }
+            )
+    frequent = heapq.nlargest(limit, (callers or {}).items(), key=lambda item: item[1].requests)
+    return usage.respond(
+        path=query.path,
+        policies=[_describe_policy(engine, policies[name], access, query) for name, access in granting.items()],
+        holders=holders,
+        callers=[{**usage.describe_caller(Caller(*owner)), **_describe_total(total)} for owner, total in frequent],
+        has_usage=callers is not None,
+        totals=totals,
+    )
+
+
+def _decide(
+    engine: "SystemEngine", policies: list[Policy], query: Query, identity: IdentityContext | None = None
+) -> Access | None:
+    return decide_access(policies, query, identity, engine.parts.now())
+
+
+def _describe_total(total: Total | None) -> dict[str, Any]:
+    return {"requests": total and total.requests, "last_time": total and format_time(total.last)}
+
+
+def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, query: Query) -> dict[str, Any]:
+    now = engine.parts.now()
+    explanation = explain([policy], query, None, now, compile_policies([policy], now))
+    rules = explanation.unrendered_rules if access is Access.TEMPLATED else explanation.rules
+    return {"name": policy.name, "access": access.value, "line": rules[0][2].line, "path": rules[0][2].path}
+
+
+async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[str, Policy]:
+    """Return the policies that have a rule for the path, reduced to those rules. No ACL is cached, or evicted."""
+    policies = {}
+    for name in engine.parts.policies.list_names():
+        await engine.scans.wait_for_turn()
+        stored = engine.parts.policies.load_policies((name,))
+        for policy in await parse_policies(engine, stored):
+            reduced = await run_by_size(engine, stored, reduce_policy, policy, query)
+            if reduced.rules:
+                policies[name] = reduced
+    return policies
+
+
+# --- callers
+
+
+async def _load_callers(usage: UsageQuery, query: Query, seconds: float) -> dict[Owner, Total] | None:
+    """Return the permitted requests by owner, or None if they are not known or may not be shown."""
+    if not usage.engine.parts.usage.process.is_enabled:
+        usage.warnings.append("Requests are not counted, because the server has disable_usage_tracking = true.")
+        return None
+    await usage.start(seconds)
+    if not usage.paths.is_named_visible(query.path):  # the requests would reveal that something exists there
+        usage.warnings.append("Requests are not shown, because the token may neither read this path nor list it.")
+        return None
+    operations = {*query.operations, *([WATCH] if Operation.READ in query.operations else [])}
+    counters = await usage.load(
+        lambda key: (
+            key.is_allowed
+            and key.operation in operations
+            and (key.path == query.path if key.kind is PathKind.EXACT else _is_covered(query.path, key.path))
+        )
+    )
+    callers: dict[Owner, Total] = {}
+    async for key, total in iter_in_slices(usage.engine, counters.items()):
+        if key.kind is PathKind.EXACT:
+            _add_total(callers, key.caller.owner, total)
+    if any(key.kind is not PathKind.EXACT for key in counters):
+        usage.warnings.append("Some requests to this mount were counted without their full paths, and are missing.")
+    return callers
+
+
+def _is_covered(path: str, prefix: str) -> bool:
+    return bool(prefix) and path.startswith(prefix)
+
+
+def _add_total(totals: dict[Any, Total], key: Any, total: Total) -> None:
+    totals[key] = totals[key].merge(total) if key in totals else total
+
+
+async def _index_callers(usage: UsageQuery, callers: Mapping[Owner, Total]) -> dict[tuple[str, str], Total]:
+    """Add up the requests of each holder: by entity, by group, and by auth mount with a role or login name."""
+    parts, totals = usage.engine.parts, dict[tuple[str, str], Total]()
+    async for owner, total in iter_in_slices(usage.engine, callers.items()):
+        usage_keys = {(owner.auth_mount, ""), (owner.auth_mount, owner.role.lower())}
+        if (entity := parts.identity.get_entity(owner.entity_id) if owner.entity_id else None) is not None:
+            direct, inherited = parts.identity.list_group_ids(entity.id)
+            usage_keys |= {("entity", entity.id), *(("group", group_id) for group_id in direct + inherited)}
+            mount = parts.mounts.get(owner.auth_mount)
+            if not owner.role and mount is not None and (alias := entity.get_alias(mount.accessor)) is not None:
+                usage_keys.add((owner.auth_mount, alias.name.lower()))
+        for usage_key in usage_keys:
+            _add_total(totals, usage_key, total)
+    return totals
+
+
+PATHS: Final = (
+    Path(
+        "who",
+        fields={
+            **REQUEST_FIELDS,
+            "since": declare_since(RETENTION_SECONDS),
+            "limit": Int(
+                f"Maximum number of holders and of callers, up to {RESULTS_MAX}.", default=100, ignores_null=True
+            ),
+        },
+        update=find_holders,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        body_bytes_max=64 << 10,
+        answer={
+            **PERIOD_ANSWER,
+            "path": Text("The path as policies see it."),
+            "policies": AnyValue("The policies that allow the request, with name, access, line and path."),
+            "holders": AnyValue("Their holders, with kind, path, policies, access, requests and last_time."),
+            "callers": AnyValue("The callers that sent the request, with requests and last_time."),
+            "has_usage": Bool("Whether requests are shown."),
+            "totals": Map("The numbers of holders, hidden holders and callers, including those beyond the limit."),
+        },
+        help="Show who may send a request, and who did.",
+        description="Root tokens may send any request, and appear only as callers.",
+    ),
+)

@@ -1,0 +1,69 @@
+"""`sys/seal-change`: migrates an unsealed cluster to the seal in its reloaded configuration.
+
+No request field describes the new seal. Otherwise a caller could have the root key wrapped by their own KMS.
+"""
+
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.core.ceremonies.errors import translate_errors
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import StringList, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.seal.ceremonies import SECRET_FIELDS
+from strongroom_storage.seal.shares import decode_share
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+async def read_status(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the staged seal and the progress of the change."""
+    return Response(data=engine.core.keeper.seal_change.get_status())
+
+
+async def start_change(engine: "SystemEngine", request: Request) -> Response:
+    """Check the staged seal on every node, and start collecting keys."""
+    return Response(data=await engine.core.keeper.seal_change.start(request.get("skip_nodes", [])))
+
+
+async def cancel_change(engine: "SystemEngine", _request: Request) -> None:
+    """Cancel the change and discard the submitted keys."""
+    await engine.core.keeper.seal_change.cancel()
+
+
+async def submit_key(engine: "SystemEngine", request: Request) -> Response:
+    """Submit one key share. The last one changes the seal."""
+    if not request.get("key"):
+        raise BadRequest("'key' must be specified in request body as JSON")
+    with translate_errors():
+        share = decode_share(request.get("key"))
+    status, warnings = await engine.core.keeper.seal_change.submit_share(share, request.get("nonce", ""))
+    return Response(data=status, warnings=warnings)
+
+
+PATHS: Final = (
+    Path(
+        "seal-change/init",
+        fields={"skip_nodes": StringList("Ids of standby nodes that are down or sealed, and are not checked.")},
+        read=read_status,
+        update=start_change,
+        delete=cancel_change,
+        sudo=True,
+        where=Where.ACTIVE,
+        help="Start, inspect or cancel a change to the seal in the reloaded configuration.",
+    ),
+    Path(
+        "seal-change/update",
+        fields={
+            "key": Text("One recovery key, or one unseal key with the Shamir seal.", required=True, secret=True),
+            "nonce": Text("Nonce of the seal change.", required=True),
+        },
+        update=submit_key,
+        sudo=True,
+        unrecorded=SECRET_FIELDS,
+        where=Where.ACTIVE,
+        help="Submit a key share to a seal change.",
+    ),
+)

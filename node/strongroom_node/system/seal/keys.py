@@ -1,0 +1,152 @@
+"""`sys/rotate`, `sys/key-status`, `sys/seal`: the barrier's keys."""
+
+import base64
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.core.ceremonies import rotate as rotation
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Duration, Int, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.system.seal.ceremonies import SECRET_FIELDS
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+_ENCODED_CHARACTERS_MAX: Final = 4096
+"""Limit for an encoded token, which has a few hundred characters. The path that decodes it is unauthenticated."""
+
+
+async def read_key_status(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the active key's term, install time and encryption count."""
+    return Response(data=rotation.get_key_status(engine.core.parts.barrier), flat=True)
+
+
+async def rotate_key(engine: "SystemEngine", _request: Request) -> None:
+    """Add a new key term to the keyring. Data encrypted under earlier terms remains readable."""
+    await rotation.rotate_key(engine.core.parts.barrier)
+
+
+async def read_rotation_config(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the configuration of automatic key rotation."""
+    return Response(data=rotation.get_rotation_config(engine.core.parts.barrier))
+
+
+async def write_rotation_config(engine: "SystemEngine", request: Request) -> None:
+    """Configure automatic key rotation."""
+    await rotation.configure_rotation(
+        engine.core.parts.barrier,
+        enabled=request.get("enabled"),
+        interval=request.get("interval"),
+        max_operations=request.get("max_operations"),
+    )
+
+
+async def read_unseal_key_backup(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the PGP-encrypted unseal keys that the last rekey backed up."""
+    return Response(data=engine.core.keeper.rekey.read_backup(), flat=True)
+
+
+async def delete_unseal_key_backup(engine: "SystemEngine", _request: Request) -> None:
+    """Delete the backup of the unseal keys."""
+    await engine.core.keeper.rekey.delete_backup()
+
+
+async def read_recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the PGP-encrypted recovery keys that the last rekey backed up."""
+    return Response(data=engine.core.keeper.rekey_recovery.read_backup(), flat=True)
+
+
+async def delete_recovery_backup(engine: "SystemEngine", _request: Request) -> None:
+    """Delete the backup of the recovery keys."""
+    await engine.core.keeper.rekey_recovery.delete_backup()
+
+
+async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
+    """Decode a generated root token with its one-time password."""
+    encoded: str = request.get("encoded_token", "")
+    otp: str = request.get("otp", "")
+    if not encoded or not otp:
+        raise BadRequest("missing encoded_token or otp")
+    if len(encoded) > _ENCODED_CHARACTERS_MAX:
+        raise BadRequest(f"encoded_token is longer than {_ENCODED_CHARACTERS_MAX} characters")
+    try:
+        masked = base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
+        token = bytes(left ^ right for left, right in zip(masked, otp.encode(), strict=True)).decode("ascii")
+    except ValueError as error:
+        raise BadRequest("encoded_token and otp do not fit each other") from error
+    return Response(data={"token": token}, flat=True)
+
+
+async def seal_node(engine: "SystemEngine", _request: Request) -> None:
+    """Seal the node: discard its keys and stop serving requests until it is unsealed."""
+    await engine.core.keeper.seal()
+
+
+async def step_down(engine: "SystemEngine", _request: Request) -> None:
+    """Step down as the active node. A standalone node stays active."""
+    await engine.core.cluster.step_down()
+
+
+_ROTATION = {
+    "enabled": Bool("Rotate automatically.", ignores_null=True),
+    "max_operations": Int("Encryptions under one key before it rotates."),
+    "interval": Duration("Longest time one key is used; 0 for no limit."),
+}
+
+PATHS = (
+    Path(
+        "key-status", read=read_key_status, where=Where.ACTIVE, help="Show the status of the barrier's encryption key."
+    ),
+    Path("rotate", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
+    Path(
+        "rotate/config",
+        fields=_ROTATION,
+        read=read_rotation_config,
+        update=write_rotation_config,
+        setting=True,
+        help="Automatic rotation.",
+    ),
+    Path("rotate/keyring", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
+    Path(
+        "rotate/keyring/config",
+        fields=_ROTATION,
+        read=read_rotation_config,
+        update=write_rotation_config,
+        help="Automatic rotation.",
+    ),
+    *(
+        Path(
+            pattern,
+            read=read_unseal_key_backup,
+            delete=delete_unseal_key_backup,
+            help="Backup of the unseal keys from the last rekey.",
+        )
+        for pattern in ("rekey/backup", "rotate/root/backup")
+    ),
+    *(
+        Path(
+            pattern,
+            read=read_recovery_backup,
+            delete=delete_recovery_backup,
+            help="Backup of the recovery keys from the last rekey.",
+        )
+        for pattern in ("rekey/recovery-key-backup", "rotate/recovery/backup")
+    ),
+    Path(
+        "decode-token",
+        fields={
+            "encoded_token": Text("The encoded token that generate-root returned.", secret=True),
+            "otp": Text("One-time password.", secret=True),
+        },
+        update=decode_token,
+        where=Where.ANY,
+        unauthenticated=True,
+        unrecorded=SECRET_FIELDS,
+        help="Decode a generated root token.",
+    ),
+    Path("seal", update=seal_node, sudo=True, where=Where.OWN, help="Seal the node."),
+    Path("step-down", update=step_down, sudo=True, where=Where.ACTIVE, help="Make the active node step down."),
+)

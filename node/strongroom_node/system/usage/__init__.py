@@ -1,0 +1,1 @@
+"""Reports of usage: requests, leases by application, and the limits of namespaces."""

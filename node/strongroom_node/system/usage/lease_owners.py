@@ -1,0 +1,288 @@
+"""`sys/leases/owners` and `sys/leases/revoke-owner`: leases by application.
+
+Each request scans the leases in slices, up to a deadline, and returns a cursor if more remain. The scan bypasses the
+record cache, from which it would evict the tokens in use.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from strongroom_node.core.components import Components
+from strongroom_node.expiration.key_scan import count_keys
+from strongroom_node.expiration.owner_scan import read_owned_lease
+from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
+from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.visibility import get_folder, is_explicitly_denied
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.kv_tools.location import load_caller
+from strongroom_node.system.kv_tools.search_cursor import (
+    CURSOR_CHARACTERS_MAX,
+    KEY_PURPOSE,
+    Position,
+    decrypt_cursor,
+    encrypt_cursor,
+)
+from strongroom_node.system.usage.path_filter import PathFilter
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+DEADLINE_SECONDS: Final = 10.0
+"""Well below the timeouts of clients and load balancers. It covers a few hundred thousand leases."""
+
+SLICE_LEASES: Final = 64
+"""Leases that are listed, or owners that are described, at once: about a millisecond."""
+
+IDLE_FACTOR: Final = 1.0
+"""A scan idles as long as it works, so that all scans together take at most half of a core."""
+
+OWNERS_MAX: Final = 2000
+"""Owners per response, which take about 20 ms to describe and encode."""
+
+PATHS_MAX: Final = 20
+"""Paths per owner in a response; the most frequent ones."""
+
+LEASES_DEFAULT: Final = 200
+LEASES_MAX: Final = 5000
+"""Leases that one request lists or revokes."""
+
+REVOKE_BATCH_LEASES: Final = 256
+
+_LOOKUP_PREFIX: Final = "sys/leases/lookup/"
+_REVOKE_PREFIXES: Final = ("sys/leases/revoke/", "sys/leases/revoke-prefix/", "sys/revoke/", "sys/revoke-prefix/")
+
+
+class _LeaseScan:
+    """The scan of one request. It skips and counts the leases that a `deny` of the caller covers."""
+
+    def __init__(self, engine: "SystemEngine", request: Request, acl: ACL, *, is_revocation: bool = False) -> None:
+        """Start after the request's cursor. Raises BadRequest."""
+        self._hidden_count = self._scanned_count = 0
+        self._engine, self._acl, self._paths = engine, acl, PathFilter(engine.parts, acl)
+        self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
+        self._owner_id: str = request.fields.get("owner", "")
+        self._key = engine.parts.tokens.derive_key(KEY_PURPOSE)
+        self._binding = msgspec.json.encode([request.token, "leases", self._owner_id])
+        cursor = request.get("after", "")
+        self._after = decrypt_cursor(self._key, self._binding, cursor).name if cursor else ""
+        self._is_full = False
+
+    async def run(self, visit: Callable[[OwnedLease], bool]) -> dict[str, Any]:
+        """Call `visit` for each lease of the request's owner, or of all, until it returns False.
+
+        Return the response fields of the scan. The cursor is encrypted, because it may name a hidden lease.
+        """
+        parts = self._engine.parts
+        leases, deadline = parts.scope.view("lease/id/"), parts.now() + DEADLINE_SECONDS
+        is_first = not self._after
+        while True:
+            lease_ids = leases.walk("", self._after, SLICE_LEASES)
+            await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), IDLE_FACTOR)
+            if len(lease_ids) < SLICE_LEASES and not self._is_full:
+                return {"hidden": self._hidden_count, "next": ""}
+            if self._is_full or parts.now() >= deadline:
+                cursor = encrypt_cursor(self._key, self._binding, Position(name=self._after))
+                page = {"hidden": self._hidden_count, "next": cursor, "scanned": self._scanned_count}
+                # Counting takes a pass over the keys, which a short page must not cost.
+                if is_first and (self._scanned_count >= LEASES_MAX or not self._is_full):
+                    page["total"] = await count_keys(leases, "", IDLE_FACTOR)
+                return page
+
+    def _visit_leases(
+        self, leases: StorageView, lease_ids: list[str], visit: Callable[[OwnedLease], bool]
+    ) -> Iterator[None]:
+        tokens, mount_paths = self._engine.parts.tokens.view, self._engine.parts.mounts.all()
+        for lease_id in lease_ids:
+            yield
+            lease = read_owned_lease(leases, tokens, lease_id, mount_paths)
+            if lease is not None and (not self._owner_id or lease.owner.id == self._owner_id):
+                if self._is_denied(lease):
+                    self._hidden_count += 1
+                elif not visit(lease):
+                    self._is_full = True
+                    return
+            self._after = lease_id
+            self._scanned_count += 1
+
+    def _is_denied(self, lease: OwnedLease) -> bool:
+        """Return whether a `deny` applies to the path that issued a lease, or to a request that names it."""
+        if self._acl.is_root:
+            return False
+        names = (lease.id, get_folder(lease.id))
+        return self._paths.is_denied(lease.path) or any(
+            is_explicitly_denied(self._acl, prefix + name) for prefix in self._prefixes for name in names
+        )
+
+
+async def _start_scan(engine: "SystemEngine", request: Request, *, is_revocation: bool = False) -> _LeaseScan:
+    caller = await load_caller(engine.parts, request)
+    return _LeaseScan(engine, request, caller.acl, is_revocation=is_revocation)
+
+
+async def list_owners(engine: "SystemEngine", request: Request) -> Response:
+    """Count the leases by owner, and list the owners with the most leases first."""
+    totals: defaultdict[Owner, OwnerTotals] = defaultdict(OwnerTotals)
+    now = engine.parts.now()
+    # The pipeline truncates a list to the policy's page limit, and the cursor must not skip the rest.
+    owners_max = min(OWNERS_MAX, request.page_limit or OWNERS_MAX)
+
+    def count_lease(lease: OwnedLease) -> bool:
+        if len(totals) == owners_max and lease.owner not in totals:
+            return False
+        totals[lease.owner].add(lease, now)
+        return True
+
+    page = await (await _start_scan(engine, request)).run(count_lease)
+    if not totals and any(page.values()):  # an empty list would become a 404, without these fields
+        totals[Owner()] = OwnerTotals()
+    ordered = sorted(totals, key=lambda owner: (-totals[owner].paths.total(), owner))
+    key_info: dict[str, Any] = {}
+    for start in range(0, len(ordered), SLICE_LEASES):
+        async with engine.scans.run_slice():
+            for owner in ordered[start : start + SLICE_LEASES]:
+                key_info[owner.id] = describe_owner(engine.parts, owner) | _describe_totals(totals[owner])
+    return Response(data={"keys": list(key_info), "key_info": key_info, **page})
+
+
+def describe_owner(parts: Components, owner: Owner) -> dict[str, Any]:
+    """Return the name of an owner, and what it is derived from."""
+    entity = parts.identity.get_entity(owner.entity_id) if owner.entity_id else None
+    aliases = [] if entity is None else entity.aliases
+    mount = parts.mounts.get(owner.auth_mount)
+    login_name = next((alias.name for alias in aliases if mount and alias.mount_accessor == mount.accessor), "")
+    entity_name = "" if entity is None else entity.name
+    # An AppRole alias is named after its role ID, which is half of a credential: prefer the role.
+    label = f"role {owner.role}" if owner.role else login_name or entity_name or owner.label or owner.entity_id
+    return {
+        "name": f"{owner.auth_mount} {label}".strip() or UNKNOWN_ID,
+        "entity_id": owner.entity_id,
+        "entity_name": entity_name,
+        "auth_mount": owner.auth_mount,
+        "role": owner.role,
+    }
+
+
+def _describe_totals(totals: OwnerTotals) -> dict[str, Any]:
+    return {
+        "leases": totals.tokens + totals.secrets,
+        "tokens": totals.tokens,
+        "secrets": totals.secrets,
+        "issued_last_hour": totals.issued_last_hour,
+        "expiring_next_hour": totals.expiring_next_hour,
+        "paths": dict(totals.paths.most_common(PATHS_MAX)),
+    }
+
+
+async def _collect_leases(scan: _LeaseScan, limit: int) -> tuple[list[OwnedLease], dict[str, Any]]:
+    """Return up to `limit` leases, and the response fields of the scan."""
+    leases: list[OwnedLease] = []
+
+    def collect_lease(lease: OwnedLease) -> bool:
+        if len(leases) == limit:
+            return False
+        leases.append(lease)
+        return True
+
+    return leases, await scan.run(collect_lease)
+
+
+async def list_owner_leases(engine: "SystemEngine", request: Request) -> Response:
+    """List the leases of one owner."""
+    limit: int = request.get("limit")
+    if not 1 <= limit <= LEASES_MAX:
+        raise BadRequest(f"limit must be between 1 and {LEASES_MAX}")
+    leases, page = await _collect_leases(await _start_scan(engine, request), limit)
+    return Response(data={"leases": [_describe_lease(lease) for lease in leases], **page})
+
+
+def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
+    return {
+        "lease_id": lease.id,
+        "path": lease.path,
+        "type": "token" if lease.is_token else "secret",
+        "issue_time": format_micros(micros(lease.issue_time)),
+        "expire_time": format_micros(micros(lease.expire_time)) if lease.expire_time else None,
+    }
+
+
+async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Response:
+    """Revoke an owner's tokens, and queue its secrets for revocation. The caller's own token is spared."""
+    if request.get("owner") == UNKNOWN_ID:
+        raise BadRequest("the leases without a known owner belong to different applications; revoke them by prefix")
+    leases, page = await _collect_leases(await _start_scan(engine, request, is_revocation=True), LEASES_MAX)
+    own_lease_id = "" if request.auth is None else request.auth.lease_id
+    tokens = [] if request.get("keep_tokens") else [lease.id for lease in leases if lease.is_token]
+    warnings = ["The token of this request was not revoked."] if own_lease_id in tokens else []
+    tokens = [lease_id for lease_id in tokens if lease_id != own_lease_id]
+    secrets = [lease.id for lease in leases if not lease.is_token]
+    lease_ids = tokens + secrets  # tokens first, so that they cannot create further secrets
+    for start in range(0, len(lease_ids), REVOKE_BATCH_LEASES):
+        await engine.parts.leases.schedule_revocation(*lease_ids[start : start + REVOKE_BATCH_LEASES])
+    return Response(data={"tokens": len(tokens), "secrets": len(secrets), **page}, warnings=warnings)
+
+
+_AFTER: Final = Text("The `next` cursor of the previous response.", query=True, max_length=CURSOR_CHARACTERS_MAX)
+_NEXT: Final = Text("The cursor for `after`; empty when all leases were scanned.")
+_HIDDEN: Final = Int("Number of leases that were skipped because of a `deny`.")
+_PROGRESS: Final = {
+    "scanned": Int("With `next`: the number of leases that this request scanned."),
+    "total": Int("In the first response of a long scan: the number of all leases."),
+}
+_OWNER: Final = Text("The owner's ID, as listed by sys/leases/owners.")
+
+PATHS: Final = allow_in_namespaces(
+    Path(
+        "leases/owners",
+        fields={"after": _AFTER},
+        list=list_owners,
+        sudo=True,
+        help="Count the leases by application.",
+        description="An owner is an entity with an auth mount and role. If `next` is set, repeat the request with it "
+        "and add up the counts.",
+    ),
+    Path(
+        "leases/owners/{owner}",
+        fields={
+            "owner": _OWNER,
+            "after": _AFTER,
+            "limit": Int(f"Maximum number of leases, up to {LEASES_MAX}.", default=LEASES_DEFAULT, query=True),
+        },
+        read=list_owner_leases,
+        sudo=True,
+        answer={
+            "leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."),
+            "hidden": _HIDDEN,
+            "next": _NEXT,
+            **_PROGRESS,
+        },
+        help="List the leases of an application.",
+    ),
+    Path(
+        "leases/revoke-owner/{owner}",
+        fields={
+            "owner": _OWNER,
+            "after": Text("The `next` cursor of the previous response.", max_length=CURSOR_CHARACTERS_MAX),
+            "keep_tokens": Bool("Revoke only the secrets, and not the tokens.", default=False),
+        },
+        update=revoke_owner_leases,
+        sudo=True,
+        where=Where.ACTIVE,
+        answer={
+            "tokens": Int("The number of tokens that were revoked, without their children."),
+            "secrets": Int("The number of secrets that were queued for revocation."),
+            "hidden": _HIDDEN,
+            "next": _NEXT,
+            **_PROGRESS,
+        },
+        help="Revoke the tokens and secrets of an application.",
+    ),
+)

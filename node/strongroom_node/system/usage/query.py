@@ -1,0 +1,120 @@
+"""What the paths that query usage counters share: the period, its coverage, and the visibility of counters."""
+
+import time
+from collections.abc import AsyncIterator, Callable, Iterable
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.fields import Duration, Field, Text
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.scans import SLICE_SECONDS
+from strongroom_node.system.usage.lease_owners import describe_owner
+from strongroom_node.system.usage.path_filter import PathFilter
+from strongroom_node.usage.rollup import RETENTION_SECONDS
+from strongroom_node.usage.totals import ANONYMOUS, Caller, Counter, CounterKey, PathKind, Total
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+T = TypeVar("T")
+
+PERIOD_ANSWER: Final[dict[str, Field]] = {
+    "from": Text("Start of the period that the counters cover; null if they cover none yet.")
+}
+
+
+def declare_since(default_seconds: float, *, query: bool = False) -> Field:
+    """Declare the field that selects the period."""
+    return Duration(
+        "Length of the period, at most 30 days.", default=float(default_seconds), query=query, ignores_null=True
+    )
+
+
+def format_time(seconds: float) -> str | None:
+    """Format Unix seconds as RFC 3339, and 0 as None."""
+    return format_micros(micros(seconds)) if seconds else None
+
+
+async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:
+    """Return the ACL of the request's token."""
+    if request.auth is None:
+        raise PermissionDenied
+    return await engine.parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+
+
+async def iter_in_slices(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
+    """Yield the items, and give way to other requests and scans after every SLICE_SECONDS."""
+    deadline = time.perf_counter() + SLICE_SECONDS
+    for item in items:
+        yield item
+        if time.perf_counter() >= deadline:
+            await engine.scans.wait_for_turn()
+            deadline = time.perf_counter() + SLICE_SECONDS
+
+
+class UsageQuery:
+    """One request's view of the counters. Call `start` before reading any."""
+
+    def __init__(self, engine: "SystemEngine", acl: ACL) -> None:
+        """Set up a query for a caller with this ACL."""
+        self.engine, self.acl = engine, acl
+        self.paths = PathFilter(engine.parts, acl)
+        self.warnings: list[str] = []
+        self.since = 0.0
+        self.began = 0
+        """Since when every node has counted the requests of this namespace; 0 if not yet."""
+
+    async def start(self, seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
+        """Flush the counters of all nodes, and select the last `seconds`. Raises BadRequest."""
+        usage = self.engine.parts.usage
+        if not usage.process.is_enabled or usage.process.flush_cluster is None:
+            raise BadRequest("requests are not counted, because the server has disable_usage_tracking = true")
+        if not 0 < seconds <= seconds_max:
+            raise BadRequest(f"the period must be positive and at most {seconds_max // 86_400:.0f} days")
+        coverage = await usage.process.flush_cluster()
+        self.began = coverage.began and max(coverage.began, usage.get_erase_time())
+        self.since = self.engine.parts.now() - seconds
+        if not self.began:
+            self.warnings.append("Counting has not begun on all nodes, so requests may be missing.")
+        elif self.began > self.since:
+            self.warnings.append(f"Counting began at {format_time(self.began)}, so earlier requests are missing.")
+        if coverage.missing_nodes:
+            self.warnings.append(
+                f"The latest requests of {coverage.missing_nodes} node(s) are missing: they are unreachable, sealed, "
+                "of an older version, or do not track usage."
+            )
+
+    async def load(self, select: Callable[[CounterKey], bool]) -> dict[CounterKey, Total]:
+        """Merge the selected counters of the period. They include those that the caller may not see."""
+        counters = self.engine.parts.usage.counters
+        return (await counters.load(self.since, lambda chunk: (one for one in chunk if select(one[0])))).totals
+
+    def is_visible(self, key: CounterKey) -> bool:
+        """Return whether the caller may see a counter's path."""
+        return self.paths.is_visible(key.path) if key.kind is PathKind.EXACT else self.paths.is_mount_visible(key.path)
+
+    def describe_caller(self, caller: Caller) -> dict[str, Any]:
+        """Name a caller as `sys/leases/owners` does."""
+        description = describe_owner(self.engine.parts, caller.owner)
+        if caller == ANONYMOUS:
+            description["name"] = "unauthenticated"
+        return {"id": caller.owner.id, **description}
+
+    def describe_counter(self, counter: Counter) -> dict[str, Any]:
+        """Format a visible counter. A path that ends with `*` is a prefix."""
+        key, total = counter
+        return {
+            "caller": self.describe_caller(key.caller),
+            "operation": key.operation,
+            "path": key.path if key.kind is PathKind.EXACT else key.path + "*",
+            "requests": total.requests,
+            "last_time": format_time(total.last),
+        }
+
+    def respond(self, **data: Any) -> Response:
+        """Build the response, with the covered period and the warnings about it."""
+        start = format_time(self.began and max(self.began, int(self.since)))
+        return Response(data={"from": start, **data}, warnings=self.warnings)

@@ -1,0 +1,279 @@
+"""`sys/usage/{callers,growth,stale,counters}`: who sends the requests, what grows, and which secrets are not read."""
+
+import heapq
+from collections import Counter as Tally
+from collections import defaultdict
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.engines.kv.catalog import read_secret_metadata
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR
+from strongroom_node.expiration.owners import OwnedLease, Owner
+from strongroom_node.policy.visibility import Visibility
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import AnyValue, Int, Text
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import MICROSECONDS
+from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit, scan_secrets
+from strongroom_node.system.usage.lease_owners import IDLE_FACTOR, describe_owner
+from strongroom_node.system.usage.query import (
+    PERIOD_ANSWER,
+    UsageQuery,
+    declare_since,
+    format_time,
+    iter_in_slices,
+    load_caller_acl,
+)
+from strongroom_node.usage.census import GROUPS_MAX, Group, classify_lease
+from strongroom_node.usage.last_reads import OVERFLOW, SecretID
+from strongroom_node.usage.rollup import DAY, MINUTE
+from strongroom_node.usage.totals import LOGIN, WATCH, Caller, Counter
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+LEASE_SCAN_SECONDS_MAX: Final = 30.0
+"""Half of the time after which clients give up. It covers about a million leases."""
+
+OWNERS_MAX: Final = 50_000
+"""Callers that a report tells apart; sorting them takes about 10 ms. Further ones count as unauthenticated."""
+
+STALE_DAYS_MAX: Final = 3650
+
+
+async def _visit_leases(engine: "SystemEngine", visit: Callable[[OwnedLease], None]) -> bool:
+    """Call `visit` for each lease until the deadline, and return whether all were visited."""
+    deadline = engine.parts.now() + LEASE_SCAN_SECONDS_MAX
+    async with aclosing(engine.parts.usage.iter_leases(IDLE_FACTOR)) as leases:
+        async for lease in leases:
+            if engine.parts.now() > deadline:
+                return False
+            visit(lease)
+    return True
+
+
+# --- callers
+
+
+@dataclass(slots=True)
+class _Activity:
+    requests: int = 0
+    denied: int = 0
+    logins: int = 0
+    tokens_created: int = 0
+    live_tokens: int = 0
+    live_secrets: int = 0
+    last: int = 0
+
+
+def _get_activity(activities: defaultdict[Owner, _Activity], owner: Owner) -> _Activity:
+    return activities[owner if len(activities) < OWNERS_MAX or owner in activities else Owner()]
+
+
+def _add_activities(activities: defaultdict[Owner, _Activity], chunk: list[Counter]) -> None:
+    for key, total in chunk:
+        activity = _get_activity(activities, key.caller.owner)
+        activity.last = max(activity.last, total.last)
+        if key.operation == LOGIN:
+            activity.logins += total.requests
+        elif key.operation != WATCH:  # the request to sys/watch has its own counter
+            activity.requests += total.requests
+            if not key.is_allowed:
+                activity.denied += total.requests
+            elif key.path.startswith("auth/token/create"):
+                activity.tokens_created += total.requests
+
+
+async def report_callers(engine: "SystemEngine", request: Request) -> Response:
+    """List the callers with the most requests, logins and live leases."""
+    query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
+    await query.start(request.get("since"))
+    activities: defaultdict[Owner, _Activity] = await engine.parts.usage.counters.reduce(
+        query.since, lambda: defaultdict(_Activity), _add_activities
+    )
+
+    def count_lease(lease: OwnedLease) -> None:
+        if any(lease.owner):
+            activity = _get_activity(activities, lease.owner)
+            activity.live_tokens += lease.is_token
+            activity.live_secrets += not lease.is_token
+
+    if not await _visit_leases(engine, count_lease):
+        query.warnings.append("There are too many leases to count here. sys/leases/owners counts all of them.")
+    largest = heapq.nlargest(limit, activities.items(), key=lambda item: _weigh_activity(item[1]))
+    callers = [
+        {
+            **query.describe_caller(Caller(*owner)),
+            **{name: getattr(activity, name) for name in _Activity.__slots__ if name != "last"},
+            "last_time": format_time(activity.last),
+        }
+        async for owner, activity in iter_in_slices(engine, largest)
+    ]
+    return query.respond(callers=callers, total_callers=len(activities))
+
+
+def _weigh_activity(activity: _Activity) -> int:
+    return activity.requests + activity.logins + activity.live_tokens + activity.live_secrets
+
+
+# --- growth
+
+
+async def report_growth(engine: "SystemEngine", request: Request) -> Response:
+    """Compare the numbers of tokens, leases, secrets and entities with an earlier census."""
+    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.parts.usage
+    limit = parse_limit(request)
+    await query.start(request.get("since"))
+    baseline, warnings, end = usage.censuses.find(query.since), [], engine.parts.now()
+    if baseline is None or baseline.time > query.since:
+        warnings.append("No census is as old as the requested period; a shorter one is shown.")
+    start = query.since if baseline is None else baseline.time
+    sizes = await usage.count_records(FOREGROUND_DELAY_FACTOR)
+    issued: defaultdict[Group, Tally[Owner]] = defaultdict(Tally)
+
+    def count_lease(lease: OwnedLease) -> None:
+        group = classify_lease(lease)
+        sizes[group] += 1
+        if lease.issue_time > start and (len(issued[group]) < OWNERS_MAX or lease.owner in issued[group]):
+            issued[group][lease.owner] += 1
+
+    if not await _visit_leases(engine, count_lease):
+        latest = usage.censuses.find(end)
+        if latest is None:
+            raise BadRequest("there are too many leases to count now, and the first census is not complete yet")
+        sizes, end = Tally(dict(latest.sizes)), latest.time
+        warnings.append("There are too many leases to count now. Sizes are those of the latest census.")
+    previous = {} if baseline is None else dict(baseline.sizes)
+    groups = []
+    async for group in iter_in_slices(engine, {*previous, *dict(sizes.most_common(GROUPS_MAX))}):
+        if (query.paths.is_visible if group.kind == "leases" else query.paths.is_mount_visible)(group.path):
+            is_known = baseline is not None and (group in previous or len(previous) < GROUPS_MAX)
+            change = sizes[group] - previous.get(group, 0) if is_known else None
+            share = _describe_main_owner(engine, issued[group])
+            groups.append({"kind": group.kind, "path": group.path, "size": sizes[group], "change": change, **share})
+    groups.sort(key=lambda group: (-(group["change"] or 0), -group["size"], group["kind"], group["path"]))
+    period = {"from": baseline and format_time(baseline.time), "to": format_time(int(end))}
+    return Response(data={**period, "groups": groups[:limit]}, warnings=warnings)
+
+
+def _describe_main_owner(engine: "SystemEngine", issued: Tally[Owner]) -> dict[str, Any]:
+    """Name the owner of most of the live leases that were issued in the period."""
+    if not issued:
+        return {"owner": None, "owner_share": None}
+    [(owner, count)] = issued.most_common(1)
+    return {"owner": {"id": owner.id, **describe_owner(engine.parts, owner)}, "owner_share": count / issued.total()}
+
+
+# --- stale secrets
+
+
+async def report_stale(engine: "SystemEngine", request: Request) -> Response:
+    """Return one page of the visible KV secrets that were neither read nor written for a number of days."""
+    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.parts.usage
+    await query.start(request.get("days") * DAY, STALE_DAYS_MAX * DAY)
+    cutoff = query.since // DAY * DAY  # only the day of a read is stored
+
+    def add_reads(reads: dict[SecretID, int], chunk: list[Counter]) -> None:
+        for secret, time in usage.last_reads.iter_reads(chunk):
+            reads[secret] = max(time, reads.get(secret, 0))
+
+    recent: dict[SecretID, int] = await usage.counters.reduce(0, dict, add_reads, resolution=MINUTE)
+
+    def get_last_read(secret: SecretID) -> int:
+        return max(recent.get(secret, 0), usage.last_reads.get(secret))
+
+    def describe(mount: Mount, view: StorageView, name: str, visibility: Visibility) -> dict[str, Any] | None:
+        last_read = get_last_read(SecretID(mount.accessor, name))
+        secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
+        version = None if secret is None else secret.get_version(secret.current)
+        written = 0 if version is None else version.created // MICROSECONDS
+        arrived = 0 if secret is None else secret.arrived // MICROSECONDS  # its earlier reads are not known
+        if last_read >= cutoff or max(written, arrived) >= query.since:
+            return None
+        last_read_day = (format_time(last_read) or "")[:10] or None
+        return {"path": mount.path + name, "updated_time": format_time(written), "last_read": last_read_day}
+
+    if (overflow := get_last_read(OVERFLOW)) >= cutoff:
+        query.warnings.append(
+            f"The counters last reached a limit at {format_time(overflow)}, and some reads were counted without "
+            "their paths. A listed secret may have been read."
+        )
+    results, cursor = await scan_secrets(engine, request, query.acl, describe)
+    return query.respond(counting_began=format_time(query.began), results=results, next=cursor)
+
+
+async def erase_counters(engine: "SystemEngine", _request: Request) -> None:
+    """Delete the stored usage data."""
+    usage = engine.parts.usage
+    if usage.process.is_enabled and usage.process.flush_cluster is not None:
+        await usage.process.flush_cluster()
+    await usage.erase()
+
+
+_LIMIT: Final = Int(f"Maximum number of results, up to {RESULTS_MAX}.", default=100, query=True)
+
+PATHS: Final = (
+    Path(
+        "usage/callers",
+        fields={"since": declare_since(DAY, query=True), "limit": _LIMIT},
+        read=report_callers,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        answer={
+            **PERIOD_ANSWER,
+            "callers": AnyValue("Callers, with requests, denied, logins, tokens_created, live_tokens, live_secrets."),
+            "total_callers": Int("The number of callers, including those beyond the limit."),
+        },
+        help="List the callers with the most requests, logins and leases.",
+    ),
+    Path(
+        "usage/growth",
+        fields={"since": declare_since(DAY, query=True), "limit": _LIMIT},
+        read=report_growth,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        answer={
+            "from": Text("Time of the census that sizes are compared with; null if there is none yet."),
+            "to": Text("Time of the sizes."),
+            "groups": AnyValue("Groups, with kind, path, size, change, owner and owner_share."),
+        },
+        help="Show how the numbers of tokens, leases, secrets and entities have changed.",
+    ),
+    Path(
+        "usage/stale",
+        fields={
+            "days": Int(f"Days without a read or write, up to {STALE_DAYS_MAX}.", default=90, query=True),
+            "path": Text("Scan only this mount or folder, such as secret/team/.", max_length=1024, query=True),
+            "limit": _LIMIT,
+            "after": Text("The `next` cursor of the previous response.", query=True),
+        },
+        read=report_stale,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        answer={
+            **PERIOD_ANSWER,
+            "counting_began": Text("Since when all reads are known; null if not all nodes count yet."),
+            "results": AnyValue("Secrets, with path, updated_time and last_read."),
+            "next": Text("The cursor for `after`; empty when the scan is complete."),
+        },
+        help="List the KV secrets that were not read or written for some days.",
+        description="Lists only the secrets whose folder the token may list.",
+    ),
+    Path(
+        "usage/counters",
+        delete=erase_counters,
+        sudo=True,
+        where=Where.ACTIVE,
+        in_namespaces=True,
+        help="Delete the usage counters, last reads and censuses.",
+    ),
+)

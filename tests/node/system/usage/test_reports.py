@@ -1,0 +1,182 @@
+"""`sys/usage/{callers,growth,stale,counters}`."""
+
+import pytest
+from support.harness.node import running_node
+from support.harness.usage import create_operator, log_in, pass_time, rule, send
+
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.system.usage import reports as usage_reports
+from strongroom_node.usage import counting
+from strongroom_node.usage.rollup import DAY, HOUR
+
+REPORTS = ("callers", "growth", "stale", "denials")
+
+
+async def report(node, name, token="root", **fields):
+    return await node.request("read", f"sys/usage/{name}", token, **fields)
+
+
+async def list_stale(node, token="root", **fields):
+    return {one["path"]: one["last_read"] for one in (await report(node, "stale", token, **fields)).data["results"]}
+
+
+async def write_secrets(node, *names):
+    for name in names:
+        await node.request("update", f"secret/data/{name}", data={"password": "marked"})
+
+
+async def test_callers_with_their_requests_logins_and_tokens(node):
+    await node.policy("app", rule("secret/*", "read") + rule("auth/token/create", "update"))
+    web = await log_in(node, "web", "app")
+    await send(node, "read", "secret/data/db", web)
+    await pass_time(node, 2 * HOUR)
+    await node.request("update", "auth/token/create", web)
+    for _ in range(5):
+        await send(node, "delete", "secret/data/db", await log_in(node, "batch", "app"))
+    callers = {one["name"]: one for one in (await report(node, "callers", since="1h")).data["callers"]}
+    fields = ("requests", "denied", "logins", "tokens_created", "live_tokens")
+    assert [callers["auth/approle/ role batch"][name] for name in fields] == [5, 5, 5, 0, 5]
+    assert [callers["auth/approle/ role web"][name] for name in fields] == [1, 0, 0, 1, 1]
+    assert callers["auth/approle/ role batch"]["id"] in (await node.request("list", "sys/leases/owners")).data["keys"]
+
+
+async def test_growth_since_the_census_with_the_main_owner(node):
+    await log_in(node, "web")
+    await write_secrets(node, "a")
+    response = await report(node, "growth")
+    assert {group["change"] for group in response.data["groups"]} == {None}
+    assert response.warnings
+    await pass_time(node, 0)
+    await pass_time(node, DAY)
+    for role in ("batch", "batch", "batch", "web"):
+        await log_in(node, role)
+    await write_secrets(node, "b", "c")
+    response = await report(node, "growth")
+    first = response.data["groups"][0]
+    assert (first["owner"]["role"], first["owner_share"], response.warnings) == ("batch", 0.75, [])
+    assert [(one["kind"], one["path"], one["size"], one["change"]) for one in response.data["groups"][:3]] == [
+        ("tokens", "auth/approle/", 5, 4),
+        ("secrets", "secret/", 3, 2),
+        ("entities", "", 2, 1),
+    ]
+    hidden = (await report(node, "growth", await create_operator(node))).data["groups"]
+    assert {group["path"] for group in hidden} == {"", "auth/token/"}
+
+
+async def test_a_scan_past_its_deadline_says_so(node, monkeypatch):
+    await log_in(node, "web")
+    await pass_time(node, 0)
+    monkeypatch.setattr(usage_reports, "LEASE_SCAN_SECONDS_MAX", -1)
+    assert "too many leases" in (await report(node, "callers")).warnings[-1]
+    growth = await report(node, "growth")
+    assert "latest census" in growth.warnings[-1]
+    assert ("auth/approle/", 1) in [(group["path"], group["size"]) for group in growth.data["groups"]]
+
+
+async def test_stale_secrets_were_neither_read_nor_written(node):
+    await node.policy("nothing", rule("x", "read"))
+    await write_secrets(node, "never", "once", "recently", "just-now", "rewritten", "denied", "watched", "browsed")
+    await node.request("read", "secret/data/once")
+    await pass_time(node, 360 * DAY)
+    await node.request("read", "secret/data/recently")
+    await pass_time(node, 40 * DAY)
+    await write_secrets(node, "rewritten")
+    await node.request("read", "secret/data/just-now")
+    await node.request("read", "secret/metadata/browsed")
+    await send(node, "read", "secret/data/denied", await node.token("nothing"))
+    watch = await node.request("update", "sys/watch", paths={"secret/data/watched": None})
+    assert [chunk async for chunk in watch.stream.pieces]
+    stale = {"secret/never": None, "secret/once": "2023-11-14", "secret/denied": None, "secret/browsed": None}
+    assert await list_stale(node, days=365) == stale
+    assert await list_stale(node, days=30) == stale | {"secret/recently": "2024-11-08"}
+    assert (await report(node, "stale", days=365)).warnings == []
+    assert "Counting began at 2023-11-14" in (await report(node, "stale", days=500)).warnings[0]
+
+
+async def test_stale_pages_show_only_visible_names_and_survive_a_remount(node):
+    await node.request("update", "sys/mounts/old", type="kv")
+    for name in ("a/1", "a/2", "a/denied", "a/read", "b/1"):
+        await node.request("update", f"old/{name}", value="marked")
+    await node.request("read", "old/a/read")
+    await pass_time(node, DAY)
+    await node.request("update", "sys/remount", **{"from": "old", "to": "new"})
+    operator = await create_operator(node, rule("new/a/*", "list"), rule("new/a/denied", "deny"))
+    first = (await report(node, "stale", operator, limit=1)).data
+    assert [one["path"] for one in first["results"]] == ["new/a/1"]
+    assert list(await list_stale(node, operator, after=first["next"])) == ["new/a/2"]
+
+
+async def test_stale_warns_if_reads_were_counted_without_their_paths(node, monkeypatch):
+    await write_secrets(node, "db")
+    monkeypatch.setattr(counting, "COUNTERS_MAX", 0)
+    await node.request("read", "secret/data/db")
+    monkeypatch.undo()
+    await pass_time(node, 2 * DAY)
+    assert "may have been read" in (await report(node, "stale")).warnings[-1]
+
+
+async def test_counting_begins_only_when_every_node_counts(node, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(node.core.store.barrier, "all_read", lambda number: number < 3)
+        await write_secrets(node, "db")
+        response = await report(node, "stale")
+    assert response.data["counting_began"] is None
+    assert "not begun on all nodes" in response.warnings[0]
+    assert (await report(node, "stale")).data["counting_began"]
+
+
+async def test_erasing_deletes_all_data_and_restarts_the_history(node):
+    await write_secrets(node, "db")
+    await node.request("read", "secret/data/db")
+    await pass_time(node, 2 * DAY)
+    await node.request("delete", "sys/usage/counters")
+    assert node.core.parts.barrier.view("counters/").walk() == ["erased"]
+    assert (await report(node, "stale")).data["counting_began"].startswith("2023-11-16")
+
+
+@pytest.mark.parametrize("name", REPORTS)
+async def test_reports_need_sudo_and_usage_tracking(name):
+    async with running_node(tracks_usage=False) as node:
+        await node.policy("reader", rule("sys/usage/*", "read"))
+        with pytest.raises(PermissionDenied):
+            await report(node, name, await node.token("reader"))
+        with pytest.raises(BadRequest, match="disable_usage_tracking"):
+            await report(node, name)
+
+
+@pytest.mark.parametrize(
+    ("operation", "prefix"),
+    [
+        ("read", "sys/import/fields"),
+        ("update", "sys/import/secret"),
+        ("update", "sys/import/transit-key"),
+    ],
+)
+async def test_a_system_path_that_contains_another_path_does_not_reveal_it(node, operation, prefix):
+    await node.policy("nothing", rule("x", "read"))
+    assert not await send(node, operation, f"{prefix}/secret/hr/marked", await node.token("nothing"))
+    operator = await create_operator(node, rule("sys/*", "read", "list"), rule("secret/*", "deny"))
+    denials = (await report(node, "denials", operator)).data["denials"]
+    assert [one["path"] for one in denials] == [f"{prefix}/*"]
+
+
+async def test_the_mount_lookups_of_the_cli_do_not_confirm_a_hidden_name(node):
+    path = "sys/internal/ui/mounts/secret/hr/marked"
+    await node.request("read", path)
+    operator = await create_operator(node, rule("sys/*", "read", "list"), rule("secret/*", "deny"))
+    assert (await node.request("update", "sys/who", operator, path=path, operation="read")).data["callers"] == []
+
+
+async def test_a_secret_is_not_stale_before_it_has_had_its_path_for_the_period(node):
+    await write_secrets(node, "moved", "copied")
+    await pass_time(node, 100 * DAY)
+    for name in ("moved", "copied"):
+        await node.request("read", f"secret/data/{name}")
+        await node.request("update", "sys/move", **{"from": f"secret/{name}"}, to="secret/new/", copy=name == "copied")
+    history = {"created": 1, "updated": 1, "current": 1, "versions": [{"created": 1, "data": "{}"}]}
+    await node.request("update", "sys/import/secret/secret/new/imported", history=history)
+    await pass_time(node, 10 * DAY)
+    assert await list_stale(node, days=30) == {}
+    assert set(await list_stale(node, days=5, path="secret/new/")) == {
+        f"secret/new/{name}" for name in ("moved", "copied", "imported")
+    }
