@@ -109,7 +109,7 @@ test: $(READY) ## Run the unit, property and integration tests (about thirteen m
 
 # What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
 CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/server/test_tls.py \
-  tests/node/sdk/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py
+  tests/node/sdk/crypto/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py
 CONDA_VENV := $(VENV)/python-3.14
 
 .PHONY: test-conda

@@ -29,7 +29,7 @@ from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.serials import format_serial_key, generate_serial
-from strongroom_node.sdk.certificates import encode_der
+from strongroom_node.sdk.crypto.certificates import encode_der
 from strongroom_storage.crypto.entropy import random_bytes
 
 FEW, MANY = 1_000, 1_000_000

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 from cryptography.x509 import ocsp
 
 from benchmarks.macro.workloads import ITEMS, Items, Server, Workload, as_text
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.parsing.encoding import encode_base64
 
 LISTED = 5_000
 BATCH = 2_000

@@ -18,7 +18,7 @@ from cryptography.x509 import ocsp
 from support.harness.clusters.cluster import SHAMIR, running_cluster
 from support.servers.server import running_dev
 
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.parsing.encoding import encode_base64
 
 pytestmark = pytest.mark.slow
 

@@ -19,7 +19,7 @@ from cryptography.x509 import ocsp
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.pki import ENGINE
-from strongroom_node.sdk.certificates import encode_der
+from strongroom_node.sdk.crypto.certificates import encode_der
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -27,8 +27,8 @@ LOG_EVENT = re.compile(r'log\.(debug|info|warning|error)\("[^"]*"')
 """Log events keep their released wording, because operators' alerts match it."""
 VAGUE_CLASS_NAMES = {"Place", "Wish", "Asked", "Answer"}
 PACKAGE_MODULES_MAX = 25
-FLAT_PACKAGES = {"sdk", "system", "commands"}
-"""Plain lists, with one file for each route or command; and the SDK, whose module paths are released."""
+FLAT_PACKAGES = {"commands"}
+"""Plain lists, with one file for each command."""
 UNTESTED = Path(__file__).with_name("untested.txt")
 
 

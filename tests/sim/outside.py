@@ -21,7 +21,7 @@ from strongroom_node.engines.aws import users as aws_users
 from strongroom_node.engines.database.plugins import postgresql
 from strongroom_node.engines.database.plugins.port import CHANGE_TIMEOUT_SECONDS
 from strongroom_node.lease_index.index import LeaseIndex
-from strongroom_node.sdk import aws_rotation
+from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
 STATEMENT_SECONDS = 1

@@ -18,9 +18,9 @@ from strongroom_node.audit.options import parse_entry_format
 from strongroom_node.audit.table import AuditDevice, DeviceTable
 from strongroom_node.audit.writer import RecordLost, RecordWriter
 from strongroom_node.sdk.errors import Internal, RequestError, TooManyRequests
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_storage.errors import BarrierSealed, NotActive, StorageError
 from strongroom_storage.write_future import WriteFuture
 

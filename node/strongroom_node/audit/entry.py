@@ -12,9 +12,9 @@ import msgspec
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Auth, EncodedResponse, Response, WrapInfo
-from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.token import TokenEntry, derive_client_id
 
 COMMON_CACHE_SIZE: Final = 4096

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.marks import count
+from strongroom_node.sdk.parsing.byte_count import count
 from strongroom_storage.crypto.entropy import random_bytes
 
 PREFIX: Final = "hmac-sha256:"

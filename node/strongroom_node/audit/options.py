@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from strongroom_node.audit.entry import EntryFormat
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})

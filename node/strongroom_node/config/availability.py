@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.sdk.entry_points import SEALS, find_plugins
+from strongroom_node.sdk.internal.entry_points import SEALS, find_plugins
 from strongroom_node.seals import registry as seals
 
 SEAL_TYPES: Final = frozenset(seals.BUILTIN)

@@ -10,8 +10,8 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any, Final, TypeAlias
 
 from strongroom_node.hcl import HCLError, Kind, ListValue, Literal, ObjectValue, Value, plain_value
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
-from strongroom_node.sdk.sizes import parse_size
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.parsing.sizes import parse_size
 
 Network: TypeAlias = IPv4Network | IPv6Network
 

@@ -7,8 +7,8 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.spelling import Spelling
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
 

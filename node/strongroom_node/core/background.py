@@ -6,7 +6,7 @@ from typing import Any
 
 import structlog
 
-from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 
 RESTART_DELAY_SECONDS = 1.0
 """The delay before a failed task is restarted."""

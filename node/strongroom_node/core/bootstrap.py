@@ -4,7 +4,7 @@ import msgspec
 
 from strongroom_node.core.mounts.table import Mount, MountTable, build_default_mounts, generate_accessor
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.version import VAULT_VERSION, read_build_version
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 

@@ -12,9 +12,9 @@ from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.core.components import Components
 from strongroom_node.ha.gateway import Gateway, RequestRunner
 from strongroom_node.sdk.errors import NotFound, RequestError
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_storage.errors import StorageError, WriteFenced
 
 _log = structlog.get_logger("http")

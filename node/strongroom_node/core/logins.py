@@ -12,10 +12,10 @@ from strongroom_node.identity.mfa.gate import LoginUser, MFAValidator, match_enf
 from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
-from strongroom_node.sdk.cidr import parse_cidrs
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing.cidr import parse_cidrs
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Auth, Response
 from strongroom_node.tokens import responses

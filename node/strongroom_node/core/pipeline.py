@@ -11,7 +11,6 @@ from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
-from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.errors import (
     BadRequest,
     CredentialsInvalid,
@@ -26,8 +25,9 @@ from strongroom_node.sdk.errors import (
     UnsupportedPath,
 )
 from strongroom_node.sdk.fields import Field, coerce_fields
-from strongroom_node.sdk.help import path_help
+from strongroom_node.sdk.internal.help import path_help
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import VERBS, Handler, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse, Response

@@ -17,7 +17,7 @@ from strongroom_node.lease_index.time_slices import Pacer
 from strongroom_node.policy.acl_cache import PolicyCacheBudgets
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
-from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sites.gate import SiteGate
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.usage.counting import ProcessCounters

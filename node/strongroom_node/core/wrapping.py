@@ -22,11 +22,11 @@ from cryptography.hazmat.primitives.serialization import (
     load_der_private_key,
 )
 
-from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.internal.envelope import envelope
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import WRAPPING
 from strongroom_node.tokens.record import LAST_USE

@@ -10,7 +10,7 @@ from typing import Final
 
 from strongroom_node.lease_index.index import PAGE_SIZE, build_due_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS
-from strongroom_node.sdk.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_storage.view import StorageView
 
 STEP_SECONDS_MIN: Final = 30.0

@@ -12,7 +12,7 @@ from strongroom_node.expiration.revocation import OUTAGE_ERRORS, LeaseRevoker, R
 from strongroom_node.expiration.schedule import SystemQueue
 from strongroom_node.lease_index.index import LeaseIndex, build_system_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease
-from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
 HOLD_BATCH_SIZE: Final = 256

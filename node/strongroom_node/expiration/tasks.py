@@ -20,7 +20,7 @@ from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGE_E
 from strongroom_node.expiration.schedule import RETRY_BACKOFF
 from strongroom_node.lease_index.index import LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS
-from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction

@@ -21,7 +21,7 @@ from strongroom_cluster.raft.log import RaftLog
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.roster import Roster
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError
 

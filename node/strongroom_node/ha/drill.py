@@ -24,9 +24,9 @@ from strongroom_node.ha.drill_record import (
 from strongroom_node.ha.gateway import KIND, Gateway
 from strongroom_node.ha.roster import Roster
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.drill")

@@ -12,7 +12,7 @@ from msgspec import DecodeError, Struct, msgpack
 from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_storage.barrier.barrier import Barrier
 
 NODES_MAX: Final = 128

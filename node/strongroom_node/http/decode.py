@@ -14,7 +14,7 @@ from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead, RequestOptions
 from strongroom_node.namespaces.names import normalize_header
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import VERBS
 from strongroom_node.sdk.request import LISTS, Operation, Request, is_object
 from strongroom_storage.crypto.entropy import UUIDSource

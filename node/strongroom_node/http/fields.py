@@ -20,7 +20,7 @@ from strongroom_node.http.json_limits import (
 )
 from strongroom_node.http.settings import JSONLimits
 from strongroom_node.http.wire.body import BODY_TOO_LARGE
-from strongroom_node.sdk.marks import count
+from strongroom_node.sdk.parsing.byte_count import count
 from strongroom_node.sdk.request import is_object
 
 FORM_BYTES_MAX: Final = 1 << 20

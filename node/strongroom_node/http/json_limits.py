@@ -9,7 +9,7 @@ from itertools import accumulate
 from typing import Final
 
 from strongroom_node.http.settings import JSONLimits
-from strongroom_node.sdk.marks import count
+from strongroom_node.sdk.parsing.byte_count import count
 
 ESCAPES_MAX: Final = 2_000_000
 """Limit on the escapes in one body. Decoding them is one uninterruptible call that takes up to 25 ns for each.

@@ -10,8 +10,8 @@ import msgspec
 
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.static_headers import DEFAULT_HEADERS, StaticHeaders, format_header_line
-from strongroom_node.sdk.envelope import build_envelope, envelope
 from strongroom_node.sdk.errors import Internal
+from strongroom_node.sdk.internal.envelope import build_envelope, envelope
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 _BODILESS: Final = frozenset({204, 304})

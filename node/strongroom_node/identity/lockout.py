@@ -10,11 +10,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names import fold_case, strip_accents
+from strongroom_node.sdk.names.validation import fold_case, strip_accents
 from strongroom_node.sdk.namespace import ROOT_ID
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 T = TypeVar("T")
 

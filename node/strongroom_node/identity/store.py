@@ -15,8 +15,8 @@ from strongroom_node.identity.records import Alias, Entity, Group, decode_entity
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names import lower_case
-from strongroom_node.sdk.timestamps import MICROSECONDS, micros
+from strongroom_node.sdk.names.validation import lower_case
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
 from strongroom_storage.cache_budget import CacheBudget
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction

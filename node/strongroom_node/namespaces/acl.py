@@ -8,9 +8,9 @@ from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.spelling import Spelling
 
 SELF_PATHS: Final = frozenset({"sys/capabilities-self", "sys/internal/ui/resultant-acl"})
 """Paths that describe only the caller. The rules of its home, such as `default`, allow them in every descendant."""

@@ -18,8 +18,8 @@ from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_SECONDS
 from strongroom_node.namespaces.deletion import advance_deletion
 from strongroom_node.namespaces.ledger import DueWork, WorkKind
 from strongroom_node.namespaces.store import NamespaceRecord
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
-from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:

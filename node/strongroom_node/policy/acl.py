@@ -25,8 +25,8 @@ from strongroom_node.policy.segments import EXACT, Entry
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.request import LISTS, Operation
-from strongroom_node.sdk.spelling import Spelling
 
 ROOT_POLICY: Final = "root"
 

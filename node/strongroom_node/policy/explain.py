@@ -18,9 +18,9 @@ from strongroom_node.policy.suggestion import format_rule, is_literal_pattern
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_template, render_with_placeholders
 from strongroom_node.sdk.fields import Field
-from strongroom_node.sdk.names import PATH_MARKS
+from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.validation import PATH_MARKS
 from strongroom_node.sdk.request import Operation
-from strongroom_node.sdk.spelling import Spelling
 
 _ANY_CAPABILITY: Final = PathRule("", capability.READ)
 

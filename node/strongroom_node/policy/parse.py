@@ -11,8 +11,8 @@ from strongroom_node import hcl
 from strongroom_node.policy import capability
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import TemplateInvalid, check_template
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import format_multierror
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 _TOP_KEYS: Final = frozenset({"name", "path"})
 UNENFORCED_KEYS: Final = ("control_group", "mfa_methods")

@@ -8,7 +8,7 @@ from typing import Any
 
 from strongroom_node.policy.capability import BITS
 from strongroom_node.policy.permission import Permission
-from strongroom_node.sdk.durations import format_duration
+from strongroom_node.sdk.parsing.durations import format_duration
 
 
 def is_literal_pattern(path: str) -> bool:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from strongroom_node.policy.permission import Permission
 from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.policy.segments import Entry, SegmentRules
-from strongroom_node.sdk.spelling import Spelling
+from strongroom_node.sdk.names.spelling import Spelling
 
 _TABLE_BYTES: Final = 800
 _RULE_BYTES: Final = 100

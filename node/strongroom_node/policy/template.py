@@ -7,7 +7,7 @@ from typing import Final
 from strongroom_node.policy import capability
 from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
 from strongroom_node.policy.rules import ResolvedRule
-from strongroom_node.sdk.names import PATH_MARKS
+from strongroom_node.sdk.names.validation import PATH_MARKS
 
 _CONTEXT_BYTES: Final = 300
 _STRING_BYTES: Final = 70

@@ -32,7 +32,7 @@ from strongroom_node.runtime.cluster.interface import ClusterBackend, Standalone
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.runtime.usage_service import UsageService
 from strongroom_node.sdk.errors import Sealed
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sites.admission import CoreSiteGate
 from strongroom_node.sites.service import ReplicationService
 from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState

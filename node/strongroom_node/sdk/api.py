@@ -33,6 +33,7 @@ from strongroom_node.sdk.fields import (
 from strongroom_node.sdk.intents import Creation, Intent
 from strongroom_node.sdk.login import Login, Renewal
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.names.usernames import UsernameTemplate
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Operation, Request
@@ -40,7 +41,6 @@ from strongroom_node.sdk.response import Auth, Response, Secret, listing
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, TokenParams, parse_token_params
-from strongroom_node.sdk.usernames import UsernameTemplate
 from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse, create_tls_context, parse_base_url
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction

@@ -8,10 +8,11 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.sizes import parse_size
-from strongroom_node.sdk.spelling import fold_name
+from strongroom_node.sdk.names.spelling import fold_name
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.parsing.sizes import parse_size
 
 LENGTH_MAX: Final = 1 << 20
 """Default limit of a field, in characters. The store holds no larger record."""
@@ -450,5 +451,4 @@ def coerce_fields(
     return found
 
 
-# Released names.
-Place = MountPath
+keep_released_names(__name__, Place="MountPath")

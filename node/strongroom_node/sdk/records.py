@@ -42,10 +42,11 @@ from typing import Any, Final, Generic, TypeVar
 
 import msgspec
 
+from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
-from strongroom_node.sdk.names import list_stored_spellings, validate_name
-from strongroom_node.sdk.pacing import pace
+from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -269,5 +270,4 @@ def apply_request_fields(record: Struct, request: Request, **changes: Any) -> St
     return msgspec.structs.replace(record, **{**given, **tuples, **changes})
 
 
-# Released names.
-updated = apply_request_fields
+keep_released_names(__name__, updated="apply_request_fields")

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 
 if TYPE_CHECKING:
@@ -177,5 +178,4 @@ class Request(Call):
         return name in self.fields
 
 
-# Released names.
-Unread = DeferredBody
+keep_released_names(__name__, Unread="DeferredBody")

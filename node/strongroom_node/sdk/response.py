@@ -6,6 +6,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.login import Renewal
 
 
@@ -181,7 +182,4 @@ def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response
     return Response(data=data)
 
 
-# Released names.
-Pieces = ChunkedBody
-Answer = EncodedResponse
-done_with_warning = build_empty_response
+keep_released_names(__name__, Pieces="ChunkedBody", Answer="EncodedResponse", done_with_warning="build_empty_response")

@@ -8,9 +8,10 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.cidr import is_address_allowed, parse_cidrs
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
+from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_cidrs
 
 _TYPES: Final = {"": "default", "default": "default", "service": "service", "batch": "batch"}
 _DEFAULT_TYPES: Final = frozenset({"default-service", "default-batch"})
@@ -161,5 +162,4 @@ def sanitize_policies(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted({name.strip().lower() for name in names} - {""}))
 
 
-# Released names.
-Given = ProvidedFields
+keep_released_names(__name__, Given="ProvidedFields")

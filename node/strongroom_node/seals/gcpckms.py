@@ -14,18 +14,18 @@ from typing import Any, Final, TypeVar
 import msgspec
 import structlog
 
-from strongroom_node.sdk.cloud.crc32c import compute_crc32c
-from strongroom_node.sdk.cloud.gcp import (
+from strongroom_node.sdk.cloud.gcp.client import (
     KEY_FILE_CHARACTERS_MAX,
     GCPClient,
     ServiceAccountKey,
     convert_response,
     parse_key_file,
 )
+from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
-from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.registry import SealType
 from strongroom_node.seals.stanza import SealStanza

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from importlib import import_module
 from typing import Any, Final
 
-from strongroom_node.sdk.entry_points import SEALS, PluginBroken, find_plugins, load_plugin
+from strongroom_node.sdk.internal.entry_points import SEALS, PluginBroken, find_plugins, load_plugin
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import Seal
 

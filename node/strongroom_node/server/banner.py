@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.sdk.durations import format_duration
+from strongroom_node.sdk.parsing.durations import format_duration
 
 STARTED: Final = "==> Vault server started! Log data will stream in below:\n"
 RELOAD: Final = "==> Vault reload triggered"

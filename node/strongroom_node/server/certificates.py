@@ -22,7 +22,7 @@ from cryptography.x509.oid import NameOID
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.runtime.core import Core
-from strongroom_node.sdk.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry

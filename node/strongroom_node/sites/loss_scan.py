@@ -11,7 +11,7 @@ from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_o
 from strongroom_cluster.shipping.timelines import Position
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease
-from strongroom_node.sdk.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations
 from strongroom_node.sites.object_names import ObjectNames, split_namespace

@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from typing import Any, Final
 
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.receiver import DIVERGED
 from strongroom_node.sites.state import Link, Phase

@@ -10,9 +10,10 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from strongroom_node.sdk import aws, web
-from strongroom_node.sdk.aws_partitions import REGION, build_service_host
+from strongroom_node.sdk import web
 from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.cloud.aws import client as aws
+from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
-from strongroom_node.sdk.cloud.azure import AzureClient, AzureCredentials, create_rest_client, find_environment
+from strongroom_node.sdk.cloud.azure.client import AzureClient, AzureCredentials, create_rest_client, find_environment
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.system import SystemView

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
+from strongroom_node.sdk.concurrency.loading import load
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.loading import load
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sync.destination_types import DESTINATION_TYPES
 from strongroom_node.sync.records import Destination

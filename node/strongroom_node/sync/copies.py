@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
-from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType
 from strongroom_node.sync.records import SECRET_KEY, SECRET_PATH, Association, Destination
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.cloud.gcp import GCPClient, build_api_url, convert_response, parse_key_file
+from strongroom_node.sdk.cloud.gcp.client import GCPClient, build_api_url, convert_response, parse_key_file
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.system import SystemView

@@ -14,7 +14,7 @@ from urllib.request import getproxies_environment
 
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.proxies import proxy_for
-from strongroom_node.sdk.web_answer import is_public
+from strongroom_node.sdk.web.response import is_public
 
 HTTPS_PORT: Final = 443
 RESOLVE_TIMEOUT_SECONDS: Final = 10.0

@@ -4,9 +4,9 @@ from typing import TYPE_CHECKING, Any
 
 from strongroom_node.core.components import Components
 from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
-from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -5,9 +5,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.policy.acl import INLINE_BYTES_MAX
+from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
-from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response

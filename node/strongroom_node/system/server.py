@@ -9,10 +9,10 @@ import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, plain
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.telemetry.log import LEVELS, parse_level
 
 if TYPE_CHECKING:

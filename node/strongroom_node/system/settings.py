@@ -9,10 +9,10 @@ import msgspec
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk.concurrency.pacing import Pacer
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.pacing import Pacer
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

@@ -2,7 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.sdk.crypto.tools import tool_paths
 from strongroom_node.sdk.path import allow_in_namespaces
-from strongroom_node.sdk.tools import tool_paths
 
 PATHS: Final = allow_in_namespaces(*tool_paths("tools/"))

@@ -13,11 +13,11 @@ from strongroom_node.namespaces.descendants import Descendants
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
-from strongroom_node.sdk.cidr import is_address_allowed
-from strongroom_node.sdk.envelope import envelope
+from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, pace
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
-from strongroom_node.sdk.pacing import KEY_COST, Pacer, pace
+from strongroom_node.sdk.internal.envelope import envelope
+from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream

@@ -6,10 +6,10 @@ import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine

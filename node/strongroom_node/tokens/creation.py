@@ -6,9 +6,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import DEFAULT, NOT_ASSIGNABLE, ROOT, deduplicate_names, sanitize_policies

@@ -3,8 +3,8 @@
 from typing import Any, Final
 
 from strongroom_node.sdk.fields import Duration, Field, Map, StringList, Text, UnixTime
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.response import Auth
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import sanitize_policies
 from strongroom_node.tokens.ttl import compute_remaining

@@ -4,8 +4,8 @@ import math
 
 import msgspec
 
-from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.durations import format_duration
 
 
 class TTLLimits(msgspec.Struct, frozen=True):

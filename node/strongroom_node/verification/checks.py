@@ -17,7 +17,7 @@ from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, VERSIONS, b
 from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.namespaces.store import PREFIX, NamespaceStore, decode_record
-from strongroom_node.sdk.entry_points import AUTH_METHODS, ENGINES, find_plugins
+from strongroom_node.sdk.internal.entry_points import AUTH_METHODS, ENGINES, find_plugins
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.tokens.ttl import TTLLimits

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final
 
+from strongroom_node.sdk.concurrency.pacing import Pacer
 from strongroom_node.sdk.errors import RequestError, TooManyRequests, Unavailable
-from strongroom_node.sdk.pacing import Pacer
 from strongroom_node.watch.indexes import IndexCache
 from strongroom_node.watch.protocol import SEALED, UNREADABLE, NodeState, Result, build_empty_result, find_end_reason
 from strongroom_storage.errors import StorageError

@@ -9,7 +9,7 @@ from strongroom_node.audit import search
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.search import SearchQuery, search_device
 from strongroom_node.audit.table import AuditDevice
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 
 START = 1_700_000_000
 

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 from support.harness.node import running_node
 
-from strongroom_node.sdk.envelope import envelope
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
+from strongroom_node.sdk.internal.envelope import envelope
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from support.harness.namespaces import create_namespaces, create_token, list_key
 from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 
 WINDOW_SECONDS = 3600.0
 MOVE = {"from": "kv/team/", "to": "kv/shop/"}

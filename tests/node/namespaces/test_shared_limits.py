@@ -9,9 +9,10 @@ from support.harness.node import running_node
 
 from strongroom_node.engines.pki.acme import challenges
 from strongroom_node.engines.pki.acme.challenges import ACMEProblem, Config, Identifier
-from strongroom_node.sdk import web, web_client
+from strongroom_node.sdk import web
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.web import transport
 
 
 class SlowServer:
@@ -41,7 +42,7 @@ CALLS = {
 @pytest.mark.parametrize("kind", CALLS)
 async def test_a_tenant_exhausts_only_its_own_outgoing_calls(kind, monkeypatch):
     server = SlowServer()
-    monkeypatch.setattr(web_client, "exchange", server.respond)
+    monkeypatch.setattr(transport, "exchange", server.respond)
     monkeypatch.setitem(challenges._VALIDATORS, "slow", server.respond)
     monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 1)
     monkeypatch.setattr(challenges, "VALIDATIONS_MAX", 1)

@@ -12,7 +12,7 @@ from strongroom_node.policy import acl_cache
 from strongroom_node.policy.acl_cache import ACLCache, PolicyCacheBudgets, PolicyNotCompiled, StoredPolicy
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.spelling import Spelling, fold_name
+from strongroom_node.sdk.names.spelling import Spelling, fold_name
 
 BUDGET_BYTES = 1 << 20
 

@@ -12,7 +12,7 @@ from strongroom_node.policy.template import (
     check_template,
     render_template,
 )
-from strongroom_node.sdk.names import PATH_MARKS
+from strongroom_node.sdk.names.validation import PATH_MARKS
 from strongroom_node.sdk.request import Operation
 
 ANN = IdentityContext(

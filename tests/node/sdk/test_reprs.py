@@ -5,7 +5,7 @@ import pytest
 from strongroom_node.core.ceremonies.endpoints import CeremonyRequest
 from strongroom_node.identity.mfa.records import DuoSettings, OktaSettings, PingIDSettings
 from strongroom_node.identity.mfa.services.service import ServiceUser
-from strongroom_node.sdk.certificates import Block
+from strongroom_node.sdk.crypto.certificates import Block
 from strongroom_node.seals.transit.client import TransitResponse
 
 

@@ -13,7 +13,7 @@ from support.samples.crowds import CROWDS, send
 
 from strongroom_node.engines.identity import group
 from strongroom_node.http.response import encode_response
-from strongroom_node.sdk import pacing
+from strongroom_node.sdk.concurrency import pacing
 
 pytestmark = pytest.mark.integration
 

@@ -15,7 +15,7 @@ from support.harness.node import running_node
 from support.suites.acl_oracle import oracle_deciding_pattern
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 
 pytestmark = pytest.mark.integration
 

@@ -12,7 +12,7 @@ from email.utils import parsedate_to_datetime
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
 from strongroom_node.sdk.web import WebFailed, WebResponse
-from strongroom_node.sdk.web_answer import WebDisconnected
+from strongroom_node.sdk.web.response import WebDisconnected
 
 DATE_SECONDS_MAX = 300
 

@@ -15,8 +15,8 @@ from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.mount import Mount, MountConfig
+from strongroom_node.sdk.names.named_paths import index_named_paths
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
-from strongroom_node.sdk.naming import index_named_paths
 from strongroom_node.sdk.path import PathTable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, Secret

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from strongroom_node.engines.pki.x509 import der
-from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_pem
 
 
 def sequence(*parts):

@@ -5,7 +5,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 from strongroom_node.engines.pki.x509.der import encode_element
 from strongroom_node.engines.pki.x509.keypair import encode_public_der
-from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_pem
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 _ECDSA_SHA256 = "06082a8648ce3d040302"

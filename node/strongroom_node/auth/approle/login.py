@@ -6,10 +6,10 @@ import msgspec
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
 from strongroom_node.auth.approle.secret_id_store import SecretID, build_key, consume_use, find_secret_id
-from strongroom_node.sdk.cidr import is_address_allowed, is_within
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, Renewal
+from strongroom_node.sdk.parsing.cidr import is_address_allowed, is_within
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

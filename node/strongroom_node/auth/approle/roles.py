@@ -3,9 +3,9 @@
 from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
-from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
+from strongroom_node.sdk.parsing.cidr import parse_blocks
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request

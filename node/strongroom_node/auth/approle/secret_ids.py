@@ -14,13 +14,13 @@ from strongroom_node.auth.approle.secret_id_store import (
     find_secret_id,
     put_secret_id,
 )
-from strongroom_node.sdk.cidr import is_within, parse_blocks
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Field, Int, KeyValue, Map, StringList, Text
+from strongroom_node.sdk.parsing.cidr import is_within, parse_blocks
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_storage.crypto.entropy import random_uuid
 
 SECRET_ID_CHARACTERS_MAX: Final = 4096

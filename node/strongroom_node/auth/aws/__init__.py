@@ -2,8 +2,9 @@
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
 from strongroom_node.auth.aws.engine import AWSAuthEngine
-from strongroom_node.sdk import aws_rotation, root_rotation
+from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
     name="aws",

@@ -7,9 +7,14 @@ from xml.etree import ElementTree as ET
 from strongroom_node.auth.aws.arn import IAMPrincipal, parse_arn
 from strongroom_node.auth.aws.caller import STS
 from strongroom_node.auth.aws.engine import AWSAuthEngine
-from strongroom_node.sdk.aws import AWS, AWSErrorResponse, load_node_credentials, parse_temporary_credentials
-from strongroom_node.sdk.aws_partitions import build_service_host, get_partition
 from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.cloud.aws.client import (
+    AWS,
+    AWSErrorResponse,
+    load_node_credentials,
+    parse_temporary_credentials,
+)
+from strongroom_node.sdk.cloud.aws.partitions import build_service_host, get_partition
 from strongroom_node.sdk.errors import PermissionDenied
 
 

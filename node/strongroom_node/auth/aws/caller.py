@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 import msgspec
 
 from strongroom_node.auth.aws.engine import ClientConfig
-from strongroom_node.sdk.aws import endpoint_url
-from strongroom_node.sdk.aws_partitions import REGION, build_service_host, is_sts
 from strongroom_node.sdk.aws_signature import ALGORITHM, FORM
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
+from strongroom_node.sdk.cloud.aws.client import endpoint_url
+from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host, is_sts
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 
 SERVER_ID: Final = "x-vault-aws-iam-server-id"
 STS: Final = "https://sts.amazonaws.com"

@@ -6,7 +6,12 @@ import msgspec
 
 from strongroom_node.auth.aws.arn import parse_arn
 from strongroom_node.auth.aws.engine import ACCOUNTS, CLIENT, IDENTITY, ClientConfig, IdentityConfig, STSRoleConfig
-from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, ENTERPRISE_RESPONSE, check_endpoint
+from strongroom_node.sdk.cloud.aws.client import (
+    ENTERPRISE_DEFAULTS,
+    ENTERPRISE_FIELDS,
+    ENTERPRISE_RESPONSE,
+    check_endpoint,
+)
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields

@@ -6,9 +6,9 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.aws import AWS, resolve_endpoint
-from strongroom_node.sdk.aws_rotation import RootKeyEngine
 from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.cloud.aws.client import AWS, resolve_endpoint
+from strongroom_node.sdk.cloud.aws.rotation import RootKeyEngine
 from strongroom_node.sdk.errors import UnsupportedPath
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams

@@ -9,14 +9,14 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.aws.engine import AWSAuthEngine
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Text
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64url
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros, micros
 from strongroom_storage.transaction import Transaction
 
 Update = Callable[[AWSAuthEngine, str], Awaitable[None]]

@@ -8,7 +8,7 @@ from strongroom_node.auth.aws.arn import IAMPrincipal, is_bound, is_bound_for_an
 from strongroom_node.auth.aws.caller import SignedSTSRequest, parse_signed_request
 from strongroom_node.auth.aws.engine import IAM, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
-from strongroom_node.sdk.aws import AWSErrorResponse, send
+from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse, send
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.fields import AnyValue, Text
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged

@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.auth.aws.api import create_account_client
 from strongroom_node.auth.aws.arn import is_wildcard, parse_arn, validate_bound_arn
 from strongroom_node.auth.aws.engine import EC2, IAM, INSTANCE, ROLES, AWSAuthEngine, Role
-from strongroom_node.sdk.aws import AWSErrorResponse
+from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Name, StringList, Text
 from strongroom_node.sdk.path import Path

@@ -7,10 +7,10 @@ import msgspec
 
 from strongroom_node.auth.aws.engine import AWSAuthEngine, Role
 from strongroom_node.auth.aws.lists import TAGS, ListEntry, declare_list_paths, load_entry, put_entry
-from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
-from strongroom_node.sdk.names import validate_name
+from strongroom_node.sdk.names.validation import validate_name
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

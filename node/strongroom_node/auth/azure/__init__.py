@@ -2,9 +2,9 @@
 
 from strongroom_node.auth.azure import config, login, roles
 from strongroom_node.auth.azure.engine import AzureAuthEngine
-from strongroom_node.sdk import root_rotation
-from strongroom_node.sdk.cloud import azure_rotation
+from strongroom_node.sdk.cloud.azure import rotation as azure_rotation
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
     name="azure",

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.auth.azure.engine import CONFIG, AzureAuthEngine, Config
-from strongroom_node.sdk.cloud.azure_mount import CONFIG_FIELDS, CONFIG_RESPONSE
+from strongroom_node.sdk.cloud.azure.mount import CONFIG_FIELDS, CONFIG_RESPONSE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, SignedDuration, Text
 from strongroom_node.sdk.request import Request

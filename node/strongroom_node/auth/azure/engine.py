@@ -5,9 +5,9 @@ from typing import ClassVar, Final
 import msgspec
 
 from strongroom_node.auth.azure.tenant import TenantVerifier
-from strongroom_node.sdk.cloud.azure import AzureClient
-from strongroom_node.sdk.cloud.azure_mount import VARIABLES, AzureConfig, AzureEngine
-from strongroom_node.sdk.cloud.azure_rotation import AzureRootRotation
+from strongroom_node.sdk.cloud.azure.client import AzureClient
+from strongroom_node.sdk.cloud.azure.mount import VARIABLES, AzureConfig, AzureEngine
+from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams

@@ -15,7 +15,7 @@ from strongroom_node.auth.azure.bindings import (
 )
 from strongroom_node.auth.azure.engine import AzureAuthEngine, Role
 from strongroom_node.auth.azure.tenant import IdentityClaims
-from strongroom_node.sdk.cloud.azure import AzureClient
+from strongroom_node.sdk.cloud.azure.client import AzureClient
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 from joserfc.jwk import Key
 
-from strongroom_node.sdk.cloud.azure import create_rest_client, require_text
+from strongroom_node.sdk.cloud.azure.client import create_rest_client, require_text
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.jwt.claims import ExpectedClaims, build_validation_error, check_registered_claims
 from strongroom_node.sdk.jwt.jws import SignedToken, parse_jwks

@@ -7,7 +7,7 @@ from cryptography.hazmat import asn1
 from cryptography.x509.oid import NameOID
 
 from strongroom_node.auth.cert.records import Role
-from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.parsing.globs import matches_any
 
 _CODECS: Final = {0x0C: "utf-8", 0x12: "ascii", 0x13: "ascii", 0x14: "latin-1", 0x16: "ascii", 0x1E: "utf-16-be"}
 """By ASN.1 tag: UTF8String, NumericString, PrintableString, T61String, IA5String, BMPString."""

@@ -7,9 +7,9 @@ from cryptography import x509
 from strongroom_node.auth.cert.ocsp import OCSPCache
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL
 from strongroom_node.auth.cert.trust import TrustAnchors
-from strongroom_node.sdk.certificates import read_certificates
+from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.crypto.certificates import read_certificates
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.pacing import pace
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -13,11 +13,11 @@ from strongroom_node.auth.cert.constraints import CertificateNames, decode_exten
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
 from strongroom_node.auth.cert.records import REVOKED, ROLES, StoredCRL
 from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain
-from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
+from strongroom_node.sdk.crypto.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
-from strongroom_node.sdk.names import is_name
+from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -16,7 +16,7 @@ from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID
 
 from strongroom_node.auth.cert.records import Role
-from strongroom_node.sdk.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.web import WebFailed, send_request
 
 SERVERS_MAX: Final = 4

@@ -8,12 +8,12 @@ from cryptography import x509
 
 from strongroom_node.auth.cert.engine import CertEngine
 from strongroom_node.auth.cert.records import CRLS, StoredCRL, encode_serial, normalize_distinguished_name
-from strongroom_node.sdk.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sdk.web import WebFailed, send_request
 
 CRL_BYTES_MAX: Final = 4 << 20

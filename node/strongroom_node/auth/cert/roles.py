@@ -7,7 +7,7 @@ from cryptography import x509
 
 from strongroom_node.auth.cert.records import ROLES, Role
 from strongroom_node.auth.cert.trust import allows_client_auth
-from strongroom_node.sdk.certificates import is_ca_certificate, read_certificates
+from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields

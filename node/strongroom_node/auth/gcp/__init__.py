@@ -2,9 +2,9 @@
 
 from strongroom_node.auth.gcp import config, login, roles
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
-from strongroom_node.sdk import root_rotation
-from strongroom_node.sdk.cloud import gcp_mount
+from strongroom_node.sdk.cloud.gcp import mount as gcp_mount
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
     name="gcp",

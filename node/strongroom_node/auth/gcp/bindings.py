@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.auth.gcp.records import ANY_ACCOUNT, Role
 from strongroom_node.auth.gcp.tokens import InstanceClaims
-from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount
+from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount
 from strongroom_node.sdk.errors import BadRequest
 
 _LIVE_STATUSES: Final = frozenset({"PROVISIONING", "STAGING", "RUNNING"})

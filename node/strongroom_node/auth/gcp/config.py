@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import CONFIG, ENDPOINTS, GCE_METADATA, IAM_METADATA, ROLE_ID, Config
-from strongroom_node.sdk.cloud.gcp_mount import CONSTANT_RESPONSE_FIELDS, CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
+from strongroom_node.sdk.cloud.gcp.mount import CONSTANT_RESPONSE_FIELDS, CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields

@@ -5,15 +5,15 @@ from functools import partial
 from joserfc.jwk import Key
 
 from strongroom_node.auth.gcp.records import CONFIG, ROLES, Config, Role
-from strongroom_node.sdk.cloud.gcp import build_api_url
-from strongroom_node.sdk.cloud.gcp_mount import GCPMount
+from strongroom_node.sdk.cloud.gcp.client import build_api_url
+from strongroom_node.sdk.cloud.gcp.mount import GCPMount
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.jwt.jws import KEYS_MAX, load_pem_key
 from strongroom_node.sdk.jwt.key_sets import KeySet
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
-from strongroom_node.sdk.names import is_name
+from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.web import WebFailed
 
 

@@ -8,7 +8,7 @@ from strongroom_node.auth.gcp import bindings, lookups
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import CONFIG, GCE, ROLE_ID, ROLES, Config, Role
 from strongroom_node.auth.gcp.tokens import InstanceClaims, TokenSubject, verify_token
-from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount
+from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text

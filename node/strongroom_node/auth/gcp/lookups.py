@@ -8,9 +8,9 @@ from strongroom_node.auth.gcp.bindings import Instance, derive_region
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import Role
 from strongroom_node.auth.gcp.tokens import InstanceClaims, TokenSubject
-from strongroom_node.sdk.cloud import gcp_iam
-from strongroom_node.sdk.cloud.gcp import build_api_url, convert_response
-from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount, is_not_found
+from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
+from strongroom_node.sdk.cloud.gcp.client import build_api_url, convert_response
+from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount, is_not_found
 from strongroom_node.sdk.cloud.rest import CloudError
 
 

@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.cloud.gcp_mount import GCPConfig
+from strongroom_node.sdk.cloud.gcp.mount import GCPConfig
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 

@@ -10,7 +10,7 @@ import msgspec
 
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import GCE, JWT_TTL_SECONDS_MAX, Role
-from strongroom_node.sdk.cloud.gcp import EMAIL
+from strongroom_node.sdk.cloud.gcp.client import EMAIL
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.jwt.claims import (
     SKEW_SECONDS,

@@ -8,7 +8,6 @@ import msgspec
 
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Role
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.globs import matches_any
 from strongroom_node.sdk.jwt.claims import (
     LEEWAY_SECONDS,
     SKEW_SECONDS,
@@ -20,6 +19,7 @@ from strongroom_node.sdk.jwt.claims import (
     read_time_claim,
 )
 from strongroom_node.sdk.login import Login
+from strongroom_node.sdk.parsing.globs import matches_any
 
 
 def validate_claims(claims: Claims, expected: ExpectedClaims, role: Role, now: float) -> None:

@@ -16,7 +16,7 @@ from strongroom_node.sdk.jwt.jws import ALGORITHMS, SignedToken, load_pem_key
 from strongroom_node.sdk.jwt.key_sets import KeySet, verify_with_key_sets, verify_with_keys
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.login import require_unchanged
-from strongroom_node.sdk.names import is_name
+from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.web import WebFailed
 

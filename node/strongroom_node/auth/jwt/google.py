@@ -15,7 +15,7 @@ import msgspec
 
 from strongroom_node.auth.jwt.claims import read_user_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
-from strongroom_node.sdk.cloud import gcp
+from strongroom_node.sdk.cloud.gcp import client as gcp
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json

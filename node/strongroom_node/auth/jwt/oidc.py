@@ -15,15 +15,15 @@ from strongroom_node.auth.jwt import claims, state
 from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.auth.jwt.state import OAuthState
-from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
+from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.redirects import is_redirect
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web.redirects import is_redirect
 
 FAILED: Final = "Vault login failed."
 UNVERIFIED: Final = "Token verification failed."

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView

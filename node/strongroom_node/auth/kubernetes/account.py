@@ -13,11 +13,11 @@ from joserfc.errors import JoseError
 from joserfc.jwk import ECKey, RSAKey
 
 from strongroom_node.auth.kubernetes.engine import Config, Role
-from strongroom_node.sdk.certificates import read_public_key
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
+from strongroom_node.sdk.crypto.certificates import read_public_key
 from strongroom_node.sdk.errors import PermissionDenied
-from strongroom_node.sdk.globs import matches_any
-from strongroom_node.sdk.memo import memoize
+from strongroom_node.sdk.internal.memo import memoize
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
+from strongroom_node.sdk.parsing.globs import matches_any
 
 TOKEN_CHARACTERS_MAX: Final = 1 << 14
 """Several times the size of a token with long names and many audiences."""

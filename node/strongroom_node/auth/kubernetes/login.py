@@ -17,10 +17,10 @@ from strongroom_node.auth.kubernetes.cluster import (
 from strongroom_node.auth.kubernetes.engine import CONFIG, NAME, ROLES, KubernetesEngine, Role
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.globs import matches_any
 from strongroom_node.sdk.kubernetes.client import KubernetesClient
 from strongroom_node.sdk.kubernetes.selector import parse_selector
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
+from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

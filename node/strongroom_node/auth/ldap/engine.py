@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.settings import Settings
-from strongroom_node.sdk.names import encode_key_segment
+from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 

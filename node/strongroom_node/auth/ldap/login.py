@@ -10,7 +10,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
 from strongroom_node.sdk.ldap.filters import FilterInvalid
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
-from strongroom_node.sdk.names import fold_case, is_plain
+from strongroom_node.sdk.names.validation import fold_case, is_plain
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request

@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
 from strongroom_node.sdk.ldap.settings import ALIASES, NO_GROUPS_FILTER, USER_FILTER, Settings
-from strongroom_node.sdk.names import (
+from strongroom_node.sdk.names.validation import (
     is_plain,
     list_equivalent_spellings,
     list_legacy_spellings,

@@ -6,7 +6,7 @@ from urllib.parse import unquote
 import msgspec
 
 from strongroom_node.sdk.api import BadRequest, Engine, MountContext, Records, TokenParams, WebClient
-from strongroom_node.sdk.names import encode_key_segment
+from strongroom_node.sdk.names.validation import encode_key_segment
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

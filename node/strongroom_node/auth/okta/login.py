@@ -31,7 +31,7 @@ from strongroom_node.sdk.api import (
     Where,
 )
 from strongroom_node.sdk.login import require_same_policies, require_unchanged
-from strongroom_node.sdk.names import encode_key_segment, is_plain, lower_case
+from strongroom_node.sdk.names.validation import encode_key_segment, is_plain, lower_case
 from strongroom_node.sdk.token_fields import sanitize_policies
 
 LOGINS_IN_FLIGHT_MAX: Final = 128

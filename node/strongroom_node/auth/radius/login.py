@@ -9,7 +9,7 @@ from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_acce
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
-from strongroom_node.sdk.names import is_plain, list_legacy_spellings, lower_case
+from strongroom_node.sdk.names.validation import is_plain, list_legacy_spellings, lower_case
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -4,8 +4,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from strongroom_node.core.ceremonies.errors import translate_errors
-from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import (
     INTERVAL_SECONDS_MIN,

@@ -5,8 +5,8 @@ from typing import Final
 
 import structlog
 
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.engine import Engine
-from strongroom_node.sdk.running import BackgroundTasks
 
 CLOSE_TIMEOUT_SECONDS: Final = 5.0
 """The timeout for closing one engine. Sealing waits for it, so it equals the requests' grace period at shutdown."""

@@ -7,8 +7,8 @@ from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.system_view import EngineServices, MountSystemView
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
-from strongroom_node.sdk.entry_points import AUTH_METHODS, ENGINES, PluginBroken, find_plugins, load_plugin
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.internal.entry_points import AUTH_METHODS, ENGINES, PluginBroken, find_plugins, load_plugin
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.scope import Scope
 

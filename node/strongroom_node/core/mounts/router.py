@@ -6,15 +6,15 @@ from dataclasses import dataclass, field
 
 from strongroom_node.core.mounts.engine_cleanup import close_in_background
 from strongroom_node.core.mounts.table import MountTable, build_no_route_error
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.naming import NamedPath, index_named_paths
-from strongroom_node.sdk.pacing import pace
+from strongroom_node.sdk.names.named_paths import NamedPath, index_named_paths
+from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.path import Path, PathTable, Where
 from strongroom_node.sdk.request import Operation
-from strongroom_node.sdk.running import BackgroundTasks
-from strongroom_node.sdk.spelling import Spelling
 from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.errors import StorageError
 

@@ -4,8 +4,9 @@ from strongroom_node.engines.aws import config, credentials, roles, static_roles
 from strongroom_node.engines.aws.engine import ROOT, AWSSecretsEngine
 from strongroom_node.engines.aws.sessions import SESSION
 from strongroom_node.engines.aws.users import USER
-from strongroom_node.sdk import aws_rotation, root_rotation
+from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
     name="aws",

@@ -15,10 +15,10 @@ from strongroom_node.engines.aws.engine import (
     RootConfig,
     render_name,
 )
-from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
-from strongroom_node.sdk.durations import format_duration
+from strongroom_node.sdk.cloud.aws.client import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Int, StringList, Text
+from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

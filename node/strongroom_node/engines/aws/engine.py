@@ -11,7 +11,8 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.aws import (
+from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.cloud.aws.client import (
     AWS,
     AWSErrorResponse,
     AWSUnavailable,
@@ -20,13 +21,12 @@ from strongroom_node.sdk.aws import (
     load_node_credentials,
     resolve_endpoint,
 )
-from strongroom_node.sdk.aws_rotation import RootKeyEngine
-from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.cloud.aws.rotation import RootKeyEngine
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sdk.records import ROLES_MAX, Records
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a call, including retries. Revoking a user that another node is still creating relies on this bound."""

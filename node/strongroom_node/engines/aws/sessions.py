@@ -10,7 +10,7 @@ from urllib.parse import unquote
 from strongroom_node.engines.aws.engine import IAM, STS, AWSSecretsEngine, Role, normalize_name, translate_rejection
 from strongroom_node.engines.aws.roles import ASSUMED_ROLE, FEDERATION_TOKEN, compact_policy
 from strongroom_node.engines.aws.users import encode_tags
-from strongroom_node.sdk.aws import AWSErrorResponse, parse_temporary_credentials
+from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse, parse_temporary_credentials
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request

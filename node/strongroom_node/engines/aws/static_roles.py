@@ -12,17 +12,17 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from strongroom_node.engines.aws.engine import AWSSecretsEngine, translate_rejection
-from strongroom_node.sdk.aws import MISSING, AWSErrorResponse
-from strongroom_node.sdk.aws_rotation import KEYS_MAX
 from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse
+from strongroom_node.sdk.cloud.aws.rotation import KEYS_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text, Unsupported
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import ROLES_MAX, Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.tasks import TaskType
-from strongroom_node.sdk.timestamps import format_micros, micros
 
 PERIOD_SECONDS_MIN: Final = 60.0
 """A new key takes several seconds to propagate within AWS."""

@@ -21,8 +21,8 @@ from strongroom_node.engines.aws.engine import (
     render_name,
     translate_rejection,
 )
-from strongroom_node.sdk.aws import MISSING, AWSErrorResponse, describe_aws_error
 from strongroom_node.sdk.backoff import Backoff
+from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse, describe_aws_error
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.intents import REJECTIONS, Creation

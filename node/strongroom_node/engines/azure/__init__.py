@@ -2,7 +2,7 @@
 
 from strongroom_node.engines.azure import cleanup, config, credentials, roles
 from strongroom_node.engines.azure.engine import CONFIG, AzureSecretsEngine
-from strongroom_node.sdk.cloud import azure_rotation
+from strongroom_node.sdk.cloud.azure import rotation as azure_rotation
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(

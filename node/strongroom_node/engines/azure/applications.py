@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 from msgspec.structs import replace
 
 from strongroom_node.engines.azure.engine import Application, AzureRoleGrant, Role
-from strongroom_node.sdk.cloud import azure_passwords
-from strongroom_node.sdk.cloud.azure import AzureClient, quote_odata, quote_segment, require_text
+from strongroom_node.sdk.cloud.azure import passwords as azure_passwords
+from strongroom_node.sdk.cloud.azure.client import AzureClient, quote_odata, quote_segment, require_text
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, RequestError
 

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.engines.azure.engine import CONFIG, AzureSecretsEngine, Config
-from strongroom_node.sdk.cloud.azure_mount import CONFIG_FIELDS, CONFIG_RESPONSE, ID_CHARACTERS_MAX
+from strongroom_node.sdk.cloud.azure.mount import CONFIG_FIELDS, CONFIG_RESPONSE, ID_CHARACTERS_MAX
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import with_whole_seconds

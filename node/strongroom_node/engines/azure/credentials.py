@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.azure import applications, cleanup
 from strongroom_node.engines.azure.engine import ROLES, Application, AzureSecretsEngine, Role
-from strongroom_node.sdk.cloud import azure_passwords
-from strongroom_node.sdk.cloud.azure import AzureClient
+from strongroom_node.sdk.cloud.azure import passwords as azure_passwords
+from strongroom_node.sdk.cloud.azure.client import AzureClient
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Unavailable

@@ -6,8 +6,8 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from strongroom_node.sdk.cloud.azure_mount import VARIABLES, AzureConfig, AzureEngine
-from strongroom_node.sdk.cloud.azure_rotation import AzureRootRotation
+from strongroom_node.sdk.cloud.azure.mount import VARIABLES, AzureConfig, AzureEngine
+from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.records import ROLES_MAX, Records
 

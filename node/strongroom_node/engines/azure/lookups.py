@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.azure.applications import AUTHORIZATION, AUTHORIZATION_API_VERSION
 from strongroom_node.engines.azure.engine import AzureGroup, AzureRoleGrant, Role
-from strongroom_node.sdk.cloud.azure import AzureClient, quote_odata, quote_segment, require_text
+from strongroom_node.sdk.cloud.azure.client import AzureClient, quote_odata, quote_segment, require_text
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest
 

@@ -5,8 +5,8 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from strongroom_node.engines.azure.engine import AzureGroup, AzureRoleGrant, Role
-from strongroom_node.sdk.cloud.azure import quote_resource_id
-from strongroom_node.sdk.cloud.azure_mount import ID_CHARACTERS_MAX
+from strongroom_node.sdk.cloud.azure.client import quote_resource_id
+from strongroom_node.sdk.cloud.azure.mount import ID_CHARACTERS_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Name, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields

@@ -13,10 +13,10 @@ from strongroom_node.engines.azure import applications, cleanup
 from strongroom_node.engines.azure.engine import APPLICATIONS, CONFIG, ROLES, Application, AzureSecretsEngine, Role
 from strongroom_node.engines.azure.lookups import resolve_role
 from strongroom_node.engines.azure.role_fields import FIELDS, describe_role, update_role
-from strongroom_node.sdk import root_rotation
 from strongroom_node.sdk.errors import RequestError, UpstreamFailed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.rotation import root as root_rotation
 
 T = TypeVar("T")
 

@@ -24,7 +24,7 @@ from strongroom_node.sdk.api import (
     create_tls_context,
     parse_base_url,
 )
-from strongroom_node.sdk.certificates import load_certificate
+from strongroom_node.sdk.crypto.certificates import load_certificate
 
 REASON_CHARACTERS_MAX: Final = 256
 TLS_INVALID: Final = "ca_cert is not a certificate, or client_key does not match client_cert"

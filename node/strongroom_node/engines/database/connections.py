@@ -19,17 +19,17 @@ from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, lis
 from strongroom_node.engines.database.root import ROTATE, ROTATE_AFTER_READ_SECONDS
 from strongroom_node.engines.database.statements import Dialect, StatementsField, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
-from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
-from strongroom_node.sdk.durations import format_duration
+from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
+from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
-from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.rotation_schedule import RotationTimes, select_period_or_schedule
+from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
 FIELDS: Final[Mapping[str, Field]] = {
     "name": Text("Name of the connection."),

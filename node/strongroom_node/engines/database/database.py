@@ -17,7 +17,7 @@ from strongroom_node.engines.database.plugins.port import (
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.errors import RequestError, SystemRejected, SystemUnreachable, Unavailable
-from strongroom_node.sdk.rotation import Account
+from strongroom_node.sdk.rotation.passwords import Account
 
 T = TypeVar("T")
 

@@ -15,11 +15,11 @@ from strongroom_node.engines.database.plugins.scram import compute_scram_verifie
 from strongroom_node.engines.database.plugins.tls import is_node_certificate_offered
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, Config
 from strongroom_node.engines.database.statements import Statement, parse_statements
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.password_policies import generate_policy_password
-from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
 PLAINTEXT_AUTHENTICATION: Final = "password"
 """The `password_authentication` value that sends the password itself instead of a SCRAM verifier."""

@@ -1,4 +1,4 @@
-"""Rotate the password of an existing user; see `sdk/rotation.py` for the order of steps."""
+"""Rotate the password of an existing user; see `sdk/rotation/passwords.py` for the order of steps."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
@@ -9,7 +9,7 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import PartlyApplied, StatementRejected
 from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.rotation import Account, PasswordRefused, Passwords, RotationRefused, rotate
+from strongroom_node.sdk.rotation.passwords import Account, PasswordRefused, Passwords, RotationRefused, rotate
 
 
 class RotationOutcomeUnknown(BadRequest):

@@ -9,8 +9,8 @@ import msgspec
 
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.sdk.records import ROLES_MAX, Records
-from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.rotation_schedule import RotationTimes
+from strongroom_node.sdk.rotation.password_schedule import RotationTimes
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
 

@@ -11,8 +11,8 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
-from strongroom_node.sdk.rotation import Passwords
-from strongroom_node.sdk.rotation_schedule import RotationScheduler
+from strongroom_node.sdk.rotation.password_schedule import RotationScheduler
+from strongroom_node.sdk.rotation.passwords import Passwords
 from strongroom_node.sdk.tasks import TaskType
 
 ROTATE_AFTER_READ_SECONDS: Final = 3600.0

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from strongroom_node.engines.database.plugins.port import DatabasePlugin
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
+from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 
 FIELDS: Final = ("DisplayName", "RoleName")
 

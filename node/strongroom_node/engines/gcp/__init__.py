@@ -3,7 +3,7 @@
 from strongroom_node.engines.gcp import cleanup, config, impersonation, keys, rolesets, static_accounts, tokens
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
 from strongroom_node.engines.gcp.records import CONFIG
-from strongroom_node.sdk.cloud import gcp_mount
+from strongroom_node.sdk.cloud.gcp import mount as gcp_mount
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(

@@ -8,8 +8,8 @@ from typing import Final
 from strongroom_node import hcl
 from strongroom_node.engines.gcp.records import Bindings
 from strongroom_node.engines.gcp.resources import parse_resource
-from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import decode_base64
 
 CHARACTERS_MAX: Final = 128 << 10
 RESOURCES_MAX: Final = 100

@@ -17,11 +17,11 @@ from strongroom_node.engines.gcp.bindings import canonicalize_bindings, merge_bi
 from strongroom_node.engines.gcp.engine import REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
 from strongroom_node.engines.gcp.records import LEDGERS, ROLESETS, Bindings, Ledger, ManagedAccount
 from strongroom_node.engines.gcp.resources import parse_resource
-from strongroom_node.sdk import root_rotation
-from strongroom_node.sdk.cloud import gcp_iam
-from strongroom_node.sdk.cloud.gcp_iam import AccountName, KeyResource, is_not_found
+from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
+from strongroom_node.sdk.cloud.gcp.iam import AccountName, KeyResource, is_not_found
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.rotation import root as root_rotation
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView

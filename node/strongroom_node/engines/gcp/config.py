@@ -5,7 +5,7 @@ from typing import Any
 
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
 from strongroom_node.engines.gcp.records import CONFIG, Config
-from strongroom_node.sdk.cloud.gcp_mount import CONSTANT_RESPONSE_FIELDS, CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
+from strongroom_node.sdk.cloud.gcp.mount import CONSTANT_RESPONSE_FIELDS, CREDENTIAL_FIELDS, NO_FEDERATION_RESPONSE
 from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request

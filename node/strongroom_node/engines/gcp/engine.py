@@ -7,8 +7,8 @@ from typing import Final, TypeVar
 from weakref import WeakValueDictionary
 
 from strongroom_node.engines.gcp.records import CONFIG, LEDGERS, Config, Ledger, ManagedAccount
-from strongroom_node.sdk.cloud.gcp_iam import AccountName
-from strongroom_node.sdk.cloud.gcp_mount import GCPMount
+from strongroom_node.sdk.cloud.gcp.iam import AccountName
+from strongroom_node.sdk.cloud.gcp.mount import GCPMount
 from strongroom_node.sdk.cloud.rest import CONSISTENCY_TIMEOUT_SECONDS, CloudError, CloudThrottled
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected

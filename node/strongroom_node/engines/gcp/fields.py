@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from strongroom_node.engines.gcp import bindings
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
 from strongroom_node.engines.gcp.records import ACCESS_TOKEN, ACCOUNT_KEY, ManagedAccount
-from strongroom_node.sdk.cloud import gcp_iam
-from strongroom_node.sdk.cloud.gcp import EMAIL
-from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount
+from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
+from strongroom_node.sdk.cloud.gcp.client import EMAIL
+from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount
 from strongroom_node.sdk.cloud.rest import CONSISTENCY_TIMEOUT_SECONDS, CloudError
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Map, StringList, Text

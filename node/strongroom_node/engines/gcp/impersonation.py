@@ -15,8 +15,8 @@ from strongroom_node.engines.gcp.fields import (
 )
 from strongroom_node.engines.gcp.records import IMPERSONATED_ACCOUNTS, Config, ImpersonatedAccount
 from strongroom_node.engines.gcp.tokens import build_token_response, declare_token_path
-from strongroom_node.sdk.cloud.gcp import convert_response
-from strongroom_node.sdk.cloud.gcp_iam import ANY_PROJECT, AccountName
+from strongroom_node.sdk.cloud.gcp.client import convert_response
+from strongroom_node.sdk.cloud.gcp.iam import ANY_PROJECT, AccountName
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Text
 from strongroom_node.sdk.path import Path

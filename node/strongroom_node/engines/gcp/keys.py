@@ -18,8 +18,8 @@ from strongroom_node.engines.gcp.cleanup import POLL_INTERVAL_SECONDS, schedule_
 from strongroom_node.engines.gcp.engine import REJECTIONS, REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
 from strongroom_node.engines.gcp.fields import require_account
 from strongroom_node.engines.gcp.records import ACCOUNT_KEY, ROLESETS, STATIC_ACCOUNTS, Ledger, ManagedAccount
-from strongroom_node.sdk.cloud import gcp_iam
-from strongroom_node.sdk.cloud.gcp_iam import KEY_ALGORITHM, KEY_TYPE, KEYS_MAX, AccountName, KeyResource
+from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
+from strongroom_node.sdk.cloud.gcp.iam import KEY_ALGORITHM, KEY_TYPE, KEYS_MAX, AccountName, KeyResource
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable

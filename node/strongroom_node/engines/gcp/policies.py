@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final, NamedTuple, TypeVar
 
 from strongroom_node.engines.gcp.resources import DATASET, Resource
-from strongroom_node.sdk.cloud.gcp import GCPClient, convert_response
+from strongroom_node.sdk.cloud.gcp.client import GCPClient, convert_response
 from strongroom_node.sdk.cloud.rest import CloudError
 
 T = TypeVar("T")

@@ -15,9 +15,9 @@ from strongroom_node.engines.gcp.fields import build_response, require_account
 from strongroom_node.engines.gcp.keys import add_key_attempt, create_key
 from strongroom_node.engines.gcp.records import ACCESS_TOKEN, Ledger, ManagedAccount
 from strongroom_node.engines.gcp.resources import parse_resource
-from strongroom_node.sdk.cloud import gcp_iam
-from strongroom_node.sdk.cloud.gcp import IAM, build_api_url, convert_response
-from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount
+from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
+from strongroom_node.sdk.cloud.gcp.client import IAM, build_api_url, convert_response
+from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.sdk.records import Records

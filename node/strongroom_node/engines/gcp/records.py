@@ -4,9 +4,9 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.cloud.gcp import ServiceAccountKey
-from strongroom_node.sdk.cloud.gcp_iam import AccountName
-from strongroom_node.sdk.cloud.gcp_mount import GCPConfig
+from strongroom_node.sdk.cloud.gcp.client import ServiceAccountKey
+from strongroom_node.sdk.cloud.gcp.iam import AccountName
+from strongroom_node.sdk.cloud.gcp.mount import GCPConfig
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
 ACCESS_TOKEN: Final = "access_token"

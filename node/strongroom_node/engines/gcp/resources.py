@@ -14,7 +14,7 @@ from importlib.resources import files
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from strongroom_node.sdk.cloud.gcp import build_api_url
+from strongroom_node.sdk.cloud.gcp.client import build_api_url
 from strongroom_node.sdk.errors import BadRequest
 
 NAME_CHARACTERS_MAX: Final = 2048

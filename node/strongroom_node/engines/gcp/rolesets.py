@@ -18,7 +18,7 @@ from strongroom_node.engines.gcp.fields import (
 )
 from strongroom_node.engines.gcp.provisioning import change_account, delete_record, release_account, rotate_token_key
 from strongroom_node.engines.gcp.records import ROLESETS, ManagedAccount
-from strongroom_node.sdk.cloud.gcp_iam import ACCOUNT_DOMAIN
+from strongroom_node.sdk.cloud.gcp.iam import ACCOUNT_DOMAIN
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path, Where

@@ -10,7 +10,7 @@ from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.timestamps import format_micros
+from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_node.sdk.token_fields import sanitize_policies
 
 METADATA_KEYS_MAX: Final = 64

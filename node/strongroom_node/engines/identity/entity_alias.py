@@ -13,9 +13,9 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Alias, Entity
+from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, Text
-from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

@@ -18,13 +18,13 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
+from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, encode_if_many, pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, StringList, Text
-from strongroom_node.sdk.pacing import KEY_COST, Pacer, encode_if_many, pace
+from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import format_micros
 from strongroom_storage.transaction import Transaction
 
 MEMBERS_MAX: Final = 250_000

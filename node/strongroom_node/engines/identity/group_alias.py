@@ -8,9 +8,9 @@ from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, describe_alias, validate_name
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.records import Group
+from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
-from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.engines.kubernetes.engine import Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.kubernetes.documents import decode_document
-from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
+from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 
 NAME_TEMPLATE: Final = (
     '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (unix_time) (random 24)'

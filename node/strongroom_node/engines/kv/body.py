@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.marks import count
+from strongroom_node.sdk.parsing.byte_count import count
 from strongroom_node.sdk.request import Request
 
 BODY_BYTES_MAX: Final = (1 << 20) - 64

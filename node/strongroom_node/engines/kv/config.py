@@ -9,12 +9,12 @@ from strongroom_node.engines.kv.engine import CONFIG, KVEngine
 from strongroom_node.engines.kv.metadata import parse_max_versions
 from strongroom_node.engines.kv.store import load_config
 from strongroom_node.engines.kv.upgrade import require_upgraded
-from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.fields import Bool, Int, SignedDuration
+from strongroom_node.sdk.parsing.durations import format_duration
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import MICROSECONDS, micros
 
 
 async def read_config(engine: KVEngine, _request: Request) -> Response | None:

@@ -10,9 +10,9 @@ from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing.timestamps import micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import micros
 from strongroom_storage.crypto.entropy import random_base62
 
 CONFIG: Final = "config"

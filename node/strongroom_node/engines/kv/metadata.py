@@ -25,10 +25,10 @@ from strongroom_node.engines.kv.trash import remove_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map
+from strongroom_node.sdk.parsing.timestamps import micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import micros
 
 _CAS_OVERRULED: Final = '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
 FILTER_BATCH_KEYS: Final = 500

@@ -10,8 +10,8 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.kv.author import Author
-from strongroom_node.sdk.durations import format_duration
-from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
+from strongroom_node.sdk.parsing.durations import format_duration
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 
 VERSIONS_DEFAULT: Final = 10
 """Number of versions retained if neither the mount nor the secret sets `max_versions`."""

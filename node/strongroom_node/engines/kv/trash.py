@@ -13,7 +13,7 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.record import Gap, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
-from strongroom_node.sdk.timestamps import MICROSECONDS, micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
 from strongroom_storage.transaction import Transaction
 
 TRASH: Final = "trash/"

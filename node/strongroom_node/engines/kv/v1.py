@@ -14,8 +14,8 @@ from strongroom_node.engines.kv.engine import (
     require_read_path,
     require_write_path,
 )
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

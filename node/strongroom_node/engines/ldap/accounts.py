@@ -12,7 +12,7 @@ from strongroom_node.sdk.ldap.entries import NO_ATTRIBUTES, find_domain_accounts
 from strongroom_node.sdk.ldap.passwords import change_password
 from strongroom_node.sdk.ldap.results import ResultCode
 from strongroom_node.sdk.ldap.settings import ALIASES
-from strongroom_node.sdk.rotation import PasswordRefused, Passwords, RotationRefused, rotate
+from strongroom_node.sdk.rotation.passwords import PasswordRefused, Passwords, RotationRefused, rotate
 
 ACCOUNT_NAME_CHARACTERS_MAX: Final = 512
 """Escaped, a name of four-byte characters still fits in a search filter."""

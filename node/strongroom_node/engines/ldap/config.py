@@ -20,13 +20,13 @@ from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailabl
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.ldap import settings
 from strongroom_node.sdk.ldap.entries import normalize_dn
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
-from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.rotation_schedule import RotationTimes, select_period_or_schedule
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
 USER_ATTRIBUTES: Final = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
 """The schemas, with their default `userattr`."""

@@ -26,8 +26,8 @@ from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.rotation_schedule import RotationScheduler
+from strongroom_node.sdk.rotation.password_schedule import RotationScheduler
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 

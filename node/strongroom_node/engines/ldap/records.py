@@ -10,13 +10,13 @@ import msgspec
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import PAGE_FIELDS
 from strongroom_node.sdk.ldap.settings import Settings
-from strongroom_node.sdk.names import NAME_CHARACTERS_MAX, is_name
+from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, is_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import ROLES_MAX, Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.rotation_schedule import RESUME_DELAY_SECONDS, RotationTimes
+from strongroom_node.sdk.rotation.password_schedule import RESUME_DELAY_SECONDS, RotationTimes
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_storage.transaction import Transaction
 
 DAY_SECONDS: Final = 86400.0

@@ -7,9 +7,9 @@ import msgspec
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import ROLES, Role, with_folders
 from strongroom_node.engines.ldap.templates import LDIF_CHARACTERS_MAX, build_values, generate_username, plan_account
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Name, Text
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -9,7 +9,7 @@ from strongroom_node.engines.ldap.records import CONFIG
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.rotation_schedule import RotationScheduler
+from strongroom_node.sdk.rotation.password_schedule import RotationScheduler
 from strongroom_node.sdk.tasks import TaskType
 
 TASK_NAME: Final = "binddn"

@@ -20,8 +20,12 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
-from strongroom_node.sdk.rotation import Account, Passwords
-from strongroom_node.sdk.rotation_schedule import RotationScheduler, describe_rotation, select_period_or_schedule
+from strongroom_node.sdk.rotation.password_schedule import (
+    RotationScheduler,
+    describe_rotation,
+    select_period_or_schedule,
+)
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_node.sdk.tasks import TaskType
 
 SCHEDULER: Final = RotationScheduler("rotate-role", STATIC_ROLES, noun="role")

@@ -23,8 +23,8 @@ from strongroom_node.engines.pki.x509.crl_builder import (
     encode_tbs_prefix,
 )
 from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
-from strongroom_node.sdk.durations import parse_duration
 from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_storage.transaction import Transaction
 
 CRLS: Final = "list/"

@@ -30,7 +30,7 @@ from strongroom_node.engines.pki.x509.keypair import PrivateKey, load_private
 from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints, decode_dns_constraints
 from strongroom_node.engines.pki.x509.signer import CASigner, is_slow_key
 from strongroom_node.engines.pki.x509.validity import ValidityLimits
-from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.records import Records

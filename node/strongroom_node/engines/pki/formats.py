@@ -6,10 +6,10 @@ from typing import Any, Final
 from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.x509.serials import format_serial
 from strongroom_node.engines.pki.x509.signer import IssuedCertificate
-from strongroom_node.sdk.certificates import Block, encode_pem
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.crypto.certificates import Block, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.parsing.encoding import encode_base64
 
 FORMATS: Final = ("pem", "der", "pem_bundle")
 FIELDS: Final[dict[str, Field]] = {

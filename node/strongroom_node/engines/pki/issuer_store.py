@@ -26,7 +26,7 @@ from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_key_usage
 from strongroom_node.engines.pki.x509.keypair import PSS_ONLY, PrivateKey, encode_private_der, encode_public_der
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.names import is_name
+from strongroom_node.sdk.names.validation import is_name
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView

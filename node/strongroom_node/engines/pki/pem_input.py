@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from strongroom_node.sdk.certificates import Block, parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import Block, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 

@@ -17,11 +17,11 @@ from strongroom_node.engines.rabbitmq.engine import (
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.fields import Bool, Duration, Text
+from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 
 USERNAME_TEMPLATE: Final = '{{ printf "%s-%s" (.DisplayName) (uuid) }}'
 NAME_BYTES_MAX: Final = 255

@@ -9,9 +9,9 @@ from urllib.parse import quote
 import msgspec
 
 from strongroom_node.sdk import web
-from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
 REASON_CHARACTERS_MAX: Final = 256

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.names import NAME_MARKS
+from strongroom_node.sdk.names.validation import NAME_MARKS
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction

@@ -9,9 +9,9 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from strongroom_node.sdk.certificates import check_pem_keys
+from strongroom_node.sdk.crypto.certificates import check_pem_keys
+from strongroom_node.sdk.crypto.keys import validate_private_key
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.keys import validate_private_key
 
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey

@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS, OTPRole, SSHEngine, split_comma_list
-from strongroom_node.sdk.cidr import is_address_allowed
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
-from strongroom_node.sdk.pacing import pace
+from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret

@@ -14,10 +14,10 @@ from strongroom_node.engines.ssh.engine import (
     get_key_type,
     split_comma_list,
 )
-from strongroom_node.sdk.cidr import CIDRS_MAX, is_address_allowed
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
-from strongroom_node.sdk.pacing import pace
+from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 

@@ -3,9 +3,9 @@
 import msgspec
 
 from strongroom_node.engines.totp.engine import KEYS, StoredTOTPKey, TOTPEngine
-from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

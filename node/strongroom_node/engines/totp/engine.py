@@ -4,9 +4,9 @@ from typing import Final
 
 import msgspec
 
+from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.records import Records
-from strongroom_node.sdk.totp import TOTP
 
 
 class StoredTOTPKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

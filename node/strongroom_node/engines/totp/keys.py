@@ -9,13 +9,13 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import msgspec
 
 from strongroom_node.engines.totp.engine import KEYS, StoredTOTPKey, TOTPEngine
-from strongroom_node.sdk import qr
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.crypto import qr
+from strongroom_node.sdk.crypto.totp import ALGORITHMS, SECRET_BYTES_MAX, TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.totp import ALGORITHMS, SECRET_BYTES_MAX, TOTP
 from strongroom_storage.crypto.entropy import random_bytes
 
 LABEL_CHARACTERS_MAX: Final = 256

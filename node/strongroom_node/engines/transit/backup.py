@@ -16,10 +16,10 @@ from strongroom_node.engines.transit.engine import (
 )
 from strongroom_node.engines.transit.record import BackupStamp, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
-from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
-from strongroom_node.sdk.names import is_name, validate_name
+from strongroom_node.sdk.names.validation import is_name, validate_name
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

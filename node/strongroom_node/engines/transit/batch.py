@@ -8,11 +8,11 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from strongroom_node.engines.transit.engine import TransitEngine
+from strongroom_node.sdk.crypto.tools import INLINE_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.tools import INLINE_BYTES_MAX
 
 ITEMS_MAX: Final = 10_000
 """The listener's JSON limits are sized for this. The slowest operation (RSA-4096) then takes 30 s on one thread."""

@@ -13,11 +13,11 @@ from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, load_version_record, put_version
 from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
 from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.sdk.certificates import UNREADABLE, encode_pem
+from strongroom_node.sdk.crypto.certificates import UNREADABLE, encode_pem
+from strongroom_node.sdk.crypto.keys import load_subject_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
-from strongroom_node.sdk.keys import load_subject_key
-from strongroom_node.sdk.names import validate_name
+from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -10,7 +10,7 @@ from strongroom_node.engines.transit.keys import MANAGED_KEY_FIELDS, describe_ke
 from strongroom_node.engines.transit.record import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
-from strongroom_node.sdk.names import validate_name
+from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request

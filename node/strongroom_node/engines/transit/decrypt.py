@@ -34,9 +34,9 @@ from strongroom_node.engines.transit.encrypt import (
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field, encode_json_base64, split_versioned
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Text
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

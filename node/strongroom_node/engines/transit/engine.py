@@ -8,8 +8,8 @@ from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
 from strongroom_node.engines.transit.record import Config, TransitKey
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.timestamps import micros
 from strongroom_node.sdk.records import Records
-from strongroom_node.sdk.timestamps import micros
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
 

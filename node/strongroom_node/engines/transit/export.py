@@ -12,9 +12,9 @@ from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -12,7 +12,7 @@ from strongroom_node.engines.transit.backup import store_restored_key
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES_MIN, KEY_TYPES, KeyFamily, KeyType
 from strongroom_node.engines.transit.record import COUNTER, HKDF
-from strongroom_node.sdk.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest
 
 _CONVERGENT_VERSION: Final = 3

@@ -30,11 +30,11 @@ from strongroom_node.engines.transit.key_types import (
 )
 from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, BackupStamp, TransitKey
 from strongroom_node.engines.transit.wrapping import check_key_type
-from strongroom_node.sdk.certificates import UNREADABLE
-from strongroom_node.sdk.encoding import decode_base64, encode_base64
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.keys import check_rsa_numbers
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.keys import check_rsa_numbers
-from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
+from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 
 _NANOSECONDS: Final = 1_000_000_000
 _KDFS: Final = (COUNTER, HKDF)

@@ -30,10 +30,10 @@ from strongroom_node.engines.transit.wrapping import (
     parse_public_key,
     unwrap_key,
 )
-from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
+from strongroom_node.sdk.crypto.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
-from strongroom_node.sdk.names import is_name, validate_name
+from strongroom_node.sdk.names.validation import is_name, validate_name
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

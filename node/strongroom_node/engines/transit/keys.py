@@ -21,11 +21,11 @@ from strongroom_node.engines.transit.record import HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text
-from strongroom_node.sdk.names import validate_name
+from strongroom_node.sdk.names.validation import validate_name
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 
 CONTEXT_INVALID: Final = "failed to base64-decode context: "
 

@@ -24,9 +24,9 @@ from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, HASHES
 from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned
-from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Int, Text
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -10,7 +10,7 @@ import msgspec
 
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyType
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.timestamps import MICROSECONDS
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 
 HKDF: Final = "hkdf_sha256"
 COUNTER: Final = "hmac-sha256-counter"

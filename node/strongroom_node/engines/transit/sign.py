@@ -24,9 +24,15 @@ from strongroom_node.engines.transit.mac import INPUT_INVALID, parse_mac_algorit
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, SignatureOptions, parse_signature_options
 from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.parsing.encoding import (
+    Base64Invalid,
+    decode_base64,
+    decode_base64url,
+    encode_base64,
+    encode_base64url,
+)
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

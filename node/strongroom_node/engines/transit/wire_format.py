@@ -7,8 +7,8 @@ import msgspec
 from pybase64 import b64encode
 
 from strongroom_node.engines.transit.record import NUMBER_MAX
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 
 _PREFIX: Final = "vault:v"
 _START: Final = re.compile(rf"{_PREFIX}([1-9][0-9]{{0,{len(str(NUMBER_MAX)) - 1}}}):")

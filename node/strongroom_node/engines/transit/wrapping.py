@@ -27,11 +27,11 @@ from strongroom_node.engines.transit.key_types import (
     KeyFamily,
     KeyType,
 )
-from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.crypto.certificates import UNREADABLE, load_public_key
+from strongroom_node.sdk.crypto.keys import check_key_algorithm, load_private_key, validate_private_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.keys import check_key_algorithm, load_private_key, validate_private_key
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

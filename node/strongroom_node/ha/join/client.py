@@ -19,8 +19,8 @@ import structlog
 from strongroom_cluster.network.join import JoinCandidate, JoinFailed, JoinGrant, open_grant, solve_challenge
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
+from strongroom_node.sdk.concurrency.loading import load
 from strongroom_node.sdk.errors import RequestError
-from strongroom_node.sdk.loading import load
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.shares import SharePlan
 

@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from strongroom_cluster.network.tcp_ports import parse_port
-from strongroom_node.sdk.certificates import load_certificate, trust
+from strongroom_node.sdk.crypto.certificates import load_certificate, trust
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
 

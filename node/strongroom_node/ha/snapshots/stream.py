@@ -14,7 +14,7 @@ from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("core.snapshot")

@@ -14,7 +14,7 @@ from typing import Any, Final
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 
-from strongroom_node.sdk.keys import load_subject_key
+from strongroom_node.sdk.crypto.keys import load_subject_key
 
 CHAIN_BYTES_MAX: Final = 32 << 10
 """Limit on a client's certificate chain. OpenSSL would accept 100 KiB and retain it for the connection's lifetime."""

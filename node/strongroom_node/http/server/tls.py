@@ -9,7 +9,7 @@ from cryptography import x509
 from strongroom_node.config.cipher_suites import SUPPORTED_SUITES, TLS_13_SUITES
 from strongroom_node.http.server.client_certificates import request_client_certificate
 from strongroom_node.http.settings import TLSSettings
-from strongroom_node.sdk.certificates import load_certificate_files, trust_file
+from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
 
 _VERSIONS: Final = {

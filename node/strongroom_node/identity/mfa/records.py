@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.totp import TOTP
 
 METHOD: Final = "method/"
 ENFORCEMENT: Final = "enforcement/"

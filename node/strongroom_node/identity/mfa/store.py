@@ -6,8 +6,8 @@ from typing import Final, TypeVar
 from strongroom_node.identity.keys import encode_name, is_id
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import Enforcement, MFAMethod
+from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.totp import TOTP
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction

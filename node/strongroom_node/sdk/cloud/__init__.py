@@ -1,1 +1,1 @@
-"""Clients for the REST APIs of Azure and GCP. `rest.py` has the rules that both clouds share."""
+"""Clients for the APIs of AWS, Azure and GCP. `rest.py` has the rules that Azure and GCP share."""

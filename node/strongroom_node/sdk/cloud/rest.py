@@ -27,7 +27,7 @@ from strongroom_client.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable, UpstreamFailed
-from strongroom_node.sdk.web_answer import WebDisconnected
+from strongroom_node.sdk.web.response import WebDisconnected
 
 T = TypeVar("T")
 

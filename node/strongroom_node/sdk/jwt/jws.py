@@ -14,7 +14,7 @@ from joserfc.errors import JoseError, UnsupportedAlgorithmError
 from joserfc.jwk import ECKey, Key, KeyParameters, OKPKey, RSAKey, import_key
 from joserfc.jws import JWSRegistry
 
-from strongroom_node.sdk.certificates import read_public_key
+from strongroom_node.sdk.crypto.certificates import read_public_key
 from strongroom_node.sdk.errors import BadRequest
 
 if TYPE_CHECKING:

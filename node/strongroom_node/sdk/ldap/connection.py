@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, Final
 
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.ldap.ber import (
     ENUMERATED,
     OCTETS,
@@ -368,6 +369,4 @@ def _parse_page_cookie(controls: bytes) -> bytes:
     return b""
 
 
-# Released names.
-DirectoryGone = DirectoryDisconnected
-DirectoryRefused = DirectoryErrorResult
+keep_released_names(__name__, DirectoryGone="DirectoryDisconnected", DirectoryRefused="DirectoryErrorResult")

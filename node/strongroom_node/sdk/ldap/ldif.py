@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.ldap.connection import Modification, ModifyOperation
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 
 _LINE: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9.;_-]{0,255}):([:<]?) *(.*)", re.DOTALL)
 _SEPARATOR: Final = "-"

@@ -7,7 +7,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from strongroom_node.sdk.certificates import load_certificate, trust
+from strongroom_node.sdk.crypto.certificates import load_certificate, trust
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
 from strongroom_node.sdk.ldap import filters
@@ -191,5 +192,4 @@ def _parse_address(url: str) -> Address:
     return Address(url, parts.hostname, parts.port or _PORTS[parts.scheme], parts.scheme == "ldaps")
 
 
-# Released names.
-fault_of_groupfilter = check_group_filter
+keep_released_names(__name__, fault_of_groupfilter="check_group_filter")

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from strongroom_node.sdk.cloud.azure import AzureClient, AzureCredentials, create_rest_client, find_environment
+from strongroom_node.sdk.cloud.azure.client import AzureClient, AzureCredentials, create_rest_client, find_environment
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.seals.azurekeyvault.keys import AzureKeyService
 from strongroom_node.seals.kms import KMSSeal

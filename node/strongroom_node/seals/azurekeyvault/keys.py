@@ -8,10 +8,10 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.sdk.cloud.azure import AzureClient, require_text
+from strongroom_node.sdk.cloud.azure.client import AzureClient, require_text
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import RequestError, SystemRejected
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
 

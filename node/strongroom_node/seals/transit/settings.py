@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote, urlsplit
 
-from strongroom_node.sdk.certificates import load_certificate_files, trust_file
+from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 from strongroom_node.seals.stanza import SealStanza
 
 _TLS_FILES: Final = ("tls_ca_cert", "tls_client_cert", "tls_client_key")

@@ -6,10 +6,10 @@ from strongroom_node.audit.manager import create_device
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import format_micros, micros
 
 if TYPE_CHECKING:
     from strongroom_node.audit.anchors import Anchor

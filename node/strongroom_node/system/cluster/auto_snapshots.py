@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING, Any
 from strongroom_node.ha.snapshots.automated import AutoSnapshots, compute_next_start
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import ByteSize, Duration, Int, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.cluster.snapshots import require_snapshot_support
 
 if TYPE_CHECKING:

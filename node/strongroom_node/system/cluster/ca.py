@@ -3,10 +3,10 @@
 from typing import TYPE_CHECKING
 
 from strongroom_node.ha.cluster_ca import find_signing_ca
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.cluster.raft import require_raft_cluster
 
 if TYPE_CHECKING:

@@ -15,10 +15,10 @@ from strongroom_node.ha.drill_record import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.mounts.entries import build_mount_entry
 
 if TYPE_CHECKING:

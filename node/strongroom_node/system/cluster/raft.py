@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.cluster import RaftCluster
-from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
+from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response

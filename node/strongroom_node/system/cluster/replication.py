@@ -11,10 +11,10 @@ from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sdk.web import create_tls_context, parse_base_url
 from strongroom_node.sites import activation, loss_report, roles
 from strongroom_node.sites.activation import PeerAccess

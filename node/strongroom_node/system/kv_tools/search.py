@@ -17,10 +17,10 @@ from strongroom_node.policy.visibility import SecretFilter, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Int, KeyValue, Text
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, Position, decrypt_cursor, encrypt_cursor
 from strongroom_node.system.self_service import authorize_self_service
 from strongroom_storage.errors import KeyTooLong

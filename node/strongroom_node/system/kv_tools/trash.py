@@ -10,10 +10,10 @@ from strongroom_node.core.mounts.task_backup import delete_task_backup, restore_
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_tools.location import load_caller
 
 if TYPE_CHECKING:

@@ -22,10 +22,10 @@ from strongroom_node.engines.kv.undo_plan import NO_CHANGE, Problem, Step, has_e
 from strongroom_node.policy.visibility import ANY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_tools.location import (
     PATH_CHARACTERS_MAX,

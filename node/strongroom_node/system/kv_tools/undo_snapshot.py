@@ -11,10 +11,10 @@ from strongroom_node.ha.snapshots.verdict import GOOD
 from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery, ExportRequest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import coerce_fields
+from strongroom_node.sdk.parsing.timestamps import micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import micros
 from strongroom_node.system.cluster.snapshots import require_snapshot_support
 from strongroom_node.system.kv_tools.location import KVLocation, load_caller, resolve_location
 from strongroom_node.system.kv_tools.undo import FIELDS, RESPONSE_FIELDS, UNRECORDED, FolderUndo, parse_time

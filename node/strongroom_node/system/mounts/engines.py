@@ -4,9 +4,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
+from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
-from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

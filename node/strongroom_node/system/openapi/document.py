@@ -8,9 +8,9 @@ import msgspec
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.components import Components
+from strongroom_node.sdk.concurrency.pacing import Pacer, pace
 from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.pacing import Pacer, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.openapi import direct

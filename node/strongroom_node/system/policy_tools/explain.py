@@ -20,10 +20,10 @@ from strongroom_node.policy.parse import PolicyInvalid, decode_text
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
 from strongroom_node.policy.summary import describe_explanation
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.cidr import address_in
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
@@ -200,7 +200,7 @@ def _resolve_subject(parts: Components, entry: TokenEntry | None, address: str) 
     reject = partial(_Subject, parts.namespace, [_Layer(parts.namespace)])
     if entry is None:
         return reject(Reason.INVALID_TOKEN)
-    if address and entry.bound_cidrs and not address_in(address, entry.bound_cidrs):
+    if address and entry.bound_cidrs and not is_address_allowed(address, entry.bound_cidrs):
         return reject(Reason.ADDRESS_NOT_ALLOWED)
     if (identity_policies := parts.acl_resolver.get_identity_policies(entry)) is None:
         return reject(Reason.ENTITY_DISABLED)

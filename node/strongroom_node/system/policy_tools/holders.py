@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group, decode_entity, decode_group
-from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Request
 from strongroom_node.system.settings import iter_auth_settings
 from strongroom_node.tokens.policies import DEFAULT

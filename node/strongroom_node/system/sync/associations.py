@@ -14,10 +14,10 @@ from strongroom_node.engines.kv.store import report_changes
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.fields import AnyValue, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sync.copies import plan_copies, select_template
 from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType
 from strongroom_node.sync.records import Association, SyncStatus

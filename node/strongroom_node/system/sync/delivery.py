@@ -24,7 +24,7 @@ from strongroom_node.sdk.errors import (
     SystemUnreachable,
     Unavailable,
 )
-from strongroom_node.sdk.timestamps import MICROSECONDS
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sync.client import DestinationClient, ForeignSecret, Receipt
 from strongroom_node.sync.copies import SecretCopy, plan_copies
 from strongroom_node.sync.network import require_allowed_address

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.sdk.concurrency.pacing import SLICE_RECORDS, pace
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, KeyValue, Placeholder, StringList, Text
-from strongroom_node.sdk.pacing import SLICE_RECORDS, pace
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sync.client import OWNER_TAG, VAULT_TAG, create_client
 from strongroom_node.sync.copies import check_template, select_template
 from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType

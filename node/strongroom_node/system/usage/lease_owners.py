@@ -18,10 +18,10 @@ from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.visibility import get_folder, is_explicitly_denied
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.kv_tools.search_cursor import (
     CURSOR_CHARACTERS_MAX,

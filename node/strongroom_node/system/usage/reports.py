@@ -15,10 +15,10 @@ from strongroom_node.policy.visibility import Visibility
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.timestamps import MICROSECONDS
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit, scan_secrets
 from strongroom_node.system.usage.lease_owners import IDLE_FACTOR, describe_owner
 from strongroom_node.system.usage.query import (

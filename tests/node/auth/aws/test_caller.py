@@ -7,8 +7,8 @@ from support.servers.moto import ANYBODY, encoded, proof
 
 from strongroom_node.auth.aws.caller import STS, parse_signed_request
 from strongroom_node.auth.aws.engine import ClientConfig
-from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import decode_base64
 
 ID = "X-Vault-AWS-IAM-Server-ID"
 

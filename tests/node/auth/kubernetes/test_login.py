@@ -13,9 +13,9 @@ from support.servers.server import free_port
 from strongroom_node.auth.kubernetes import ENGINE
 from strongroom_node.auth.kubernetes import login as login_module
 from strongroom_node.sdk import web
-from strongroom_node.sdk.encoding import decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.kubernetes import client as client_module
+from strongroom_node.sdk.parsing.encoding import decode_base64url, encode_base64url
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 

@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, Entry
 from strongroom_node.sdk.ldap.directory import Directory
 from strongroom_node.sdk.ldap.settings import Settings
-from strongroom_node.sdk.names import encode_key_segment
+from strongroom_node.sdk.names.validation import encode_key_segment
 
 
 @pytest.mark.parametrize(

@@ -7,11 +7,11 @@ from structlog.testing import capture_logs
 
 from strongroom_node.core.mounts import engine_cleanup as closing_module
 from strongroom_node.core.mounts.engine_cleanup import close_in_background
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.running import BackgroundTasks
 
 
 class Holding(Engine):

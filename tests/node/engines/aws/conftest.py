@@ -52,7 +52,7 @@ def elsewhere(monkeypatch):
 async def node(aws, monkeypatch):
     """A node with the engine at `aws/`, configured."""
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)
-    monkeypatch.setattr("strongroom_node.sdk.aws.RETRY_DELAY_SECONDS", 0.001)
+    monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client.RETRY_DELAY_SECONDS", 0.001)
     async with running_node() as made:
         made.core.parts.plugins.register(ENGINE)
         await made.request("update", "sys/mounts/aws", type="aws")

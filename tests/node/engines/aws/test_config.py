@@ -98,7 +98,7 @@ async def test_a_node_that_gets_no_keys_for_a_while_gives_no_lease_up(node, aws,
     await node.request("update", "aws/roles/user", credential_type="iam_user")
     made = await node.request("read", "aws/creds/user")
     await node.request("update", "aws/config/root", access_key="")
-    monkeypatch.setattr("strongroom_node.sdk.aws._session", Session)
+    monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client._session", Session)
     refusal = await node.expect_error("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
     assert isinstance(refusal, SystemUnreachable)
     reason = "AWS' SDK gets no keys for this node: CredentialRetrievalError"

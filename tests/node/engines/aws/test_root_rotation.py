@@ -7,7 +7,7 @@ import pytest
 from support.fakes.strict_aws import keys_of, task_done
 from support.servers.moto import ANYBODY
 
-from strongroom_node.sdk import aws_rotation
+from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.errors import SystemUnreachable
 
 pytestmark = pytest.mark.integration

@@ -9,7 +9,7 @@ from support.fakes.strict_aws import keys_of, task_done
 
 from strongroom_node.engines.aws import static_roles
 from strongroom_node.engines.aws.static_roles import select_surplus_keys
-from strongroom_node.sdk import aws_rotation
+from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable, Unavailable
 
 pytestmark = pytest.mark.integration

@@ -10,7 +10,7 @@ from strongroom_node.engines.database.connections import update_connection
 from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
 from .conftest import ROUNDS, connect, running_harness
 

@@ -11,9 +11,9 @@ from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import STATIC, StaticRole
-from strongroom_node.sdk import rotation_schedule
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable
-from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation import password_schedule
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
 from .conftest import ROUNDS, connect
 
@@ -122,7 +122,7 @@ async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, u
         await run(rotation, passwords)
 
     await connect(node, postgres.address, "other")
-    monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
+    monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     monkeypatch.setattr(PasswordRotation, "run", read_before)
     await node.request("update", "database/static-roles/app", db_name="other", skip_import_rotation=True)
     assert "not set yet" in seen[0]
@@ -321,7 +321,7 @@ async def test_a_password_that_may_be_set_is_never_discarded(node, ask, user, mo
         await node.request("update", "database/static-roles/app", rotation_statements=statements)
         assert "both stored" in str(await node.expect_error("update", "database/rotate-role/app"))
     ask("ALTER ROLE app LOGIN")
-    monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
+    monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     pending = (await node.request("read", "database/static-creds/app")).data["next_password"]
     assert ask("SELECT 1", user, pending) == [(1,)]
     await node.request("update", "database/rotate-role/app")

@@ -15,9 +15,9 @@ from support.harness.node import running_node
 from support.servers.real_services import Kubernetes
 
 from strongroom_node.engines.kubernetes import credentials
-from strongroom_node.sdk.encoding import decode_base64url
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.kubernetes import client
+from strongroom_node.sdk.parsing.encoding import decode_base64url
 from strongroom_node.sdk.web import WebFailed
 
 pytestmark = pytest.mark.integration

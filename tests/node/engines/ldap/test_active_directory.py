@@ -7,8 +7,8 @@ import pytest
 from node.engines.ldap.conftest import advance, interrupt
 from support.servers.managed_directory import MANAGER_PASSWORD
 
-from strongroom_node.sdk import rotation_schedule
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry
+from strongroom_node.sdk.rotation import password_schedule
 
 CONFIGURATION = "cn=Configuration,dc=corp"
 
@@ -66,7 +66,7 @@ class Domain:
 
 @pytest.fixture(autouse=True)
 async def domain(node, tree, monkeypatch):
-    monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
+    monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     async with tree.connect() as admin:
         await admin.replace(tree.dn("vault"), "sAMAccountName", b"vault")
     await node.request("update", "sys/policies/password/weak", policy='length = 20\nrule "charset" { charset = "abc" }')

@@ -6,9 +6,9 @@ import pytest
 from node.engines.ldap.conftest import advance, interrupt
 from support.servers.managed_directory import MANAGER_PASSWORD
 
-from strongroom_node.sdk import rotation_schedule
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult
+from strongroom_node.sdk.rotation import password_schedule
 
 OUTSIDE = "cn=svc3,ou=svc,dc=example,dc=org"
 
@@ -63,7 +63,7 @@ async def test_the_import_rotation_can_be_skipped(node, tree):
 
 @pytest.mark.parametrize("when", ["before", "after"])
 async def test_an_interrupted_rotation_loses_no_password(node, tree, when, monkeypatch):
-    monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
+    monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     await write(node)
     with interrupt("set_password", 1, when):
         assert isinstance(await node.expect_error("update", "ldap/rotate-role/app"), SystemUnreachable)

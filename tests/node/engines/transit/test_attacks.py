@@ -13,7 +13,7 @@ from strongroom_node.engines.transit import batch
 from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.encrypt import EncryptItem
 from strongroom_node.sdk.errors import BadRequest, RequestError, UnsupportedPath
-from strongroom_node.sdk.names import NAME_CHARACTERS_MAX
+from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX
 from strongroom_storage.errors import InputRefused
 
 # --- versions

@@ -4,7 +4,7 @@ import pytest
 from support.harness.node import running_node
 
 from strongroom_node.engines.transit import ENGINE, record, rotation
-from strongroom_node.sdk.timestamps import MICROSECONDS
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 
 HOUR = 3600
 

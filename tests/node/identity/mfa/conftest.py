@@ -6,7 +6,7 @@ from support.fakes.authenticator import Authenticator
 from strongroom_node.identity.mfa.gate import LoginUser
 from strongroom_node.identity.mfa.records import TOTPSettings
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.totp import TOTP
+from strongroom_node.sdk.crypto.totp import TOTP
 
 ANN = "11111111-1111-4111-8111-111111111111"
 

@@ -9,9 +9,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from joserfc import jws
 from joserfc.jwk import ECKey, OKPKey, RSAKey
 
-from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, SignedToken, load_pem_key, parse_jwks
+from strongroom_node.sdk.parsing.encoding import encode_base64url
 
 RSA, OTHER = RSAKey.generate_key(2048, {"kid": "one"}), RSAKey.generate_key(2048, {"kid": "one"})
 EC, ED = ECKey.generate_key("P-256"), OKPKey.generate_key("Ed25519")

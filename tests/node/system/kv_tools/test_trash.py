@@ -8,9 +8,9 @@ from support.harness.node import running_node
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, SystemUnreachable
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.tasks import TaskType
-from strongroom_node.sdk.timestamps import format_micros, micros
 
 WINDOW_SECONDS = 72 * 3600.0
 TRASH = "sys/trash/mounts"

@@ -10,7 +10,7 @@ from support.harness.node import running_node
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.undo import SecretUndoer
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.system import scans
 from strongroom_node.system.kv_tools import undo as undo_module
 

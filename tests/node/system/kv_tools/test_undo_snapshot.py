@@ -9,8 +9,8 @@ from support.harness.raft_node import Body, running_raft_node
 from support.samples.snapshot import save_snapshot
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_tools import undo_snapshot
 
 pytestmark = pytest.mark.integration

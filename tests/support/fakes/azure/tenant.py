@@ -1,6 +1,6 @@
 """A fake Azure tenant: Entra ID's login service and the instance metadata service, with the APIs in its neighbours.
 
-It enforces token audiences and permissions. `tests/node/sdk/cloud/test_azure_libraries.py` runs Azure's own client
+It enforces token audiences and permissions. `tests/node/sdk/cloud/azure/test_libraries.py` runs Azure's own client
 libraries against it.
 """
 

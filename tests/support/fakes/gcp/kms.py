@@ -8,7 +8,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.fakes.gcp.discovery import PROJECT, build_error, handles
 
-from strongroom_node.sdk.cloud.crc32c import compute_crc32c
+from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c
 
 
 @dataclass

@@ -6,8 +6,8 @@ from importlib.metadata import EntryPoint
 from typing import Final
 
 from strongroom_node.engines.database.plugins.port import DatabasePlugin
-from strongroom_node.sdk import entry_points
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.internal import entry_points
 
 _PLUGINS: Final = {
     "postgresql-database-plugin": ("postgresql", "PLUGIN"),

@@ -4,7 +4,7 @@ import os
 import ssl
 
 from strongroom_node.engines.database.plugins.port import TLSFiles
-from strongroom_node.sdk.certificates import load_certificate, trust
+from strongroom_node.sdk.crypto.certificates import load_certificate, trust
 from strongroom_node.sdk.errors import BadRequest
 
 

@@ -8,9 +8,9 @@ import msgspec
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, validate_name
 from strongroom_node.identity.mfa.records import Enforcement
+from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList, Text
-from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

@@ -5,14 +5,14 @@ from typing import Final
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
 from strongroom_node.identity.records import Entity
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.crypto.qr import QRImpossible, png
+from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.qr import QRImpossible, png
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.totp import TOTP
 from strongroom_storage.crypto.entropy import random_bytes
 
 

@@ -6,12 +6,12 @@ from typing import Any, Final
 
 from strongroom_node.identity.mfa.records import DuoSettings, MethodSettings, OktaSettings, PingIDSettings, TOTPSettings
 from strongroom_node.policy.template import TemplateInvalid, check_template
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url
+from strongroom_node.sdk.crypto.qr import PIXELS_MAX
+from strongroom_node.sdk.crypto.totp import ALGORITHMS, SECRET_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
-from strongroom_node.sdk.qr import PIXELS_MAX
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, decode_base64url
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.totp import ALGORITHMS, SECRET_BYTES_MAX
 
 PERIOD_SECONDS_MAX: Final = 3600
 ATTEMPTS_MAX: Final = 100

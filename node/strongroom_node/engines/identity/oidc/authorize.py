@@ -17,9 +17,9 @@ from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OID
 from strongroom_node.engines.identity.oidc.store import OPENID
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.redirects import is_redirect
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, plain
+from strongroom_node.sdk.web.redirects import is_redirect
 
 CODE: Final = "code"
 TEXT_CHARACTERS_MAX: Final = 4096

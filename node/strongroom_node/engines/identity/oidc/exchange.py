@@ -16,8 +16,8 @@ from strongroom_node.engines.identity.oidc.keyring import get_unix_time
 from strongroom_node.engines.identity.oidc.providers import build_issuer_url, find_provider
 from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import SCOPES
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64url
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, encode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, plain

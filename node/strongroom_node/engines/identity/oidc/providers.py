@@ -12,9 +12,9 @@ from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, resolve_iss
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.records import ANY, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
+from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import StringList, Text
-from strongroom_node.sdk.pacing import encode_if_many, pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request

@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.policy.template import IdentityContext, render_template
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 TEMPLATE_CHARACTERS_MAX: Final = 16 << 10
 

@@ -26,7 +26,7 @@ from strongroom_node.engines.pki.acme.service import (
 )
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.encoding import encode_base64url
+from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_base62

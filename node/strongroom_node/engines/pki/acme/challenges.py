@@ -18,10 +18,10 @@ from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import may_connect
 from strongroom_node.engines.pki.x509.name_syntax import parse_ip_address
-from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
-from strongroom_node.sdk.encoding import encode_base64url
-from strongroom_node.sdk.loading import load
+from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.crypto.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
+from strongroom_node.sdk.parsing.encoding import encode_base64url
 
 ATTEMPTS_MAX: Final = 2
 RETRY_DELAY_SECONDS: Final = 5.0

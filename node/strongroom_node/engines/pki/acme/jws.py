@@ -9,7 +9,7 @@ from joserfc.jwk import Key, OctKey, RSAKey, import_key
 from joserfc.jws import JWSRegistry
 
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 
 ALGORITHMS: Final = ("ES256", "ES384", "ES512", "EdDSA", "RS256", "PS256")
 KEY_BYTES_MAX: Final = 4096

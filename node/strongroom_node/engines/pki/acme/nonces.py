@@ -3,7 +3,7 @@
 import hmac
 from typing import Final
 
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_storage.crypto.entropy import random_bytes
 
 NONCE_TTL_SECONDS: Final = 3600

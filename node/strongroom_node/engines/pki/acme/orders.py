@@ -44,9 +44,9 @@ from strongroom_node.engines.pki.x509.validity import (
     format_timestamp,
     parse_timestamp,
 )
-from strongroom_node.sdk.certificates import encode_pem
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.crypto.entropy import random_base62, random_bytes
 

@@ -23,8 +23,8 @@ from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id
 from strongroom_node.engines.pki.x509.keypair import encode_public_der
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.certificates import UNREADABLE
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 

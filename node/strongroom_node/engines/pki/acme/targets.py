@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
 from typing import Final
 
-from strongroom_node.sdk.cidr import is_address_allowed, parse_blocks
+from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_blocks
 
 _TRANSLATED: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
 """NAT64 prefixes, which embed IPv4 addresses (RFC 6052, RFC 8215)."""

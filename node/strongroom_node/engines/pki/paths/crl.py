@@ -17,10 +17,10 @@ from strongroom_node.engines.pki.crl_publisher import (
 from strongroom_node.engines.pki.engine import CRL_CONFIG, DEFAULT_CRL_CONFIG, PKIEngine
 from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
 from strongroom_node.engines.pki.records import CRLConfig, CRLHead
-from strongroom_node.sdk.certificates import encode_pem
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request

@@ -10,7 +10,7 @@ from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, I
 from strongroom_node.engines.pki.formats import format_chain
 from strongroom_node.engines.pki.paths.revoke import describe_revocation
 from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
-from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request

@@ -23,7 +23,7 @@ from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.der import DERInvalid
 from strongroom_node.engines.pki.x509.keypair import PrivateKey
-from strongroom_node.sdk.certificates import Block, encode_pem, parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import Block, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.path import Path

@@ -32,7 +32,7 @@ from strongroom_node.engines.pki.x509.keypair import encode_public_der, get_key_
 from strongroom_node.engines.pki.x509.serials import generate_serial
 from strongroom_node.engines.pki.x509.signer import RSASignatureOptions
 from strongroom_node.engines.pki.x509.template import ISSUER_EXTENSIONS, CertificateTemplate, encode_url_extensions
-from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
 from strongroom_node.sdk.path import Path

@@ -12,10 +12,10 @@ from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.signer import build_signing_options, to_datetime
-from strongroom_node.sdk.certificates import UNREADABLE
-from strongroom_node.sdk.durations import parse_duration
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
+from strongroom_node.sdk.crypto.certificates import UNREADABLE
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.parsing.durations import parse_duration
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response

@@ -19,11 +19,11 @@ from strongroom_node.engines.pki.x509.der import SEQUENCE, encode_bit_string, en
 from strongroom_node.engines.pki.x509.serials import format_serial, parse_serial
 from strongroom_node.engines.pki.x509.signer import build_signing_options, to_datetime
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
-from strongroom_node.sdk.certificates import UNREADABLE, encode_pem, parse_pem_blocks
-from strongroom_node.sdk.durations import DurationInvalid, parse_duration
-from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
+from strongroom_node.sdk.crypto.certificates import UNREADABLE, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int, StringList, Text
+from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, encode_base64
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -35,7 +35,7 @@ from strongroom_node.engines.pki.x509.der import DERInvalid
 from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key, parse_serial
 from strongroom_node.engines.pki.x509.signer import to_issued_certificate
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.certificates import parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text

@@ -19,9 +19,9 @@ from strongroom_node.engines.pki.x509.validity import (
     IssuanceRejected,
     parse_timestamp,
 )
-from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
+from strongroom_node.sdk.parsing.cidr import parse_blocks
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

@@ -33,7 +33,7 @@ from strongroom_node.engines.pki.x509.serials import generate_serial
 from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, DistinguishedName
 from strongroom_node.engines.pki.x509.template import CertificateTemplate
-from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Text
 from strongroom_node.sdk.path import Path

@@ -13,9 +13,9 @@ from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.name_syntax import is_host, parse_ip_address
 from strongroom_node.engines.pki.x509.serials import MINUTE_DIGITS, format_serial, format_serial_key, parse_serial
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
-from strongroom_node.sdk.pacing import pace
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing

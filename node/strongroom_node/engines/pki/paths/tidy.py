@@ -21,9 +21,9 @@ from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, delete_certifica
 from strongroom_node.engines.pki.issuer_store import precompute_chain_signatures, update_chains
 from strongroom_node.engines.pki.paths.issuers import remove_issuer
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
+from strongroom_node.sdk.parsing.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request

@@ -8,9 +8,9 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from strongroom_node.engines.pki.role_policy import RSA_BITS_MIN, KeySpec
-from strongroom_node.sdk.certificates import UNREADABLE, Block, encode_pem
+from strongroom_node.sdk.crypto.certificates import UNREADABLE, Block, encode_pem
+from strongroom_node.sdk.crypto.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
 
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey

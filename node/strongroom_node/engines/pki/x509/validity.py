@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.sdk.durations import format_duration
+from strongroom_node.sdk.parsing.durations import format_duration
 
 NOT_BEFORE_BOUNDS: Final = ("permit", "duration", "forbid")
 NOT_AFTER_BOUNDS: Final = ("permit", "ttl-limited", "forbid")

@@ -17,9 +17,9 @@ from strongroom_node.engines.transit.crypto.material import CONTEXT_MISSING, Key
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, SignatureOptions
-from strongroom_node.sdk.certificates import encode_pem
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_storage.crypto.entropy import random_bytes
 
 SEED_BYTES: Final = 32

@@ -17,7 +17,7 @@ from strongroom_node.identity.mfa.services.service import (
     get_nested,
     require_success,
 )
-from strongroom_node.sdk.web_answer import WebDisconnected
+from strongroom_node.sdk.web.response import WebDisconnected
 
 _POLL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404

@@ -6,7 +6,7 @@ import hashlib
 import pytest
 
 from strongroom_node.engines.identity.oidc import providers
-from strongroom_node.sdk.encoding import encode_base64url
+from strongroom_node.sdk.parsing.encoding import encode_base64url
 
 pytestmark = pytest.mark.integration
 

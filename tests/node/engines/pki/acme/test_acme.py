@@ -27,7 +27,7 @@ from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Config
 from strongroom_node.engines.pki.issuance import resolve_signing_issuer
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.certificates import parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.records import Records
 

@@ -14,7 +14,7 @@ from support.samples.certificates import Authority
 
 from strongroom_node.engines.pki import chains
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.sdk.certificates import encode_der, encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
 CERT_SIGN_ONLY = x509.KeyUsage(*[False] * 5, True, *[False] * 3), True

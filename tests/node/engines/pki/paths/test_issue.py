@@ -16,9 +16,9 @@ from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints
 from strongroom_node.engines.pki.x509.signer import CASigner
-from strongroom_node.sdk.certificates import encode_der, encode_pem
-from strongroom_node.sdk.encoding import decode_base64
+from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.sdk.path import Where
 
 ROLE = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "ec", "ttl": "24h"}

@@ -6,7 +6,7 @@ from cryptography import x509
 from strongroom_node.engines.pki.chains import find_chains
 from strongroom_node.engines.pki.paths import root as generating
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 
 EC = {"key_type": "ec"}

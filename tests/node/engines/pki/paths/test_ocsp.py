@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.samples.pki import HIERARCHIES
 
-from strongroom_node.sdk.encoding import encode_base64
+from strongroom_node.sdk.parsing.encoding import encode_base64
 
 GOOD, REVOKED = ocsp.OCSPCertStatus.GOOD, ocsp.OCSPCertStatus.REVOKED
 

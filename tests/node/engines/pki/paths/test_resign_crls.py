@@ -5,8 +5,8 @@ from cryptography import x509
 from support.samples.pki import HIERARCHIES
 
 from strongroom_node.engines.pki.paths import resign_crls
-from strongroom_node.sdk.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 
 LIST = "issuer/default/sign-revocation-list"
 RESIGN = "issuer/default/resign-crls"

@@ -4,7 +4,7 @@ import pytest
 from cryptography import x509
 
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.sdk.certificates import parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 
 ROOT = {"common_name": "Root", "key_type": "ec", "ttl": "48h"}

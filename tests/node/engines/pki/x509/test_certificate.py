@@ -18,9 +18,9 @@ from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.csr import EXTENSION_REQUEST, parse_csr
 from strongroom_node.engines.pki.x509.keypair import encode_key_pem, encode_public_der
-from strongroom_node.sdk.certificates import encode_der, encode_pem, parse_pem_blocks
-from strongroom_node.sdk.encoding import decode_base64
+from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import decode_base64
 
 ROLE = {"allow_any_name": True, "enforce_hostnames": False, "key_type": "any", "ttl": "1h"}
 RSA = rsa.generate_private_key(65537, 2048)

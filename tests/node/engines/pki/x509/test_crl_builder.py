@@ -15,7 +15,7 @@ from strongroom_node.engines.pki.x509.der import encode_extension
 from strongroom_node.engines.pki.x509.keypair import encode_public_der
 from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
 from strongroom_node.engines.pki.x509.template import CertificateTemplate
-from strongroom_node.sdk.certificates import encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_pem
 
 pytestmark = pytest.mark.integration
 

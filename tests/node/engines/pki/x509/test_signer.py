@@ -29,7 +29,7 @@ from strongroom_node.engines.pki.x509.signer import (
     to_issued_certificate,
 )
 from strongroom_node.engines.pki.x509.template import CertificateTemplate, build_leaf_template
-from strongroom_node.sdk.certificates import encode_der, encode_pem
+from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 
 RSA = rsa.generate_private_key(65537, 2048)

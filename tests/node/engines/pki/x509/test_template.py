@@ -11,9 +11,9 @@ from support.samples.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import issuance
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.sdk import globs
-from strongroom_node.sdk.certificates import parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing import globs
 
 ANY_NAME = {"allow_any_name": True, "allowed_uri_sans": "*", "allowed_other_sans": "*", "key_type": "ec", "ttl": "1h"}
 FREE_TEXT = {"enforce_hostnames": False}

@@ -1,0 +1,261 @@
+"""Signed calls to AWS: the Query APIs of IAM, STS and EC2, and JSON APIs such as Secrets Manager."""
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Mapping
+from functools import cache
+from typing import Any, Final
+from urllib.parse import urlencode
+from xml.etree import ElementTree as ET
+
+import msgspec
+
+from strongroom_node.sdk import web
+from strongroom_node.sdk.aws_signature import AWSKeys, signed
+from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
+from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.system import SystemView
+
+_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
+
+REASON_CHARACTERS_MAX: Final = 512
+
+MISSING: Final = "NoSuchEntity"
+PAGES_MAX: Final = 100
+"""Maximum pages of one IAM list. A user or group has at most a few dozen keys, policies or groups."""
+
+DEFAULT_RETRIES: Final = 3
+"""The number of retries if `max_retries` is negative, as in the AWS SDK."""
+RETRY_DELAY_SECONDS: Final = 0.25
+"""The delay before the first retry. Each further delay is twice as long."""
+RETRIES_MAX: Final = 5
+"""Five delays add up to 7.75 s, while a client waits."""
+
+_NO_FEDERATION: Final = "workload identity is a feature of Vault Enterprise; omit access_key to use the node's keys"
+ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
+    **SCHEDULED_ROTATION_FIELDS,
+    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
+    "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
+    "role_arn": Ignored(_NO_FEDERATION, default=""),
+}
+"""Enterprise fields that Vault declares alongside the access key, in the engine and in the auth method."""
+ENTERPRISE_DEFAULTS: Final = {name: field.default for name, field in ENTERPRISE_FIELDS.items()}
+"""Their values in a read response."""
+ENTERPRISE_RESPONSE: Final[Mapping[str, Field]] = {
+    name: {bool: Bool, int: Int, str: Text}[type(value)]("Always empty.") for name, value in ENTERPRISE_DEFAULTS.items()
+}
+
+
+class AWSUnavailable(UpstreamFailed):
+    """AWS is unreachable (`status` is 0), failed, or throttled a call. A throttled call had no effect."""
+
+    def __init__(self, message: str, *, is_throttled: bool = False, status: int = 0) -> None:
+        super().__init__(message)
+        self.status = status
+        self.is_throttled = is_throttled
+
+
+class AWSErrorResponse(UpstreamFailed):
+    """An AWS error response. `reason` is the AWS error message, which may name accounts and users."""
+
+    def __init__(self, action: str, code: str, reason: str = "") -> None:
+        super().__init__(f"AWS rejected {action}: {code}")
+        self.code = code
+        self.reason = reason
+
+
+def describe_aws_error(error: AWSErrorResponse) -> str:
+    """Return the action and error code with AWS' message, which names the resource at fault."""
+    return f"{error.messages[0]}: {error.reason}" if error.reason else error.messages[0]
+
+
+def endpoint_url(endpoint: str) -> str:
+    """Return the URL of a configured endpoint. A missing scheme means HTTPS, as in AWS' SDK."""
+    return endpoint if not endpoint or "://" in endpoint else f"https://{endpoint}"
+
+
+def check_endpoint(field: str, endpoint: str) -> None:
+    """Raise BadRequest, naming the field, unless an endpoint is empty, a host or an HTTP URL."""
+    try:
+        if endpoint:
+            web.parse_base_url(endpoint_url(endpoint))
+    except ValueError as error:
+        raise BadRequest(f"{field} is {error}") from error
+
+
+def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
+    """Return the endpoint URL and the signing region of a service, for an account in the given region.
+
+    `AWS_ENDPOINT_URL_<SERVICE>`, then `AWS_ENDPOINT_URL`, override the URL, as they do for AWS' own tools.
+    """
+    partition = find_region_partition(region)
+    host, signed_for = (
+        (partition.iam_host, partition.iam_region)
+        if service == "iam"
+        else (build_service_host(service, region), region)
+    )
+    named = os.environ.get(f"AWS_ENDPOINT_URL_{service.upper()}") or os.environ.get("AWS_ENDPOINT_URL")
+    return named or f"https://{host}", signed_for
+
+
+class AWS:
+    """An AWS client that signs calls with the given credentials. `now` returns Unix seconds."""
+
+    def __init__(self, keys: AWSKeys, now: Callable[[], float], *, max_retries: int = 0) -> None:
+        """Create the client. See `send` for `max_retries`."""
+        self._max_retries = max_retries
+        self.keys = keys
+        self._now = now
+
+    async def call(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
+        """Sign and send one call. Raises AWSErrorResponse, or AWSUnavailable if there is no usable response."""
+        url = endpoint_url(url)
+        body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
+        headers = signed(self.keys, service, region, url, body, self._now())
+        return await send(url, headers, body, action, max_retries=self._max_retries)
+
+    ask = call  # the released name
+
+    async def call_json(
+        self,
+        service: str,
+        url: str,
+        region: str,
+        action: str,
+        parameters: Mapping[str, object],
+        *,
+        client: web.WebClient,
+    ) -> dict[str, Any]:
+        """Sign and send one call of a JSON 1.1 API, without retries. Raises AWSErrorResponse or AWSUnavailable."""
+        url, body = endpoint_url(url), msgspec.json.encode(parameters)
+        protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{service}.{action}"}
+        headers = signed(self.keys, service, region, url, body, self._now(), protocol)
+        try:
+            response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
+        except web.WebFailed as error:
+            raise AWSUnavailable(f"AWS is unreachable: {error}") from error
+        try:
+            document = msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            raise AWSUnavailable(f"AWS responded to {action} without JSON", status=response.status) from None
+        if response.status == 200:
+            return document
+        code = str(document.get("__type", "")).rpartition("#")[2].partition(":")[0]
+        raise _build_error(action, response.status, code, str(document.get("message") or document.get("Message") or ""))
+
+
+async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.Element]:
+    """Return the members on every page of an IAM list call. IAM may truncate a list of any length."""
+    members: list[ET.Element] = []
+    marker: dict[str, str] = {}
+    for _ in range(PAGES_MAX):
+        page = await call(**marker)
+        members += page.iterfind("*/*/{*}member")
+        if page.findtext("*/{*}IsTruncated") != "true":
+            return members
+        marker = {"Marker": page.findtext("*/{*}Marker", "")}
+    raise UpstreamFailed(f"AWS returns a list of more than {PAGES_MAX} pages")
+
+
+def parse_temporary_credentials(root: ET.Element) -> AWSKeys:
+    """Return the temporary credentials in an STS response."""
+    names = ("AccessKeyId", "SecretAccessKey", "SessionToken")
+    return AWSKeys(*(root.findtext(f".//{{*}}Credentials/{{*}}{name}", "") for name in names))
+
+
+async def load_node_credentials(system: SystemView) -> AWSKeys:
+    """Return the node's AWS credentials. Raises UpstreamFailed, or BadRequest outside the root namespace.
+
+    The AWS SDK searches the environment, files, web identity, and container and instance metadata.
+    """
+    system.require_host_identity("set access_key and secret_key")
+    session = await system.run_blocking(_session)  # importing the SDK is slow
+    keys = None if session is None else await _resolve_credentials(session)
+    if keys is None:
+        raise UpstreamFailed(
+            "no AWS keys: set access_key and secret_key, or install the extra awskms, which finds those of the node"
+        )
+    return keys
+
+
+async def _resolve_credentials(session: Any) -> AWSKeys | None:
+    """Return the credentials of an SDK session, if any. Raises UpstreamFailed if their provider fails."""
+    from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - an extra
+
+    try:
+        credentials = await session.get_credentials()
+        keys = None if credentials is None else await credentials.get_frozen_credentials()
+    except (BotoCoreError, ClientError) as error:  # its message may quote a response that holds credentials
+        raise UpstreamFailed(f"AWS' SDK gets no keys for this node: {type(error).__name__}") from None
+    return None if keys is None else AWSKeys(keys.access_key, keys.secret_key, keys.token or "")
+
+
+@cache
+def _session() -> Any:
+    """Return the SDK session, which caches and refreshes credentials, or None if the SDK is not installed."""
+    try:
+        from aiobotocore.session import get_session  # noqa: PLC0415 - an extra
+    except ImportError:
+        return None
+    return get_session()
+
+
+async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *, max_retries: int = 0) -> ET.Element:
+    """Send a signed call and return the root of its response. Raises AWSErrorResponse or AWSUnavailable.
+
+    A throttled call is retried up to `max_retries` times, and so is one that got a 5xx, unless it creates a user or a
+    key: the failed call may have taken effect, and no lease or role would track the second key.
+    """
+    for retry in range(min(DEFAULT_RETRIES if max_retries < 0 else max_retries, RETRIES_MAX)):
+        try:
+            return await _send_once(url, headers, body, action)
+        except AWSUnavailable as error:
+            if not (error.is_throttled or (error.status >= 500 and not action.startswith("Create"))):
+                raise
+        await asyncio.sleep(RETRY_DELAY_SECONDS * 2**retry)
+    return await _send_once(url, headers, body, action)
+
+
+async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: str) -> ET.Element:
+    try:
+        response = await web.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
+    except web.WebFailed as error:
+        raise AWSUnavailable(f"AWS is unreachable: {error}") from error
+    root = _parse_xml(response.body)
+    if response.status == 200 and root is not None:
+        return root
+    code, reason = ("" if root is None else root.findtext(f".//{{*}}{name}", "") for name in ("Code", "Message"))
+    raise _build_error(action, response.status, code, reason)
+
+
+def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavailable | AWSErrorResponse:
+    is_throttled = "Throttl" in code or code == "RequestLimitExceeded" or status == 429  # the second is EC2's
+    if status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
+        message = f"AWS responded to {action} with status {status}"
+        return AWSUnavailable(message, is_throttled=is_throttled, status=status)
+    # The message of a signature error echoes the request and its session token.
+    return AWSErrorResponse(action, code, "" if "Signature" in code else reason[:REASON_CHARACTERS_MAX])
+
+
+def _parse_xml(body: bytes) -> ET.Element | None:
+    """Parse XML, or return None. Declarations are rejected: entities could expand to gigabytes, or read files."""
+    try:
+        text = body.decode()
+        return None if "<!" in text else ET.fromstring(text)  # noqa: S314 - see above
+    except (UnicodeError, ET.ParseError):
+        return None
+
+
+keep_released_names(
+    __name__,
+    AWSAway="AWSUnavailable",
+    AWSRefused="AWSErrorResponse",
+    place_of="resolve_endpoint",
+    temporary_keys="parse_temporary_credentials",
+    keys_of_node="load_node_credentials",
+    describe_refusal="describe_aws_error",
+    ENTERPRISE_ANSWER="ENTERPRISE_RESPONSE",
+)

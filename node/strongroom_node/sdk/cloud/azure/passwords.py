@@ -1,0 +1,98 @@
+"""The passwords (client secrets) of an Entra ID application."""
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.sdk.cloud.azure.client import CONFLICT_CODE, AzureClient, quote_segment, require_text
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+
+CONFLICT_TIMEOUT_SECONDS: Final = 20.0
+"""How long a removal is retried while another change of the application is in progress."""
+
+
+class NewPassword(NamedTuple):
+    """A password's ID and its secret, which Azure returns only once.
+
+    With `has_duplicates`, failed calls may have added passwords of the same name, whose secrets are lost.
+    """
+
+    key_id: str
+    secret: str
+    has_duplicates: bool = False
+
+    def __repr__(self) -> str:
+        """Omit the secret."""
+        return f"<NewPassword {self.key_id}>"
+
+
+def is_conflict(error: CloudError) -> bool:
+    """Return whether a call failed only because of a concurrent change of the same object."""
+    return error.code == CONFLICT_CODE
+
+
+async def add_password(client: AzureClient, object_id: str, name: str, expires_at: float) -> NewPassword:
+    """Add a password to an application with one call. `expires_at` is in Unix seconds."""
+    password = {"displayName": name, "endDateTime": format_micros(micros(int(expires_at)))}
+    path = f"/applications/{quote_segment(object_id)}/addPassword"
+    response = await client.call_graph("POST", path, operation="add a password", json={"passwordCredential": password})
+    return NewPassword(require_text(response, "keyId"), require_text(response, "secretText"))
+
+
+async def retry_addition(
+    client: AzureClient, add: Callable[[], Awaitable[NewPassword]], *, is_pending: Callable[[CloudError], bool]
+) -> NewPassword:
+    """Repeat a call of `add_password` while it is pending, and after server errors."""
+    deadline = client.rest.compute_deadline()
+
+    async def attempt(is_repeated: bool) -> NewPassword:
+        password = await client.rest.retry_until_consistent(add, is_pending=is_pending, deadline=deadline)
+        return password._replace(has_duplicates=is_repeated)
+
+    return await client.rest.retry_unknown_outcomes(attempt)
+
+
+async def remove_duplicates(client: AzureClient, object_id: str, name: str, key_id: str) -> None:
+    """Remove the passwords with a name, except the one with this key ID."""
+    for duplicate_id in await find_passwords(client, object_id, name):
+        if duplicate_id != key_id:
+            await remove_password(client, object_id, name, duplicate_id)
+
+
+def parse_passwords(application: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the descriptions of an application's passwords, each with a `keyId`."""
+    passwords = application.get("passwordCredentials")
+    return (
+        [each for each in passwords if isinstance(each, dict) and "keyId" in each]
+        if isinstance(passwords, list)
+        else []
+    )
+
+
+async def find_passwords(client: AzureClient, object_id: str, name: str) -> list[str]:
+    """Return the key IDs of the passwords with a display name. A deleted application has none."""
+    path = f"/applications/{quote_segment(object_id)}"
+    application = await client.find_graph(path, operation="read an application")
+    return [str(each["keyId"]) for each in parse_passwords(application or {}) if each.get("displayName") == name]
+
+
+async def remove_password(client: AzureClient, object_id: str, name: str, key_id: str) -> bool:
+    """Remove a password, and return whether Azure had it.
+
+    Without `key_id`, the response to `add_password` was lost, and the password is found by its random name.
+    """
+    is_removed = False
+    path = f"/applications/{quote_segment(object_id)}/removePassword"
+    for each in [key_id] if key_id else await find_passwords(client, object_id, name):
+        options = {"operation": "remove a password", "json": {"keyId": each}, "is_idempotent": True}
+        deadline = client.rest.compute_deadline(CONFLICT_TIMEOUT_SECONDS)
+        try:
+            call = partial(client.call_graph, "POST", path, **options)
+            await client.rest.retry_until_consistent(call, is_pending=is_conflict, deadline=deadline)
+        except CloudError as error:
+            if error.status != 404 and "No password credential found" not in error.reason:
+                raise
+        else:
+            is_removed = True
+    return is_removed

@@ -1,0 +1,53 @@
+"""Background tasks with an owner that awaits or cancels them."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Coroutine
+from contextvars import Context
+from typing import Any
+
+from strongroom_node.sdk.deprecation import keep_released_names
+
+
+class BackgroundTasks:
+    """A set of named background tasks. The coroutines handle their own errors."""
+
+    def __init__(self) -> None:
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._names: Counter[str] = Counter()
+
+    def __contains__(self, name: str) -> bool:
+        """Return whether a task with this name is running."""
+        return name in self._names
+
+    def begin(self, name: str, work: Coroutine[Any, Any, None]) -> None:
+        """Start a task in an empty context.
+
+        A request's context tracks its writes and the state that they may depend on, and is valid only during that
+        request. A task that inherited it, such as one started by a restore, would have every write rejected.
+        """
+        task = asyncio.get_running_loop().create_task(work, name=name, context=Context())
+        self._tasks.add(task)
+        self._names[name] += 1
+        task.add_done_callback(self._remove_task)
+
+    def _remove_task(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        self._names -= Counter((task.get_name(),))
+
+    async def join(self) -> bool:
+        """Wait for all tasks to finish. Return False if there were none."""
+        if not self._tasks:
+            return False
+        await asyncio.wait(self._tasks)
+        return True
+
+    async def stop(self) -> None:
+        """Cancel all tasks and wait for them to finish."""
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+keep_released_names(__name__, Running="BackgroundTasks")

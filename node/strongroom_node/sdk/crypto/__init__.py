@@ -1,0 +1,1 @@
+"""Certificates, keys, hashes and one-time passwords."""

@@ -1,0 +1,130 @@
+"""Keep the module paths and names of earlier releases working, with a warning that names their successors.
+
+The old paths and names are resolved at run time only, so mypy rejects built-in code that uses one. See ADR 0055.
+"""
+
+import sys
+import warnings
+from collections.abc import Callable
+from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder
+from operator import attrgetter
+from types import ModuleType
+from typing import Final
+
+_PREFIX: Final = "strongroom_node.sdk."
+
+MOVED_MODULES: Final = {
+    "aws": "strongroom_node.sdk.cloud.aws.client",
+    "aws_partitions": "strongroom_node.sdk.cloud.aws.partitions",
+    "aws_rotation": "strongroom_node.sdk.cloud.aws.rotation",
+    "certificates": "strongroom_node.sdk.crypto.certificates",
+    "cidr": "strongroom_node.sdk.parsing.cidr",
+    "cloud.azure_mount": "strongroom_node.sdk.cloud.azure.mount",
+    "cloud.azure_passwords": "strongroom_node.sdk.cloud.azure.passwords",
+    "cloud.azure_rotation": "strongroom_node.sdk.cloud.azure.rotation",
+    "cloud.crc32c": "strongroom_node.sdk.cloud.gcp.crc32c",
+    "cloud.gcp_iam": "strongroom_node.sdk.cloud.gcp.iam",
+    "cloud.gcp_mount": "strongroom_node.sdk.cloud.gcp.mount",
+    "durations": "strongroom_node.sdk.parsing.durations",
+    "encoding": "strongroom_node.sdk.parsing.encoding",
+    "entry_points": "strongroom_node.sdk.internal.entry_points",
+    "envelope": "strongroom_node.sdk.internal.envelope",
+    "globs": "strongroom_node.sdk.parsing.globs",
+    "help": "strongroom_node.sdk.internal.help",
+    "keys": "strongroom_node.sdk.crypto.keys",
+    "loading": "strongroom_node.sdk.concurrency.loading",
+    "marks": "strongroom_node.sdk.parsing.byte_count",
+    "memo": "strongroom_node.sdk.internal.memo",
+    "naming": "strongroom_node.sdk.names.named_paths",
+    "pacing": "strongroom_node.sdk.concurrency.pacing",
+    "qr": "strongroom_node.sdk.crypto.qr",
+    "redirects": "strongroom_node.sdk.web.redirects",
+    "root_rotation": "strongroom_node.sdk.rotation.root",
+    "root_schedule": "strongroom_node.sdk.rotation.root_schedule",
+    "rotation_schedule": "strongroom_node.sdk.rotation.password_schedule",
+    "running": "strongroom_node.sdk.concurrency.background",
+    "schedules": "strongroom_node.sdk.rotation.cron",
+    "sizes": "strongroom_node.sdk.parsing.sizes",
+    "spelling": "strongroom_node.sdk.names.spelling",
+    "timestamps": "strongroom_node.sdk.parsing.timestamps",
+    "tools": "strongroom_node.sdk.crypto.tools",
+    "totp": "strongroom_node.sdk.crypto.totp",
+    "username_functions": "strongroom_node.sdk.names.username_functions",
+    "usernames": "strongroom_node.sdk.names.usernames",
+    "web_answer": "strongroom_node.sdk.web.response",
+    "web_client": "strongroom_node.sdk.web.transport",
+}
+"""The successor of each released module below `sdk` that no longer has a file."""
+
+
+def keep_released_names(module_name: str, /, **successors: str) -> None:
+    """Keep the old names of a module. Each keyword is an old name, and its value is the current name in that module."""
+    module = sys.modules[module_name]
+
+    def resolve(name: str) -> tuple[object, str]:
+        return attrgetter(successors[name])(module), f"{module_name}.{successors[name]}"
+
+    _add_fallback(module, resolve)
+
+
+def keep_released_module(module_name: str, successor_name: str) -> None:
+    """Offer the names of a moved module, including its old ones, under its released path."""
+
+    def resolve(name: str) -> tuple[object, str]:
+        successor = import_module(successor_name)
+        if name in vars(successor):
+            return vars(successor)[name], f"{successor_name}.{name}"
+        return _resolvers[successor_name](name)
+
+    _add_fallback(sys.modules[module_name], resolve)
+
+
+_Resolver = Callable[[str], tuple[object, str]]
+"""Returns the object that an old name stands for, and its current dotted name. Raises KeyError for other names."""
+
+_resolvers: Final[dict[str, _Resolver]] = {}
+
+
+def _add_fallback(module: ModuleType, resolve: _Resolver) -> None:
+    def get_released_name(name: str) -> object:
+        # `from package import module` tries the attribute first. Importing the successor then could close a cycle.
+        if name.startswith("_") or _is_submodule(module, name):
+            raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+        try:
+            value, successor = resolve(name)
+        except KeyError:
+            raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}") from None
+        warnings.warn(f"{module.__name__}.{name} is deprecated: use {successor}", DeprecationWarning, stacklevel=2)
+        return value
+
+    _resolvers[module.__name__] = resolve
+    vars(module)["__getattr__"] = get_released_name
+
+
+def _is_submodule(module: ModuleType, name: str) -> bool:
+    directories = vars(module).get("__path__")
+    return directories is not None and PathFinder.find_spec(f"{module.__name__}.{name}", directories) is not None
+
+
+class _MovedModuleFinder:
+    """The finder and loader of `MOVED_MODULES`. Python tries it only after it has found no file for a module."""
+
+    def find_spec(self, name: str, _path: object = None, _target: object = None, /) -> ModuleSpec | None:
+        if name.startswith(_PREFIX) and name.removeprefix(_PREFIX) in MOVED_MODULES:
+            return ModuleSpec(name, self)  # type: ignore[arg-type]  # importing `importlib.abc.Loader` slows startup
+        return None
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        """Select the default module type."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        successor_name = MOVED_MODULES[module.__name__.removeprefix(_PREFIX)]
+        keep_released_module(module.__name__, successor_name)
+        # `from module import *` reads this list.
+        vars(module)["__all__"] = [name for name in vars(import_module(successor_name)) if not name.startswith("_")]
+
+
+def install_finder() -> None:
+    """Make the paths in `MOVED_MODULES` importable."""
+    sys.meta_path.append(_MovedModuleFinder())

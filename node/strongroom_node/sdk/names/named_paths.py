@@ -1,0 +1,47 @@
+"""Locates the names in declared paths that have several spellings, such as case-insensitive usernames."""
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+
+from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.path import Path
+
+_PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
+
+
+class NamedPath(NamedTuple):
+    """A declared path, the field that holds such a name, and the path segments that contain it."""
+
+    path: Path
+    field: str
+    spelling: Spelling
+
+    def read(self, captured: dict[str, str]) -> dict[str, str]:
+        """Return the values captured from the URL, with the name in canonical form."""
+        return {**captured, self.field: self.path.fields[self.field].coerce(captured[self.field])}
+
+    def written(self, captured: Mapping[str, str]) -> str:
+        """Return the mount-relative path with these values filled in."""
+        return _PLACEHOLDER.sub(lambda found: captured[found[1]], self.path.pattern)
+
+
+def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:
+    """Return the paths that contain such a name, keyed by `id(path)` for a fast lookup on every request."""
+    return {id(path): named for path in paths if (named := _find_name(path)) is not None}
+
+
+def _find_name(path: Path) -> NamedPath | None:
+    for match in _PLACEHOLDER.finditer(path.pattern):
+        declared = path.fields.get(match[1])
+        if declared is None or (declared.fold is Field.fold and not declared.has_slash):
+            continue
+        first = path.pattern.count("/", 0, match.start())
+        fold = None if declared.fold is Field.fold else declared.fold
+        return NamedPath(path, match[1], Spelling(first, None if match[2] else first + 1, fold, declared.has_slash))
+    return None
+
+
+keep_released_names(__name__, names_of="index_named_paths", Named="NamedPath")

@@ -1,0 +1,52 @@
+"""Canonical paths, so that a different spelling of a name cannot bypass policies, leases or quotas."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from strongroom_node.sdk.deprecation import keep_released_names
+
+
+def fold_name(text: str) -> str:
+    """Lowercase a name for comparison. Folding a prefix of a name gives a prefix of the folded name."""
+    return text.lower().replace("\u03c2", "\u03c3")  # `lower` gives the final sigma only at the end of a word
+
+
+class Spelling(NamedTuple):
+    """The location of a name with several spellings in a path: the segments from `first` up to `last`.
+
+    `fold` maps each spelling to the canonical one. With `has_slash`, a trailing slash is insignificant. All paths start
+    with `mount`.
+    """
+
+    first: int
+    last: int | None = None
+    fold: Callable[[str], str] | None = None
+    has_slash: bool = False
+    mount: str = ""
+
+    def below(self, mount: str) -> "Spelling":
+        """Return a copy that applies to full paths, which start with the mount path."""
+        depth = mount.count("/")
+        last = None if self.last is None else self.last + depth
+        return self._replace(first=self.first + depth, last=last, mount=mount)
+
+    def concerns(self, rule: str) -> bool:
+        """Return whether a policy rule's path could match one of these paths. Most rules are for other mounts."""
+        literal = rule.partition("+")[0].removesuffix("*")
+        return literal.startswith(self.mount) or self.mount.startswith(literal)
+
+    def one(self, path: str) -> str:
+        """Return the canonical path. Also accepts the paths of policy rules, with their wildcards.
+
+        Only the name changes, so that a rule for `role/App/secret-id` means that path and no other.
+        """
+        parts = path.split("/")
+        if len(parts) <= self.first:
+            return path
+        if self.fold is not None:
+            parts[self.first : self.last] = map(self.fold, parts[self.first : self.last])
+        one = "/".join(parts)
+        return one + "/" if self.has_slash and not one.endswith(("/", "*")) else one
+
+
+keep_released_names(__name__, folded="fold_name")

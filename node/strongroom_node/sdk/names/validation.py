@@ -1,0 +1,108 @@
+"""Validation and normalization of role and key names in URLs, and of usernames."""
+
+import re
+import unicodedata
+from collections.abc import Callable
+from typing import Final
+from urllib.parse import quote
+
+from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.errors import UnsupportedPath
+
+NAME_CHARACTERS_MAX: Final = 256
+_NAME: Final = re.compile(r"\w([\w.-]*\w)?", re.ASCII)
+_PASSED_OVER: Final = re.compile("[\u034f\u1806\u180b-\u180d\ufe00-\ufe0f\ufffc]")
+"""Printable characters that directories ignore when they compare names (RFC 4518, section 2.2)."""
+
+_SHARP_S_MAX: Final = 3
+"""Occurrences of `ss` in a name that are also tried as `ß`; each doubles the number of lookups."""
+
+PATH_MARKS: Final = "/+*"
+"""Characters with a meaning in policy paths. Values that callers choose must not bring them into a templated path."""
+NAME_MARKS: Final = "*?,/+ "
+"""Characters with a meaning in lists and patterns of names, here and in programs such as SSH clients."""
+
+
+def is_name(name: str) -> bool:
+    """Return whether a name consists of ASCII letters, digits and `_`, with `.` and `-` allowed inside."""
+    return len(name) <= NAME_CHARACTERS_MAX and _NAME.fullmatch(name) is not None
+
+
+def validate_name(name: str) -> str:
+    """Return the name, or raise UnsupportedPath if it is invalid, so that no name can escape its storage prefix."""
+    if not is_name(name):
+        raise UnsupportedPath
+    return name
+
+
+def encode_key_segment(name: str) -> str:
+    """Encode any name as one segment of a storage key. `urllib.parse.unquote` reverses this."""
+    return quote(name, safe="", errors="replace").replace(".", "%2E")
+
+
+def strip_accents(text: str) -> str:
+    """Strip accents, as Active Directory does to compare names: `josé` equals `jose` (MS-ADTS, section 6.5)."""
+    if text.isascii():
+        return text
+    return "".join([letter for letter in unicodedata.normalize("NFKD", text) if not unicodedata.combining(letter)])
+
+
+def lower_case(username: str) -> str:
+    """Return the canonical lower case of a username, whichever of the two lowercase sigmas was typed."""
+    return username.replace("\u03c2", "\u03a3").replace("\u03c3", "\u03a3").lower()
+
+
+def fold_case(username: str) -> str:
+    """Fold a name's case as LDAP directories do (RFC 4518, section 2.2), so that `Straße` becomes `strasse`."""
+    return lower_case(unicodedata.normalize("NFKC", username.casefold()))
+
+
+def list_equivalent_spellings(username: str) -> tuple[str, ...]:
+    """List lower-case spellings with the same folded form: the typed one, the folded one, then those with `ß`."""
+    first, *rest = fold_case(username).split("ss", _SHARP_S_MAX)
+    spellings = [first]
+    for part in rest:
+        spellings = [start + letters + part for start in spellings for letters in ("ss", "ß")]
+    return tuple(dict.fromkeys((lower_case(username), *spellings)))
+
+
+def list_legacy_spellings(username: str) -> tuple[str, ...]:
+    """Return the spellings under which identity may have stored a name typed in capitals or with the other sigma.
+
+    Identity uses plain lowercasing, which gives a sigma at the end of a word its final form.
+    """
+    return tuple(each for each in (username, username.upper()) if lower_case(each) == lower_case(username))
+
+
+def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> list[str]:
+    """Return a percent-encoded lowercase name, followed by its sigma variants that may be stored.
+
+    Any sigma may differ: `lower` turns capitals into `νικοσ.παππας`. `next_after` lists the next stored key, so that
+    only prefixes of stored names are explored.
+    """
+    first, *rest = key.replace("%CF%82", "%CF%83").split("%CF%83")
+    found = [first]
+    for part in rest:
+        begun = [each for each in found if any(kept.startswith(each) for kept in next_after(each))]
+        found = [each + sigma + part for each in begun for sigma in ("%CF%82", "%CF%83")]
+    return list(dict.fromkeys((key, *found)))
+
+
+def is_plain(username: str) -> bool:
+    """Return whether a username has no surplus spaces and no characters that Unicode normalization would change.
+
+    Directories treat ` ann`, `ann ` and full-width letters as `ann`. Here each would be a different user, with a
+    separate entity, MFA enrollment and count of failed logins.
+    """
+    if not (0 < len(username) <= NAME_CHARACTERS_MAX and username.isprintable()) or _PASSED_OVER.search(username):
+        return False
+    return " ".join(username.split()) == unicodedata.normalize("NFKC", username)
+
+
+keep_released_names(
+    __name__,
+    checked_name="validate_name",
+    without_accents="strip_accents",
+    former_spellings="list_legacy_spellings",
+    kept_spellings="list_stored_spellings",
+)

@@ -1,0 +1,96 @@
+"""Checks of client addresses against the CIDR blocks that logins and tokens are bound to."""
+
+import re
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from ipaddress import (
+    IPv4Address,
+    IPv4Network,
+    IPv6Address,
+    IPv6Interface,
+    IPv6Network,
+    ip_address,
+    ip_interface,
+    ip_network,
+)
+from typing import Final
+
+from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.internal.memo import memoize
+
+CIDRS_MAX: Final = 256
+"""Every block is checked on each login and request."""
+
+_ZONE: Final = re.compile(r"%[^/]*")
+_Network = IPv4Network | IPv6Network
+
+
+def is_address_allowed(address: str, cidrs: Iterable[str]) -> bool:
+    """Return whether the address is in one of the networks. An empty list allows every address.
+
+    An IPv4-mapped IPv6 address (`::ffff:10.0.0.1`) counts as IPv4. An address that cannot be parsed, such as that of a
+    Unix socket, is in no network.
+    """
+    networks = [_parse_network(cidr) for cidr in cidrs]
+    if not networks:
+        return True
+    found = _parse_address(address)
+    return found is not None and any(found in network for network in networks)
+
+
+def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
+    """Normalize addresses and CIDR blocks; a single-address block becomes the bare address. Raises BadRequest."""
+    if len(texts) > CIDRS_MAX:
+        raise BadRequest(f"more than {CIDRS_MAX} address blocks")
+    found: list[str] = []
+    for text in texts:
+        try:
+            block = ip_interface(_ZONE.sub("", text.strip()))
+        except ValueError as error:
+            shown = text[:64]
+            raise BadRequest(
+                f'error parsing address "{shown}": Unable to convert "{shown}" to an IPv4 or IPv6 address, or a UNIX '
+                "Socket"
+            ) from error
+        mapped = block.ip.ipv4_mapped if isinstance(block, IPv6Interface) else None
+        if mapped is not None and block.network.prefixlen >= 96:  # callers' addresses are unmapped too
+            block = ip_interface(f"{mapped}/{block.network.prefixlen - 96}")
+        whole = block.network.prefixlen == block.max_prefixlen
+        found.append(str(block.ip) if whole else f"{block.ip}/{block.network.prefixlen}")
+    return tuple(found)
+
+
+def parse_blocks(texts: Sequence[str]) -> tuple[str, ...]:
+    """Normalize like `parse_cidrs`, but write a single address as a block: `10.0.0.1/32`. Raises BadRequest."""
+    return tuple(text if "/" in text else str(_parse_network(text)) for text in parse_cidrs(texts))
+
+
+def is_within(cidr: str, outer: Iterable[str]) -> bool:
+    """Return whether one of the outer networks contains the whole block. An empty list contains every block."""
+    block, networks = _parse_network(cidr), [_parse_network(text) for text in outer]
+    return not networks or any(_contains_network(network, block) for network in networks)
+
+
+def _contains_network(outer: _Network, inner: _Network) -> bool:
+    return outer.version == inner.version and outer.prefixlen <= inner.prefixlen and inner.network_address in outer
+
+
+@memoize
+def _parse_network(cidr: str) -> _Network:
+    """Parse a CIDR block and drop its host bits: `10.1.2.3/24` means `10.1.2.0/24`. Raises ValueError."""
+    return ip_network(cidr.strip(), strict=False)
+
+
+@lru_cache(maxsize=4096)
+def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
+    try:
+        address = ip_address(text.partition("%")[0])
+    except ValueError:
+        return None
+    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
+        return address.ipv4_mapped
+    return address
+
+
+keep_released_names(__name__, address_in="is_address_allowed")

@@ -1,0 +1,149 @@
+"""Crash-safe password rotation for an account in an external system: no crash or outage loses the password.
+
+The next password is stored before it is sent to the external system, and replaces the previous one once a login with it
+succeeds. A rotation that finds a pending password resumes with it. `begin` and `next_step` hold the logic, and `rotate`
+performs the I/O:
+
+    async def rotate_role(engine: DatabaseEngine, name: str) -> float | None:       # a task, see `sdk/tasks.py`
+        await rotate(role.passwords, StaticUser(engine, name), engine.system.now)
+        return engine.system.now() + role.period
+
+With two alternating users, each rotation changes the inactive user's password and then makes that user the current one.
+Credentials that a client has read therefore stay valid until the rotation after the next one.
+"""
+
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import Protocol, assert_never
+
+import msgspec
+
+from strongroom_node.sdk.deprecation import keep_released_names
+
+
+class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A user of an external system and its password."""
+
+    username: str
+    password: str = ""
+
+    def __repr__(self) -> str:
+        """Omit the password."""
+        return f"<Account {self.username}>"
+
+
+class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The account that clients read, and any pending change. The engine stores this in one of its own records."""
+
+    given: Account
+    other: Account | None = None
+    """The inactive one of two alternating users."""
+    next: str = ""
+    """The pending password of the account being rotated, which may already be set in the external system."""
+    refusals: int = 0
+    """How often the latest rotation was rejected. A rejected rotation is retried, with or without `next`."""
+    changed_at: float = 0.0
+    """When `given` was last changed, in Unix seconds."""
+
+    @property
+    def turn(self) -> Account:
+        """Return the account that is rotated next."""
+        return self.other or self.given
+
+    def __repr__(self) -> str:
+        """Omit the passwords."""
+        return f"<Passwords {self.given.username}{', changing' if self.next else ''}>"
+
+
+class Step(Enum):
+    """The next action for the account being rotated and its pending password."""
+
+    SET = auto()
+    LOG_IN = auto()
+    END = auto()
+    GIVE_UP = auto()
+
+
+class RotationRefused(Exception):
+    """The external system rejected the password. Retry later; the stored record determines how to resume."""
+
+
+class PasswordRefused(Exception):
+    """The external system rejects a new password, or a login with it."""
+
+
+def begin(passwords: Passwords, made: str) -> tuple[Passwords, Step]:
+    """Return the record to store first, and the first step. `made` is a newly generated password."""
+    if passwords.next:
+        return passwords, Step.LOG_IN  # it may have been set before the node stopped
+    return msgspec.structs.replace(passwords, next=made, refusals=0), Step.SET
+
+
+def next_step(
+    passwords: Passwords, done: Step, now: float, *, is_refused: bool, was_set: bool
+) -> tuple[Passwords, Step]:
+    """Return the record to store and the step after `done`. `was_set` says whether this run set the password."""
+    if done is Step.SET and not is_refused:
+        return passwords, Step.LOG_IN
+    if done is Step.LOG_IN and not is_refused:
+        changed = Account(username=passwords.turn.username, password=passwords.next)
+        return Passwords(given=changed, other=passwords.other and passwords.given, changed_at=now), Step.END
+    if done is Step.LOG_IN and not was_set:
+        return passwords, Step.SET
+    # A password that the system accepted stays. One that it rejected is discarded: each login with it would count
+    # towards a lockout, and a corrected password policy could not replace it.
+    pending = passwords.next if done is Step.LOG_IN else ""
+    return msgspec.structs.replace(passwords, next=pending, refusals=passwords.refusals + 1), Step.GIVE_UP
+
+
+class RotationTarget(Protocol):
+    """The engine's side of a rotation. An undeclared exception aborts the rotation, and the next one resumes it."""
+
+    def make_password(self) -> str:
+        """Generate a password according to the account's password policy."""
+
+    async def store(self, before: Passwords, after: Passwords) -> None:
+        """Store `after`, or raise if the stored record is no longer `before`."""
+
+    async def set_password(self, username: str, password: str) -> None:
+        """Change the password. PasswordRefused discards it, so raise that only if the account does not have it.
+
+        In a resumed rotation, an earlier attempt may have set the password that the system now rejects.
+        """
+
+    async def log_in(self, username: str, password: str) -> None:
+        """Verify the password by logging in. Raises PasswordRefused."""
+
+
+async def rotate(passwords: Passwords, keeper: RotationTarget, now: Callable[[], float]) -> Passwords:
+    """Start a rotation or resume the pending one, and return the stored record afterwards.
+
+    Raises RotationRefused.
+    """
+    stored = passwords
+    after, step = begin(stored, keeper.make_password())
+    was_set = False
+    while True:
+        if after != stored:
+            await keeper.store(stored, after)
+            stored = after
+        username, is_refused = stored.turn.username, False
+        try:
+            match step:
+                case Step.SET:
+                    await keeper.set_password(username, stored.next)
+                    was_set = True
+                case Step.LOG_IN:
+                    await keeper.log_in(username, stored.next)
+                case Step.END:
+                    return stored
+                case Step.GIVE_UP:
+                    raise RotationRefused(f"the new password of {username} was rejected")
+                case _:
+                    assert_never(step)
+        except PasswordRefused:
+            is_refused = True
+        after, step = next_step(stored, step, now(), is_refused=is_refused, was_set=was_set)
+
+
+keep_released_names(__name__, Keeper="RotationTarget")

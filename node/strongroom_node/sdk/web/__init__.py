@@ -1,0 +1,172 @@
+"""The HTTP client for external servers: identity providers, cloud APIs, MFA providers and audit collectors.
+
+It limits the duration, the response size and the number of in-flight requests. URLs from external documents cannot make
+this node send requests to its internal network (SSRF).
+"""
+
+import asyncio
+import os
+import ssl
+from collections import Counter
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.crypto.certificates import trust
+from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
+from strongroom_node.sdk.web.response import INSIDE, WebFailed, WebResponse
+
+if TYPE_CHECKING:
+    from aiohttp import ClientSession
+
+__all__ = [
+    "INSIDE",
+    "WebClient",
+    "WebFailed",
+    "WebResponse",
+    "create_tls_context",
+    "parse_base_url",
+    "send_request",
+]
+
+RESPONSE_TIMEOUT_SECONDS: Final = 10.0
+"""The response timeout. A healthy service needs a fraction of it, and a client is waiting."""
+
+RESPONSE_BYTES_MAX: Final = 1 << 20
+"""The largest response that is read: far above any key set, group list or token review."""
+
+CONCURRENT_REQUESTS_MAX: Final = 128
+"""Maximum in-flight requests of one namespace to one server, so that a flood of logins cannot take all connections.
+
+With one limit for the process, a tenant could cut off the seal, an audit collector or another tenant's cloud API.
+"""
+
+_in_flight_by_server: Final[Counter[tuple[str, str]]] = Counter()
+_system_tls_contexts: Final[dict[tuple[str | None, str | None], ssl.SSLContext]] = {}
+
+
+def create_tls_context(pem: str) -> ssl.SSLContext:
+    """Create a client TLS context that trusts these CAs, or the system's if `pem` is empty. Raises ValueError.
+
+    `ssl.create_default_context` is not used: since Python 3.13 it rejects the certificates of many corporate CAs.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    if pem:
+        trust(context, pem)
+    else:
+        context.load_default_certs()
+    return context
+
+
+async def _load_system_tls_context() -> ssl.SSLContext:
+    """Return the cached context that trusts the system's CAs. Reading them takes 20 ms, so a thread does that."""
+    source = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
+    if source not in _system_tls_contexts:
+        _system_tls_contexts[source] = await asyncio.to_thread(create_tls_context, "")
+    return _system_tls_contexts[source]
+
+
+def parse_base_url(url: str) -> str:
+    """Validate a configured base URL and return it without a trailing slash. Raises ValueError."""
+    parts = urlsplit(url)
+    is_plain = not (parts.username is not None or parts.query or parts.fragment)
+    if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0 or not is_plain:
+        raise ValueError("not a URL of HTTP without user, query and fragment")
+    return url.rstrip("/")
+
+
+class WebClient:
+    """Sends requests over a pool of connections. A mount creates one, and closes it in `Engine.close`.
+
+    A connection is reused only for the same server and the same `tls` object, so cache the TLS context.
+    """
+
+    def __init__(self, *, is_pooled: bool = True) -> None:
+        """Create a client without connections. Unless `is_pooled`, each request has a connection of its own."""
+        self._is_pooled = is_pooled
+        self._pool: ClientSession | None = None
+        self._in_flight = 0
+
+    async def send_request(
+        self,
+        method: str,
+        url: str,
+        *,
+        named_by: str = "",
+        headers: Mapping[str, str] | None = None,
+        body: bytes | None = None,
+        tls: ssl.SSLContext | None = None,
+        server_name: str | None = None,
+        seconds: float = RESPONSE_TIMEOUT_SECONDS,
+        bytes_max: int = RESPONSE_BYTES_MAX,
+        unix_socket: str = "",
+    ) -> WebResponse:
+        """Send one request through the environment's proxy. Redirects are not followed.
+
+        If the URL came from a document, pass that document's URL as `named_by`. The URL must then have the same origin,
+        or be `https` and public, so that an outsider cannot reach the internal network through this node. With
+        `unix_socket`, the request goes to that socket instead of the URL's host.
+
+        Raises WebFailed if there is no response, or if it times out or is too large.
+        """
+        server = CURRENT_NAMESPACE_ID.get(), url.split("/")[2] if "://" in url else ""
+        if _in_flight_by_server[server] >= CONCURRENT_REQUESTS_MAX:
+            raise WebFailed("too many requests to this server are in flight")
+        _in_flight_by_server[server] += 1
+        self._in_flight += 1
+        try:
+            await load("strongroom_node.sdk.web.transport")
+            from strongroom_node.sdk.web import transport  # noqa: PLC0415  -- loaded by now
+
+            if tls is None and url[:6].lower() == "https:":
+                tls = await _load_system_tls_context()
+            if self._is_pooled and self._pool is None:
+                self._pool = transport.open_pooled_session()
+            return await transport.exchange(
+                method,
+                url,
+                named_by,
+                {"Accept-Encoding": "identity", **(headers or {})},
+                body,
+                tls,
+                server_name=server_name,
+                seconds=seconds,
+                bytes_max=bytes_max,
+                unix_socket=unix_socket,
+                pool=self._pool,
+            )
+        finally:
+            _in_flight_by_server[server] -= 1
+            if not _in_flight_by_server[server]:
+                del _in_flight_by_server[server]
+            self._in_flight -= 1
+            await self._close_unused_pool()
+
+    async def close(self) -> None:
+        """Close the pool once no request is in flight. Later requests still work, and leave no connection open."""
+        self._is_pooled = False
+        await self._close_unused_pool()
+
+    async def _close_unused_pool(self) -> None:
+        if self._pool is not None and not (self._is_pooled or self._in_flight):
+            pool, self._pool = self._pool, None
+            await pool.close()
+
+
+send_request: Final = WebClient(is_pooled=False).send_request
+"""Send one request over a new connection, for callers that send few; see `WebClient.send_request`."""
+
+
+keep_released_names(
+    __name__,
+    WebAnswer="WebResponse",
+    trusting="create_tls_context",
+    base_address="parse_base_url",
+    ask="send_request",
+    ANSWER_SECONDS_MAX="RESPONSE_TIMEOUT_SECONDS",
+    ANSWER_BYTES_MAX="RESPONSE_BYTES_MAX",
+    ASKING_MAX="CONCURRENT_REQUESTS_MAX",
+)

@@ -1,0 +1,55 @@
+"""Responses of external HTTP servers, and the addresses to which such a response may direct this node."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from ipaddress import IPv6Address, IPv6Network, ip_address
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.sdk.deprecation import keep_released_names
+
+
+class WebFailed(Exception):
+    """The request got no usable response. The message omits the URL and the request, which may be secret."""
+
+
+class WebDisconnected(WebFailed):
+    """The server closed the connection without a response. It may have received the request."""
+
+
+@dataclass(frozen=True, slots=True)
+class WebResponse:
+    """An HTTP response: status, headers (with lowercase names) and body."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes = field(repr=False)
+
+    def json(self) -> Any:
+        """Decode the body as JSON. Raises WebFailed."""
+        try:
+            return msgspec.json.decode(self.body)
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            raise WebFailed("the response is not JSON") from None
+
+
+INSIDE: Final = "a fetched document refers to a private address, which only the operator may configure"
+"""The WebFailed message for a URL in a document that points into the internal network."""
+
+_TRANSLATED: Final = tuple(IPv6Network(text) for text in ("64:ff9b::/96", "64:ff9b:1::/48", "2001::/32", "2002::/16"))
+"""Networks whose addresses are translated to IPv4 ones, which may be private (NAT64, Teredo, 6to4)."""
+
+
+def is_public(address: str) -> bool:
+    """Return whether an address belongs to the public Internet."""
+    found = ip_address(address.partition("%")[0])
+    if isinstance(found, IPv6Address):
+        if found.ipv4_mapped is not None:
+            found = found.ipv4_mapped
+        elif any(found in network for network in _TRANSLATED):
+            return False
+    return found.is_global and not found.is_multicast
+
+
+keep_released_names(__name__, WebAnswer="WebResponse")

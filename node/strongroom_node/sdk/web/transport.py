@@ -1,0 +1,150 @@
+"""The part of `sdk.web` that needs aiohttp. It is imported on first use, as that takes a third of a node's startup."""
+
+import asyncio
+import os
+import socket
+import ssl
+from collections.abc import Mapping
+from contextlib import nullcontext, suppress
+from typing import Final
+from urllib.request import getproxies_environment
+
+import aiohttp
+from aiohttp.abc import AbstractResolver, ResolveResult
+from yarl import URL
+
+from strongroom_node.sdk.proxies import proxy_for
+from strongroom_node.sdk.web.response import INSIDE, WebDisconnected, WebFailed, WebResponse, is_public
+
+IDLE_CONNECTION_SECONDS: Final = 4.0
+"""How long a pool keeps an idle connection: less than the 5 seconds of the strictest common servers."""
+
+
+class _PublicNames(AbstractResolver):
+    """Resolves names to public addresses only. aiohttp connects to what it returns, so no second lookup can differ."""
+
+    def __init__(self) -> None:
+        self._names = aiohttp.ThreadedResolver()
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        found = [entry for entry in await self._names.resolve(host, port, family) if is_public(entry["host"])]
+        if not found:
+            raise WebFailed(INSIDE)
+        return found
+
+    async def close(self) -> None:
+        await self._names.close()
+
+
+async def _create_connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
+    """Return the connector for a URL from a document, or None for the default. Raises WebFailed or ValueError."""
+    asked = URL(url)
+    if not named_by or asked.origin() == URL(named_by).origin():
+        return None
+    try:
+        is_allowed = is_public(asked.host or "")
+    except ValueError:
+        is_allowed = True  # a name: the resolver decides
+    if asked.scheme != "https" or not is_allowed:
+        raise WebFailed(INSIDE)
+    if proxy is None:
+        return aiohttp.TCPConnector(resolver=_PublicNames())
+    # The proxy resolves the name itself. Still reject names that resolve to internal addresses here. A name that does
+    # not resolve here, which is common behind a proxy, is allowed.
+    with suppress(OSError):
+        await _PublicNames().resolve(asked.host or "", asked.port or 443)
+    return None
+
+
+def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.ClientSession:
+    """Open a session that stores no cookies and decompresses nothing."""
+    return aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False)
+
+
+def open_pooled_session() -> aiohttp.ClientSession:
+    """Open a session for many requests. `sdk.web` limits their number, so none waits for a connection here."""
+    return open_session(aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_CONNECTION_SECONDS))
+
+
+async def exchange(
+    method: str,
+    url: str,
+    named_by: str,
+    headers: Mapping[str, str],
+    body: bytes | None,
+    tls: ssl.SSLContext | None,
+    *,
+    server_name: str | None,
+    seconds: float,
+    bytes_max: int,
+    unix_socket: str = "",
+    pool: aiohttp.ClientSession | None = None,
+) -> WebResponse:
+    """Send one request and return its response; see `web.send_request`. Raises WebFailed.
+
+    A request that needs its own connector, for a socket or to reject private addresses, does not use `pool`.
+    """
+    try:
+        proxy = None if unix_socket else proxy_for(url, getproxies_environment())
+        async with asyncio.timeout(seconds):
+            connector = (
+                aiohttp.UnixConnector(unix_socket) if unix_socket else await _create_connector(url, named_by, proxy)
+            )
+            async with (
+                open_session(connector) if connector is not None or pool is None else nullcontext(pool) as session,
+                session.request(
+                    method,
+                    url,
+                    data=body,
+                    headers=headers,
+                    allow_redirects=False,
+                    proxy=proxy,
+                    ssl=True if tls is None else tls,
+                    server_hostname=server_name or None,
+                ) as response,
+            ):
+                return await _read_response(response, bytes_max)
+    except TimeoutError:
+        raise WebFailed(f"no response within {seconds:.0f} seconds") from None
+    except (aiohttp.ClientError, ValueError, OSError) as error:
+        reason = _describe_error(error)
+        raise (WebDisconnected if reason == _CLOSED else WebFailed)(reason) from None
+
+
+async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> WebResponse:
+    body = bytearray()
+    async for chunk in response.content.iter_chunked(1 << 16):
+        body += chunk
+        if len(body) > bytes_max:
+            raise WebFailed("the response is too large")
+    headers = {name.lower(): value for name, value in response.headers.items()}
+    if "link" in headers:  # servers may send each link in a line of its own (RFC 8288, section 3.5)
+        headers["link"] = ", ".join(response.headers.getall("link"))
+    return WebResponse(response.status, headers, bytes(body))
+
+
+_CLOSED: Final = "the server closed the connection"
+_REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
+    (aiohttp.ClientProxyConnectionError, "the proxy of HTTP_PROXY or HTTPS_PROXY cannot be reached"),
+    (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
+    (aiohttp.InvalidURL, "the address is no URL"),
+    (aiohttp.ClientConnectorCertificateError, "the server's certificate is not trusted, or is not for this address"),
+    (aiohttp.ClientConnectorDNSError, "the server's name cannot be resolved"),
+    (aiohttp.ClientSSLError, "the server does not speak TLS as we do"),
+    (aiohttp.ServerDisconnectedError, _CLOSED),
+)
+
+
+def _describe_error(error: Exception) -> str:
+    """Describe a failure without the exception's own message, which contains the address."""
+    for kind, reason in _REASONS:
+        if isinstance(error, kind):
+            return reason
+    if isinstance(error, aiohttp.ClientConnectorError):
+        number = error.os_error.errno
+        return f"cannot connect: {os.strerror(number).lower() if number else 'no route'}"
+    if isinstance(error, aiohttp.ClientOSError):
+        return _CLOSED
+    return "the response is not HTTP"

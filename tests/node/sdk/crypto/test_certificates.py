@@ -1,0 +1,91 @@
+"""Certificates as users give them: with comments in any language, damaged, newer than we are, or none at all."""
+
+import ssl
+
+import pytest
+import trustme
+from cryptography import x509
+from support.harness.mounted import Clock, Mounted, a_mount, open_memory
+from support.samples.certificates import Authority, unknown
+
+from strongroom_node.auth.aws import ENGINE as AWS
+from strongroom_node.auth.kubernetes.account import load_public_key
+from strongroom_node.engines.database.plugins.port import TLSFiles
+from strongroom_node.engines.database.plugins.tls import build_client_context
+from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_node.sdk.crypto.certificates import encode_pem, read_certificates
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.jwt.jws import load_pem_key
+from strongroom_node.sdk.ldap.settings import Settings
+from strongroom_node.sdk.parsing.encoding import encode_base64
+from strongroom_node.sdk.web import create_tls_context
+
+USERS = {
+    "web": create_tls_context,
+    "ldap": lambda pem: Settings(certificate=pem).tls(),
+    "database": lambda pem: build_client_context("verify-full", TLSFiles(authority=pem)),
+    "join": lambda pem: JoinTarget("https://127.0.0.1:1", ca_certificate=pem).create_tls_context(),
+}
+
+
+@pytest.fixture(params=USERS.values(), ids=USERS)
+def trusted_by(request):
+    return request.param
+
+
+def test_comments_have_any_characters(trusted_by):
+    context = trusted_by(f"# Behörde \N{SNOWMAN}\n{trustme.CA().cert_pem.bytes().decode()}")
+    assert isinstance(context, ssl.SSLContext)
+    assert len(context.get_ca_certs()) == 1
+
+
+@pytest.mark.parametrize(
+    "text", ["nonsense", "\x1fñ½\x85", "-----BEGIN CERTIFICATE-----\nñ\n-----END CERTIFICATE-----"]
+)
+def test_no_certificate(trusted_by, text):
+    with pytest.raises((ValueError, BadRequest)):
+        trusted_by(text)
+
+
+CURVE = bytes.fromhex("06082a8648ce3d030107")
+VERSION = (b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x07")
+UNKNOWN_CURVE = (CURVE, CURVE[:-1] + b"\x55")
+WRONG_POINT = (b"\x03\x42\x00\x04", b"\x03\x42\x00\x05")
+EXTENSION_TWICE = (b"\x55\x1d\x63", b"\x55\x1d\x0e")
+
+
+def damaged(damage):
+    """A certificate whose fault the library reports with an exception of its own."""
+    whole = Authority().issue(extensions=[unknown("2.5.29.99", "x")]).der
+    assert whole.count(damage[0]) == 1
+    return encode_pem("CERTIFICATE", whole.replace(*damage))
+
+
+@pytest.mark.parametrize("read", [load_pem_key, load_public_key])
+@pytest.mark.parametrize("damage", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
+def test_a_key_that_cannot_be_read_is_refused(read, damage):
+    with pytest.raises(ValueError, match="no key"):
+        read(damaged(damage))
+
+
+@pytest.mark.parametrize("damage", [VERSION, EXTENSION_TWICE])
+def test_a_certificate_that_cannot_be_read_is_refused(damage):
+    with pytest.raises(ValueError, match="no certificate"):
+        read_certificates(damaged(damage))
+
+
+def test_a_certificate_with_an_unknown_tls_feature_is_refused():
+    feature = x509.UnrecognizedExtension(x509.TLSFeature.oid, bytes.fromhex("3003020101"))
+    with pytest.raises(ValueError, match="no certificate"):
+        read_certificates(Authority().issue(extensions=[(feature, False)]).pem)
+
+
+@pytest.mark.parametrize("damage", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
+async def test_a_certificate_of_aws_that_cannot_be_read_is_refused(damage):
+    clock = Clock()
+    store = await open_memory(clock)
+    mount = Mounted(store, AWS, a_mount("aws", is_auth=True), clock)
+    given = encode_base64(damaged(damage).encode())
+    with pytest.raises(BadRequest, match="must be a PEM certificate, optionally base64-encoded"):
+        await mount.request("update", "config/certificate/a", {"aws_public_cert": given})
+    await store.close()

@@ -1,0 +1,27 @@
+import pytest
+
+from strongroom_node.sdk.errors import UnsupportedPath
+from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, is_plain, validate_name
+
+
+@pytest.mark.parametrize("name", ["a", "_", "team-a.1", "A", "a" * NAME_CHARACTERS_MAX])
+def test_names(name):
+    assert validate_name(name) == name
+
+
+@pytest.mark.parametrize(
+    "name", ["", "-a", "a.", "..", "a/b", "a+b", "a*", "a b", "a\n", "ä", "a\0", "a" * (NAME_CHARACTERS_MAX + 1)]
+)
+def test_what_could_climb_or_stand_for_others_is_none(name):
+    with pytest.raises(UnsupportedPath):
+        validate_name(name)
+
+
+@pytest.mark.parametrize("name", ["ann", "Ann Lee", "jos\u00e9", "\u5c71\u7530"])
+def test_people_have_names(name):
+    assert is_plain(name)
+
+
+@pytest.mark.parametrize("character", ["\u034f", "\u1806", "\u180b", "\u200b", "\ufe0f", "\ufffc", " ", "\0"])
+def test_what_a_directory_passes_over_makes_nobody_else(character):
+    assert not is_plain(f"ann{character}")

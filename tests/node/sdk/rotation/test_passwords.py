@@ -1,0 +1,124 @@
+"""Rotations of passwords, with stops, outages and refusals at every step."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongroom_node.sdk.rotation.password_schedule import RotationTimes
+from strongroom_node.sdk.rotation.passwords import Account, PasswordRefused, Passwords, RotationRefused, rotate
+
+
+class Stopped(Exception):
+    """The node ended here, or the other system did not answer."""
+
+
+class Users:
+    """Another system with its users, and a node that stops when the script says so."""
+
+    def __init__(self, passwords, script=()):
+        self.stored, self.there, self.made, self._script = passwords, {}, 0, iter(script)
+
+    def _happens(self):
+        return next(self._script, "")
+
+    def make_password(self):
+        self.made += 1
+        return f"p{self.made}"
+
+    async def store(self, before, after):
+        assert before == self.stored
+        if self._happens() == "stop":
+            raise Stopped
+        self.stored = after
+
+    async def set_password(self, username, password):
+        happens = self._happens()
+        if happens == "stop":
+            raise Stopped
+        if happens == "refuse":
+            raise PasswordRefused
+        self.there[username] = password
+        if happens == "stop after":
+            raise Stopped
+
+    async def log_in(self, username, password):
+        if self._happens().startswith("stop"):
+            raise Stopped
+        if self.there.get(username) != password:
+            raise PasswordRefused
+
+    def lets_in(self, account, *more):
+        return self.there.get(account.username) in (account.password, *more)
+
+
+async def run(users, times):
+    for _ in range(times):
+        try:
+            users.stored = await rotate(users.stored, users, lambda: 7.0)
+        except (Stopped, RotationRefused):
+            continue
+
+
+ONE = Passwords(given=Account(username="app"))
+TWO = Passwords(given=Account(username="app_a"), other=Account(username="app_b"))
+SCRIPT = st.lists(st.sampled_from(["", "", "stop", "stop after", "refuse"]), max_size=30)
+
+
+@pytest.mark.integration
+@given(SCRIPT)
+async def test_the_password_of_one_user_is_never_lost(script):
+    users = Users(ONE, script)
+    for _ in range(8):
+        await run(users, 1)
+        if users.there:
+            assert users.lets_in(users.stored.given, users.stored.next)
+    users._script = iter(())
+    before = users.stored.given.password
+    await run(users, 1)
+    assert users.lets_in(users.stored.given)
+    assert users.stored.given.password != before
+    assert (users.stored.next, users.stored.changed_at) == ("", 7.0)
+
+
+@pytest.mark.integration
+@given(SCRIPT)
+async def test_of_two_users_the_one_that_was_read_works_until_the_rotation_after_the_next(script):
+    users = Users(TWO, script)
+    read = [users.stored.given]
+    for _ in range(12):
+        await run(users, 1)
+        if users.stored.given != read[-1]:
+            read.append(users.stored.given)
+        assert all(users.lets_in(account) for account in read[-1:] if account.password)
+        if len(read) > 2 and not users.stored.next:
+            assert users.lets_in(read[-2])
+    assert {account.username for account in read[1:]} <= {"app_a", "app_b"}
+
+
+async def test_a_rejected_password_is_discarded():
+    users = Users(ONE, ["", "refuse"])
+    with pytest.raises(RotationRefused, match="of app was rejected"):
+        await rotate(users.stored, users, lambda: 0.0)
+    assert (users.stored.next, users.stored.refusals) == ("", 1)
+    assert (await rotate(users.stored, users, lambda: 0.0)).given.password == "p2"
+
+
+def test_no_password_is_shown():
+    passwords = Passwords(given=Account(username="app", password="secret-1"), next="secret-2")
+    assert "secret" not in f"{passwords!r} {passwords.given!r} {passwords}"
+
+
+async def test_a_password_that_was_set_is_kept_however_often_the_login_fails():
+    class Unverifiable(Users):
+        async def log_in(self, username, password):
+            raise PasswordRefused
+
+    users = Unverifiable(ONE)
+    for _ in range(4):
+        await run(users, 1)
+        assert users.lets_in(users.stored.given, users.stored.next)
+
+
+def test_a_rotation_stamped_in_the_future_does_not_postpone_the_next_one():
+    passwords = Passwords(given=Account(username="app"), changed_at=9000.0)
+    assert RotationTimes(period=60).compute_after_write(passwords, 100.0) == 160

@@ -1,0 +1,167 @@
+"""Questions to servers that answer well, badly, for ever or not at all."""
+
+import asyncio
+import contextlib
+import socket
+import ssl
+
+import pytest
+import trustme
+from support.fakes.vault import running_fake
+from support.harness.connection_guard import reach_only
+from support.servers.server import free_port
+
+from strongroom_node.sdk import web
+from strongroom_node.sdk.web.response import is_public
+
+
+@pytest.fixture
+def server():
+    with running_fake() as fake:
+        yield fake
+
+
+async def test_status_headers_and_body(server):
+    server.answer("POST", "x", {"a": [1]}, 202, Odd="yes")
+    answer = await web.send_request(
+        "POST", f"{server.address}/v1/x", body=b'{"q": 1}', headers={"Authorization": "secret"}
+    )
+    assert (answer.status, answer.headers["odd"], answer.json()) == (202, "yes", {"a": [1]})
+    assert "a" not in repr(answer).partition("body")[2]
+
+
+async def test_a_redirect_is_an_answer(server):
+    server.answer("GET", "x", None, 307, Location="http://elsewhere.test/")
+    assert (await web.send_request("GET", f"{server.address}/v1/x")).status == 307
+    assert len(server.asked) == 1
+
+
+async def test_what_is_too_long_or_no_json(server):
+    server.answer("GET", "x", b"[" * 10_000)
+    with pytest.raises(web.WebFailed, match="too large"):
+        await web.send_request("GET", f"{server.address}/v1/x", bytes_max=9_999)
+    for body in (b"[" * 10_000, b'"\xff"', b""):
+        with pytest.raises(web.WebFailed, match="not JSON"):
+            web.WebResponse(200, {}, body).json()
+
+
+async def test_silence_ends():
+    with socket.socket() as silent:
+        silent.bind(("127.0.0.1", 0))
+        silent.listen()
+        with pytest.raises(web.WebFailed, match="no response"):
+            await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
+
+
+async def test_a_flood_ends_here(server, monkeypatch):
+    monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 2)
+    asked = (web.send_request("GET", f"{server.address}/v1/x") for _ in range(3))
+    answers = await asyncio.gather(*asked, return_exceptions=True)
+    assert [type(answer) for answer in answers] == [web.WebResponse, web.WebResponse, web.WebFailed]
+    assert not web._in_flight_by_server
+
+
+@pytest.mark.parametrize("url", ["http://127.0.0.1:{port}/secret", "not a url", "file:///etc/passwd", "http://["])
+async def test_errors_do_not_name_the_address(url):
+    with pytest.raises(web.WebFailed) as failed:
+        await web.send_request("GET", url.format(port=free_port()))
+    assert not any(word in str(failed.value) for word in ("127.0.0.1", "secret", "passwd"))
+
+
+def test_only_certificates_are_trusted():
+    authority = trustme.CA().cert_pem.bytes().decode()
+    assert len(web.create_tls_context(authority).get_ca_certs()) == 1
+    assert web.create_tls_context("").get_ca_certs() is not None
+    with pytest.raises(ValueError, match="PEM"):
+        web.create_tls_context("nonsense")
+
+
+@pytest.mark.parametrize(
+    "named",
+    [
+        "http://127.0.0.1:1/latest/meta-data",  # the same machine, another door
+        "https://127.0.0.1/",
+        "https://169.254.169.254/latest/meta-data",
+        "https://10.0.0.1/",
+        "https://[::1]/",
+        "https://[::ffff:10.0.0.1]/",
+        "https://[64:ff9b::a00:1]/",
+        "https://localhost/",  # resolved, then refused
+        "https://127.1/",
+        "https://2130706433/",
+        "http://192.0.2.1/",
+        "http://issuer.example@127.0.0.1:1/",
+        "file:///etc/passwd",
+        "",
+    ],
+)
+async def test_no_document_sends_us_inside(server, named, monkeypatch):
+    reach_only(monkeypatch)
+    with pytest.raises(web.WebFailed) as failed:
+        await web.send_request("GET", named, named_by=f"{server.address}/v1/x")
+    assert "connect" not in str(failed.value), "nobody was asked"
+    assert server.asked == []
+
+
+async def test_the_way_out_may_be_a_proxy(server, monkeypatch):
+    server.answer("GET", "http://github.example/user", {"login": "ann"})
+    monkeypatch.setenv("HTTP_PROXY", server.address)
+    monkeypatch.setenv("HTTPS_PROXY", server.address)
+    assert (await web.send_request("GET", "http://github.example/user")).json() == {"login": "ann"}
+    with pytest.raises(web.WebFailed, match="the proxy in HTTPS_PROXY rejected"):
+        await web.send_request("GET", "https://github.example/user")
+    monkeypatch.setenv("HTTP_PROXY", f"127.0.0.1:{free_port()}")
+    with pytest.raises(web.WebFailed, match=r"proxy .* cannot be reached"):
+        await web.send_request("GET", "http://github.example/user")
+
+
+@pytest.mark.parametrize("named", ["https://10.0.0.1/", "https://localhost/", "http://issuer.example/"])
+async def test_no_document_sends_the_proxy_inside(server, monkeypatch, named):
+    monkeypatch.setenv("HTTPS_PROXY", server.address)
+    with pytest.raises(web.WebFailed, match=web.INSIDE):
+        await web.send_request("GET", named, named_by="https://issuer.example/x")
+    assert server.asked == []
+
+
+def test_old_authorities_are_trusted_on_every_python():
+    assert not web.create_tls_context("").verify_flags & ssl.VERIFY_X509_STRICT
+
+
+async def test_a_document_may_name_its_own_origin(server):
+    server.answer("GET", "keys", {})
+    assert (await web.send_request("GET", f"{server.address}/v1/keys", named_by=f"{server.address}/v1/x")).status == 200
+
+
+@pytest.mark.parametrize("address", ["8.8.8.8", "2606:4700::1111", "::ffff:8.8.8.8"])
+def test_public_addresses(address):
+    assert is_public(address)
+
+
+@pytest.mark.parametrize(
+    "address", ["100.64.0.1", "224.0.0.1", "0.0.0.0", "fd00::1", "fe80::1%lo", "2002:a00:1::", "192.168.1.1"]
+)
+def test_addresses_that_lead_inside(address):
+    assert not is_public(address)
+
+
+async def test_a_client_reuses_its_connection_until_it_is_closed():
+    connections = []
+
+    async def serve(reader, writer):
+        connections.append(asyncio.current_task())
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):
+            while await reader.readuntil(b"\r\n\r\n"):
+                writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as listener:
+        url, client = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}", web.WebClient()
+        for _ in range(3):
+            assert (await client.send_request("GET", url)).status == 204
+        assert len(connections) == 1
+        in_flight = asyncio.create_task(client.send_request("GET", url))
+        await asyncio.sleep(0)
+        await client.close()
+        assert (await in_flight).status == 204
+        assert (await client.send_request("GET", url)).status == 204
+        assert len(connections) == 2
+        await asyncio.gather(*connections)  # each ends when the client disconnects

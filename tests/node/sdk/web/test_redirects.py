@@ -1,0 +1,30 @@
+import pytest
+
+from strongroom_node.sdk.web.redirects import is_redirect
+
+
+@pytest.mark.parametrize(
+    ("registered", "asked", "is_same"),
+    [
+        ("https://a/cb", "https://a/cb", True),
+        ("https://a/cb", "https://a:8443/cb", False),
+        ("https://a/cb", "https://a/cb?x", False),
+        ("http://127.0.0.1/cb", "http://127.0.0.1:5000/cb", True),
+        ("http://127.0.0.1:9/cb", "http://127.0.0.1:5000/cb", True),
+        ("http://[::1]/cb", "http://[::1]:5000/cb", True),
+        ("http://localhost/cb", "http://localhost:5000/cb", True),
+        ("http://127.0.0.1/cb", "http://127.0.0.1:5000/other", False),
+        ("http://127.0.0.1/cb", "https://127.0.0.1/cb", False),
+        ("http://127.0.0.1/cb", "http://127.0.0.1:x/cb", False),
+        ("http://127.0.0.1/cb", "http://127.0.0.1@evil.example/cb", False),
+        ("http://127.0.0.1/cb", "http://evil@127.0.0.1/cb", False),
+        ("http://127.0.0.1.evil.example/cb", "http://127.0.0.1.evil.example:1/cb", False),
+    ],
+)
+def test_where_users_are_sent(registered, asked, is_same):
+    assert is_redirect(registered, asked) is is_same
+
+
+def test_a_backslash_cannot_hide_another_host():
+    assert not is_redirect("http://[::1]/callback", "http://example.com\\[::1]/callback")
+    assert not is_redirect("http://[::1]/callback", "http://[::1]\\example.com/callback")
