@@ -35,7 +35,7 @@ path "secret/data/+/private/*" { capabilities = ["deny"] }
 async def write_names(node, count: int) -> None:
     """Store copies of one real secret's record; a search never reads the data."""
     await node.request("update", "secret/data/probe", data={"key": "value"})
-    view = node.core.parts.router.find("secret/").engine.view
+    view = node.core.components.router.find("secret/").engine.view
     packed = record.encode(record.decode_secret(view.get(METADATA + "probe")))
     for start in range(0, count, BATCH_NAMES):
         with view.transaction() as tx:

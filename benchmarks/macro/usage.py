@@ -35,15 +35,15 @@ async def store_days(node, callers: int, days: int) -> None:
             paths = (f"secret/data/team{number // 50}/service{number}/key{key}" for key in range(PATHS_PER_CALLER))
             table.add((CounterKey(caller, "read", path, PathKind.EXACT, True), Total(99, now, now)) for path in paths)
         for chunk in table.iter_chunks():
-            await node.core.parts.usage.counters.append(chunk)
+            await node.core.components.usage.counters.append(chunk)
         await node.request("read", "secret/data/probe")
         await pass_time(node, DAY)
 
 
 async def measure_counting(node) -> Figure:
     request = Request(Operation.READ, "secret/data/probe", token="root")
-    await node.core.traffic.handle(request)
-    count, start = node.core.parts.usage.count, time.process_time()
+    await node.core.dispatcher.handle(request)
+    count, start = node.core.components.usage.count, time.process_time()
     for _ in range(COUNTED_REQUESTS):
         count(request)
     return "Counting a request, µs of CPU", (time.process_time() - start) / COUNTED_REQUESTS * 1e6, 0.0
@@ -69,7 +69,7 @@ async def measure_usage(callers: int, days: int, folder: Path) -> list[Figure]:
         await node.request("update", "secret/data/probe", data={"key": "value"})
         await node.policy("app", POLICY)
         await store_days(node, callers, days)
-        view = node.core.parts.barrier.view("counters/requests/")
+        view = node.core.components.barrier.view("counters/requests/")
         figures = [
             await measure_counting(node),
             ("Stored per day, MB", sum(map(view.size_of, view.walk())) / days / 1e6, 0.0),

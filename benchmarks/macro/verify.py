@@ -37,7 +37,7 @@ async def write_snapshot(count: int, folder: Path, file: Path) -> None:
     """Fill a Raft node with secrets of one version each, and save its snapshot."""
     async with running_raft_node(folder, seal=create_static_seal()) as node:
         await node.request("update", "sys/mounts/secret", type="kv", options={"version": "2"})
-        view = node.core.parts.router.find("secret/").engine.view
+        view = node.core.components.router.find("secret/").engine.view
         for start in range(0, count, BATCH_SECRETS):
             with view.transaction() as tx:
                 for number in range(start, min(start + BATCH_SECRETS, count)):

@@ -79,7 +79,7 @@ def _(_place: Place) -> Work:
 
 @case("barrier: read 1 KiB", budget_us=6)
 async def _(place: Place) -> Work:
-    view = place.node.core.parts.barrier.view("bench/")
+    view = place.node.core.components.barrier.view("bench/")
     with view.transaction() as tx:
         tx.put("key", VALUE)
     await tx.commit()
@@ -88,7 +88,7 @@ async def _(place: Place) -> Work:
 
 @case("barrier: a page of 100 names of 1,000", budget_us=5000)
 async def _(place: Place) -> Work:
-    view = place.node.core.parts.barrier.view("bench/")
+    view = place.node.core.components.barrier.view("bench/")
     with view.transaction() as tx:
         for number in range(1000):
             tx.put(f"many/{number:04d}", b"")
@@ -107,7 +107,7 @@ def _(place: Place) -> Work:
 
 
 def _writer(place: Place) -> Work:
-    view = place.node.core.parts.barrier.view("bench/")
+    view = place.node.core.components.barrier.view("bench/")
     numbers = itertools.cycle(range(1000))
 
     async def write() -> None:
@@ -152,7 +152,7 @@ def _(_place: Place) -> Work:
 
 @case("router: find mount and path")
 def _(place: Place) -> Work:
-    router = place.node.core.parts.router
+    router = place.node.core.components.router
 
     def find() -> object:
         route = router.find(PATH)
@@ -163,7 +163,7 @@ def _(place: Place) -> Work:
 
 @case("lease index: the next 100 of 1,000 to expire")
 async def _(place: Place) -> Work:
-    index = LeaseIndex(place.node.core.parts.barrier)
+    index = LeaseIndex(place.node.core.components.barrier)
     with index.view.transaction() as tx:
         for number in range(1000):
             index.set_due(tx, f"kv/creds/{number}", 0.0, place.node.now() + 1e6 + number)

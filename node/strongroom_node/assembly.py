@@ -21,11 +21,11 @@ def create_core(
     now: Callable[[], float] = time.time,
     old_seal: Seal | None = None,
     host: HostServices | None = None,
-    make_side: Callable[[Core], ClusterBackend] = StandaloneBackend,
+    create_backend: Callable[[Core], ClusterBackend] = StandaloneBackend,
     monotonic: Callable[[], float] = time.monotonic,
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
-    core = Core(store, seal, config, now, old_seal, host, make_side, monotonic)
+    core = Core(store, seal, config, now, old_seal, host, create_backend, monotonic)
     core.namespaces.register(
         partial(declare_system_type, core=core, shared=SharedSystemState(core.namespaces.node.barrier))
     )

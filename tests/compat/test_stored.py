@@ -44,7 +44,7 @@ def has_all(found, expected):
 async def old():
     """A node whose store has the records, and nothing else above the barrier's own."""
     async with running_node() as node:
-        whole = node.core.parts.barrier.whole
+        whole = node.core.components.barrier.whole
         with whole.transaction() as tx:
             for path in whole.walk():
                 try:
@@ -57,7 +57,7 @@ async def old():
                     tx.put(path, value)
         await tx.commit()
         await node.request("update", "sys/seal")
-        await node.core.keeper.unseal(UnsealBody(key=node.share))
+        await node.core.seal_manager.unseal(UnsealBody(key=node.share))
         yield node
 
 

@@ -167,7 +167,7 @@ async def test_rejected_rotations_cause_no_failed_login(node, unit):
     for _ in range(8):
         assert "0000052D" in str(await node.expect_error("update", "ldap/rotate-role/app"))
         node.time += 61
-        await node.core.parts.expiration.revoke_all_due()
+        await node.core.components.expiration.revoke_all_due()
     assert (await unit.read("app")).texts("badPwdCount") == ["0"]
     assert await unit.accepts("app", await read_static_password(node))
     await node.request("update", "ldap/config", password_policy="")

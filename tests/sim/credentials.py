@@ -188,7 +188,7 @@ class Node(TokenHarness):
 
     async def make(self, owner, system, ttl):
         user = f"u{next(self.world.numbers)}"
-        intent = self.intend(owner, system=system, making=MAKING, ttl=ttl, internal={"user": user})
+        intent = self.intend(owner, system=system, pending_creation=MAKING, ttl=ttl, internal={"user": user})
         await intent.begin()
         self.world.begun.append(intent.lease_id)
         await self.call(self.world.turns, 1)
@@ -403,7 +403,7 @@ class World:
                 assert system.accounts[user] == lease_id, f"{lease_id} has no account"
                 assert system.ends[user] >= lease.expire_time, f"{user} ends before its lease"
         for lease in leases.values():
-            assert lease.making is None, f"{lease.id} is neither made nor removed"
+            assert lease.intent is None, f"{lease.id} is neither made nor removed"
             assert lease.due > self.clock() - 60, f"{lease.id} ended long ago"
             assert self.has_refused or not (lease.attempts or lease.is_irrevocable), f"{lease.id} was given up"
         stored = {key for lease in leases.values() for key in build_records(lease)}

@@ -61,7 +61,7 @@ class World:
         await asyncio.gather(*self._going)
         for seconds in (120, 600, 660):
             self.node.time += seconds
-            await self.node.core.parts.expiration.revoke_all_due()
+            await self.node.core.components.expiration.revoke_all_due()
 
     async def disturb(self, what: str) -> None:
         self.done[what] += 1
@@ -69,11 +69,11 @@ class World:
         if what == "cut":
             await relay.cut()
         elif what == "take over":
-            keeper = self.node.core.keeper
-            await keeper.seal()
-            while keeper.is_sealed:
+            seal_manager = self.node.core.seal_manager
+            await seal_manager.seal()
+            while seal_manager.is_sealed:
                 with suppress(LogBusy):  # writes from before are still on their way to the disk
-                    await keeper.unseal(UnsealBody(key=self.node.share))
+                    await seal_manager.unseal(UnsealBody(key=self.node.share))
         else:
             await relay.close()
             if what == "back":
@@ -104,7 +104,7 @@ class World:
         elif what == "rotate":
             await outside.rotate(self.node, self.picks)
         elif what == "expire":
-            await self.node.core.parts.expiration.scan_due()
+            await self.node.core.components.expiration.scan_due()
 
     async def check(self) -> None:
         """Compare the accounts with the leases."""

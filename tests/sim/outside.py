@@ -148,7 +148,7 @@ class AWS:
         return (await node.request("read", "aws/config/root")).data["access_key"]
 
     async def accounts(self, node: Node) -> set[str]:
-        index = LeaseIndex(node.core.parts.barrier)
+        index = LeaseIndex(node.core.components.barrier)
         leases = {index.get_lease(lease_id).internal["username"]: lease_id for lease_id in await leases_of(node, self)}
         listed = self._moto.call("iam", "ListUsers", MaxItems="1000").iterfind(".//{*}UserName")
         return {leases.get(user.text, user.text) for user in listed} - {"maker", "fixed"}

@@ -64,12 +64,12 @@ class AuditBroker:
     def __init__(
         self,
         table: DeviceTable,
-        keeper: RecordWriter,
+        writer: RecordWriter,
         headers: Callable[[], dict[str, Any]],
         now: Callable[[], float] = time.time,
     ) -> None:
         """Set up the broker. `headers` returns the audited request headers by lowercase name, with their HMAC flag."""
-        self.keeper = keeper
+        self.writer = writer
         self.requests_lost = self.responses_lost = 0
         """Numbers of requests and responses that failed because their record could not be stored."""
         self._table, self._headers, self._now = table, headers, now
@@ -143,7 +143,7 @@ class AuditBroker:
             self._write_queued()
             records: list[tuple[str, bytes]] = []
             self._add_entries(records, trace, request)
-            return self.keeper.record(records, is_urgent=True)
+            return self.writer.record(records, is_urgent=True)
         if self._ticket is None:
             self._ticket = WriteFuture()
             asyncio.get_running_loop().call_soon(self._write_queued)
@@ -162,7 +162,7 @@ class AuditBroker:
             except Exception as error:  # noqa: BLE001  -- the other requests of the batch must not hang
                 trace.is_lost = True
                 _log.error("audit entry cannot be made, its request is refused", error=type(error).__name__)
-        kept = self.keeper.record(records)
+        kept = self.writer.record(records)
         kept.add_done_callback(lambda: ticket.resolve(0) if kept.error is None else ticket.fail(kept.error))
 
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:

@@ -6,20 +6,20 @@ from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.core.components import Components
 
 
-async def set_up_development(keeper: SealManager, parts: Components) -> str:
+async def set_up_development(seal_manager: SealManager, components: Components) -> str:
     """Initialize with one key share, unseal, create the configured root token and mount KV at `secret/`.
 
     Returns the key share in base64.
     """
-    if keeper.has_recovery_keys:
-        init_keys = await keeper.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
+    if seal_manager.has_recovery_keys:
+        init_keys = await seal_manager.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
     else:
-        init_keys = await keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        init_keys = await seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
     share: str = (init_keys["keys_base64"] or init_keys["recovery_keys_base64"])[0]
-    await keeper.unseal(UnsealBody(key=share))
-    await parts.tokens.revoke_by_value(init_keys["root_token"])
-    await parts.tokens.create_root(
-        token_id=parts.config.dev_root_token, path="auth/token/create", display_name="token", leased=True
+    await seal_manager.unseal(UnsealBody(key=share))
+    await components.tokens.revoke_by_value(init_keys["root_token"])
+    await components.tokens.create_root(
+        token_id=components.config.dev_root_token, path="auth/token/create", display_name="token", leased=True
     )
-    await parts.mounts.add(build_development_mount(parts.now(), parts.config.dev_kv_version))
+    await components.mounts.add(build_development_mount(components.now(), components.config.dev_kv_version))
     return share

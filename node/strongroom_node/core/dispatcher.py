@@ -29,14 +29,14 @@ class RequestDispatcher:
 
     def __init__(
         self,
-        parts: Components,
+        components: Components,
         log: OrderedLog,
         run: RequestRunner,
         gateway: Gateway | None,
         elsewhere: Callable[[], dict[str, Any]] = dict,
     ) -> None:
-        self._parts = parts
-        self._barrier = parts.barrier
+        self._components = components
+        self._barrier = components.barrier
         self._log = log
         self._run = run
         self._gateway = gateway
@@ -85,12 +85,12 @@ class RequestDispatcher:
         return response
 
     async def _track_request(self, request: Request, work: RequestRunner) -> Response | None:
-        self._in_flight[request.id] = (self._parts.now(), request)
+        self._in_flight[request.id] = (self._components.now(), request)
         started, response = time.perf_counter(), None
         try:
             response = await work(request)
         except WriteFenced as error:
-            raise self._parts.node.site.translate_fenced(request, error) from None
+            raise self._components.node.site.translate_fenced(request, error) from None
         except (RequestError, StorageError) as error:
             if not isinstance(error, NotFound):
                 _log.debug(
@@ -106,7 +106,7 @@ class RequestDispatcher:
             return response
         finally:
             self._in_flight.pop(request.id, None)
-            self._parts.metrics.record_handled(request, response, time.perf_counter() - started)
+            self._components.metrics.record_handled(request, response, time.perf_counter() - started)
 
 
 def _get_full_path(request: Request) -> str:

@@ -31,10 +31,10 @@ _HEADER: Final = "X-Vault-MFA"
 class LoginProcessor:
     """Completes logins in this order: entity lookup, MFA, identity policies, mount limits, token creation."""
 
-    def __init__(self, parts: Components) -> None:
-        self._parts = parts
-        self.gate = MFAValidator(parts.identity.mfa, ServiceEnvironment(now=parts.now))
-        self._pending = PendingLogins(parts.identity.mfa)
+    def __init__(self, components: Components) -> None:
+        self._components = components
+        self.gate = MFAValidator(components.identity.mfa, ServiceEnvironment(now=components.now))
+        self._pending = PendingLogins(components.identity.mfa)
 
     async def complete_login(self, request: Request, route: Route, response: Response) -> None:
         """Set `response.auth` to the token for `response.login`, or to the login's MFA requirement.
@@ -78,15 +78,15 @@ class LoginProcessor:
         Raises BadRequest if no such login is pending or its user or role has changed, and PermissionDenied with the
         reasons if a credential is wrong.
         """
-        parts, pending = self._parts, self._pending.get(login_id)
-        mount = None if pending is None else parts.mounts.get_by_accessor(pending.accessor)
+        components, pending = self._components, self._pending.get(login_id)
+        mount = None if pending is None else components.mounts.get_by_accessor(pending.accessor)
         if pending is None or mount is None:
             raise BadRequest("invalid request ID")
         entity_id = pending.entity_id
         await self._require_mfa(self._find_enforcements(mount, entity_id), entity_id, factors, pending.address)
         if await self._pending.take(login_id) is None:
             raise BadRequest("invalid request ID")
-        if entity_id and not parts.identity.is_active(entity_id):
+        if entity_id and not components.identity.is_active(entity_id):
             raise PermissionDenied
         require_unchanged(pending.changes, self._get_record_indexes(mount, pending.changes))
         response = Response()
@@ -95,7 +95,7 @@ class LoginProcessor:
 
     def _get_record_indexes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
         """Return the log index of the last change to each of a mount's records; 0 for a missing record."""
-        view = self._parts.scope.view(mount.storage_prefix)
+        view = self._components.scope.view(mount.storage_prefix)
         return {key: view.index_of(key) for key in records}
 
     async def _resolve_entity(self, login: Login, route: Route) -> str:
@@ -105,7 +105,7 @@ class LoginProcessor:
         """
         if not login.alias:
             return ""
-        identity = self._parts.identity
+        identity = self._components.identity
         existing = (
             name for name in login.equivalent_aliases if identity.get_entity_by_alias(route.mount.accessor, name)
         )
@@ -123,7 +123,7 @@ class LoginProcessor:
         return entity_id
 
     def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
-        identity = self._parts.identity
+        identity = self._components.identity
         enforcements = identity.mfa.list_enforcements()
         if not enforcements:
             return []
@@ -136,19 +136,19 @@ class LoginProcessor:
     async def _require_mfa(
         self, enforcements: list[Enforcement], entity_id: str, factors: Factors, address: str
     ) -> None:
-        context = self._parts.identity.get_template_context(entity_id)
+        context = self._components.identity.get_template_context(entity_id)
         if context is None:
             raise PermissionDenied
         await self.gate.validate(enforcements, LoginUser(context, address), factors)
 
     async def _issue_token(self, login: Login, entity_id: str, mount: Mount, path: str, response: Response) -> None:
-        parts = self._parts
-        identity_policies = parts.identity.get_policies(entity_id) if entity_id else ()
-        mount = parts.mounts.require_live(mount, path)
-        context = LoginContext(path, mount.config.token_type, parts.mounts.get_mount_ttl_limits(mount))
-        decided = draft_login_token(login, entity_id, identity_policies, context, parts.now())
-        token, entry = await parts.tokens.create(decided.entry)
-        parts.usage.requests.count_login(entry)
+        components = self._components
+        identity_policies = components.identity.get_policies(entity_id) if entity_id else ()
+        mount = components.mounts.require_live(mount, path)
+        context = LoginContext(path, mount.config.token_type, components.mounts.get_mount_ttl_limits(mount))
+        decided = draft_login_token(login, entity_id, identity_policies, context, components.now())
+        token, entry = await components.tokens.create(decided.entry)
+        components.usage.requests.count_login(entry)
         response.auth = responses.build_auth(entry, token, identity_policies)
         response.warnings.extend(decided.warnings)
 

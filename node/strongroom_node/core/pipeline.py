@@ -63,9 +63,9 @@ class Pipeline:
     """Runs the requests of one namespace: route, token, policy, quota, audit, engine, wrap, audit."""
 
     def __init__(
-        self, node: NodeServices, parts: Components, logins: LoginProcessor, boundary: NamespaceBoundary
+        self, node: NodeServices, components: Components, logins: LoginProcessor, boundary: NamespaceBoundary
     ) -> None:
-        self._parts = parts
+        self._components = components
         self._logins = logins
         self._boundary = boundary
         self._barrier = node.barrier
@@ -78,7 +78,7 @@ class Pipeline:
 
         Raises RequestError for a rejected request, or StorageError from the storage layer.
         """
-        parts = self._parts
+        components = self._components
         if self._barrier.is_sealed:
             raise Sealed
         if self._site.is_restricted and not is_placed:
@@ -96,9 +96,9 @@ class Pipeline:
         try:
             if is_placed:
                 self._admit(request, route)
-            if is_special and request.path in parts.wrapping.PATHS:
+            if is_special and request.path in components.wrapping.PATHS:
                 await read_body(request)
-                parts.wrapping.require_wrapping_token(request)
+                components.wrapping.require_wrapping_token(request)
             self._authenticate(request)
             if request.unread is not None:
                 await read_body(request)
@@ -109,29 +109,29 @@ class Pipeline:
                 if request.auth is not None and request.auth.num_uses and not request.written:
                     await self._consume_token_use(request)
             self._check_quotas(request, route)
-            if parts.audit.is_enabled:
-                await parts.audit.audit_request(request, acts=_has_side_effects(request, route))
+            if components.audit.is_enabled:
+                await components.audit.audit_request(request, acts=_has_side_effects(request, route))
             response = await self._call_engine(request, route)
             if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._finish(request, route, response)
         except BaseException as error:  # includes cancellation: earlier effects may persist
             if not isinstance(error, NotActive):  # the active node counts a request that is forwarded
-                parts.usage.count(request)
-            if parts.audit.must_audit_response(request):
-                await parts.audit.audit_response(request, None, error)
+                components.usage.count(request)
+            if components.audit.must_audit_response(request):
+                await components.audit.audit_response(request, None, error)
             raise
         finally:
             if request.auth is not None and request.auth.num_uses == LAST_USE:
-                await parts.acl_resolver.get_token_store(request.auth).revoke_after_last_use(request.auth)
-        parts.usage.count(request)
-        if parts.audit.must_audit_response(request):
-            await parts.audit.audit_response(request, response, None)
+                await components.acl_resolver.get_token_store(request.auth).revoke_after_last_use(request.auth)
+        components.usage.count(request)
+        if components.audit.must_audit_response(request):
+            await components.audit.audit_response(request, response, None)
         return response
 
     # --- route: find the declaration, so that later steps know what the path requires ----------------
 
     def _route(self, request: Request) -> Route | None:
-        route = self._parts.router.find(request.path)
+        route = self._components.router.find(request.path)
         if route is None:
             return None
         mount = request.mount = route.mount
@@ -157,7 +157,7 @@ class Pipeline:
 
     def _authenticate(self, request: Request) -> None:
         declaration = request.declaration
-        entry = self._parts.acl_resolver.lookup_token(request.token) if request.token else None
+        entry = self._components.acl_resolver.lookup_token(request.token) if request.token else None
         if declaration is not None and declaration.unauthenticated:
             if entry is not None and is_address_allowed(request.remote_address, entry.bound_cidrs):
                 request.auth = entry
@@ -175,13 +175,13 @@ class Pipeline:
         """Return the error for a token that is not valid here. An agent logs in again only after InvalidToken."""
         if not token:
             return PermissionDenied()
-        return PolicyDenied() if self._boundary.is_foreign_token(token, self._parts.namespace) else InvalidToken()
+        return PolicyDenied() if self._boundary.is_foreign_token(token, self._components.namespace) else InvalidToken()
 
     def _resolve_identity(self, request: Request) -> None:
         entry = request.auth
         if entry is None or not entry.entity_id:
             return
-        policies = self._parts.acl_resolver.get_identity_policies(entry)
+        policies = self._components.acl_resolver.get_identity_policies(entry)
         if policies is None:
             if request.declaration is not None and request.declaration.unauthenticated:
                 request.auth = None
@@ -193,7 +193,7 @@ class Pipeline:
         """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
         needs_policy = request.declaration is None or request.declaration.needs_policy
         if request.auth is not None and needs_policy:
-            request.auth = await self._parts.acl_resolver.get_token_store(request.auth).consume_use(request.auth)
+            request.auth = await self._components.acl_resolver.get_token_store(request.auth).consume_use(request.auth)
 
     def _resolve_create_or_update(self, request: Request, route: Route | None) -> None:
         """Turn an update of a missing resource into a create, because policies may allow only one of the two."""
@@ -215,13 +215,16 @@ class Pipeline:
             raise PermissionDenied
         fields = _NO_FIELDS if declaration is None else declaration.fields
         try:
-            acl, path = self._parts.acl_resolver.get_acl(entry, request.identity_policies, at_once=False), request.path
+            acl, path = (
+                self._components.acl_resolver.get_acl(entry, request.identity_policies, at_once=False),
+                request.path,
+            )
         except PolicyNotCompiled:
-            acl, path = await self._parts.acl_resolver.load_acl(entry, request.identity_policies), request.path
+            acl, path = await self._components.acl_resolver.load_acl(entry, request.identity_policies), request.path
         if route is not None and declaration is not None and id(declaration) in route.names:
             spelling = route.find_spelling(declaration)
             if spelling is not None:
-                acl, path = await self._parts.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
+                acl, path = await self._components.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
         decision: Decision = acl.check(
             request.operation, path, request.data, request.wrap_ttl, request.wrap_ttl > 0, fields
         )
@@ -247,7 +250,7 @@ class Pipeline:
         declaration = request.declaration
         if declaration is None:
             raise UnsupportedPath
-        handler = declaration.again if request.written else declaration.handlers.get(request.operation)
+        handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
         if request.data:
@@ -273,7 +276,7 @@ class Pipeline:
             raise build_no_route_error(request.path)
         if request.operation in _READ_OPERATIONS or not _has_side_effects(request, route):
             return route
-        now = self._parts.router.find(request.path)
+        now = self._components.router.find(request.path)
         if now is route:
             return route
         if now is None or now.mount.tainted or now.mount.accessor != route.mount.accessor:
@@ -298,7 +301,7 @@ class Pipeline:
         alias = route.type.alias_of_login(request)
         if not alias:
             return await handler(route.engine, request)
-        lockout = self._parts.lockout
+        lockout = self._components.lockout
         lockout.check(route.mount, alias)
         try:
             response = await handler(route.engine, request)
@@ -311,7 +314,7 @@ class Pipeline:
     # --- token and wrap ------------------------------------------------------------------------------
 
     async def _finish(self, request: Request, route: Route, response: Response) -> Response:
-        parts = self._parts
+        components = self._components
         if not route.type.built_in_mount_only:
             _filter_response_headers(response, route.mount.config.allowed_response_headers)
         if response.login is not None:
@@ -322,7 +325,7 @@ class Pipeline:
         if (request.wrap_ttl or response.wrap_ttl) and response.wrap_info is None and not is_bare:
             if request.auth is None and response.auth is None:
                 raise PermissionDenied  # otherwise anyone could fill the store with tokens of any TTL
-            info = await parts.wrapping.wrap(request, response)
+            info = await components.wrapping.wrap(request, response)
             return Response(wrap_info=info, warnings=response.warnings)
         return response
 

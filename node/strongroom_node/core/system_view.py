@@ -115,9 +115,9 @@ class MountSystemView:
         """Prepare the lease of a secret that is about to be created."""
         mounts, mount = self._services.mounts, self._mount
         require_live = partial(mounts.require_live, mount, request.path)
-        making = PendingCreation(wait_seconds, again_seconds)
+        pending_creation = PendingCreation(wait_seconds, again_seconds)
         return self._services.intents.intend(
-            request, secret, mounts.get_mount_ttl_limits(mount), require_live, making, system, due_seconds
+            request, secret, mounts.get_mount_ttl_limits(mount), require_live, pending_creation, system, due_seconds
         )
 
     def has_lease(self, lease_id: str) -> bool:

@@ -91,4 +91,4 @@ class CoreTokenSupport:
 
 def declare_token_type(tokens: TokenStore, support: CoreTokenSupport) -> EngineType:
     """Return the engine type of `auth/token/`, bound to a token store."""
-    return replace(ENGINE, make=lambda context: TokenEngine(context, tokens, support))
+    return replace(ENGINE, create=lambda context: TokenEngine(context, tokens, support))

@@ -99,7 +99,7 @@ class IntentStore:
         secret: Secret,
         limits: TTLLimits,
         require_live: Callable[[], object],
-        making: PendingCreation = IN_STORE,
+        pending_creation: PendingCreation = IN_STORE,
         system: str = "",
         due_seconds: float = DUE_SECONDS,
     ) -> "LeaseIntent":
@@ -111,7 +111,7 @@ class IntentStore:
         lease, warnings = compute_lease(request, secret, limits, self._now())
         engine_view = self._scope.view("" if request.mount is None else request.mount.storage_prefix)
         lease = replace(lease, system=system)
-        return LeaseIntent(self, lease, making, secret, warnings, engine_view, require_live, due_seconds)
+        return LeaseIntent(self, lease, pending_creation, secret, warnings, engine_view, require_live, due_seconds)
 
     def is_stored(self, lease_id: str) -> bool:
         """Return whether a lease or an intent with this ID exists."""
@@ -131,7 +131,7 @@ class LeaseIntent:
         self,
         intents: IntentStore,
         lease: Lease,
-        making: PendingCreation,
+        pending_creation: PendingCreation,
         secret: Secret,
         warnings: list[str],
         own: StorageView,
@@ -142,7 +142,7 @@ class LeaseIntent:
         self._intents = intents
         self._index = intents.index
         self._lease = lease
-        self._making = making
+        self._pending_creation = pending_creation
         self._secret = secret
         self._warnings = warnings
         self._own = own
@@ -171,7 +171,7 @@ class LeaseIntent:
             raise Internal("the intent has already been started")
         begun = replace(
             self._lease,
-            making=self._making,
+            intent=self._pending_creation,
             internal=dict(self._secret.internal),
             due=self._lease.issue_time + self._due_seconds,
         )

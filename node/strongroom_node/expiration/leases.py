@@ -57,7 +57,7 @@ class LeaseStore:
         """Return a lease, or None if it is missing or only an intent. A token's lease gets the token's times."""
         lease = self.get_stored(lease_id)
         if lease is None or not lease.is_token:
-            return None if lease is None or lease.making is not None else lease
+            return None if lease is None or lease.intent is not None else lease
         entry = self._tokens.get_stored(lease.token)
         if entry is None or entry.revoked:
             return None
@@ -139,7 +139,7 @@ class LeaseStore:
     def _require_renewable(self, lease: Lease) -> None:
         if not lease.expire_time or not lease.renewable:
             raise BadRequest("lease is not renewable")
-        if lease.expire_time <= self.now() or lease.is_irrevocable or lease.making is not None:
+        if lease.expire_time <= self.now() or lease.is_irrevocable or lease.intent is not None:
             raise BadRequest("lease expired")
         if lease.is_token:
             raise BadRequest("tokens cannot be renewed through this endpoint")
@@ -216,7 +216,7 @@ class LeaseStore:
                 *(
                     lease.id
                     for lease in leases
-                    if lease.is_token or lease.is_irrevocable or (lease.expire_time > now and lease.making is None)
+                    if lease.is_token or lease.is_irrevocable or (lease.expire_time > now and lease.intent is None)
                 )
             )
             after = lease_ids[-1]

@@ -21,7 +21,7 @@ def read_owned_lease(
     origin = lease.batch_origin or (entry and describe_origin(entry))
     owner = derive_owner(origin, mount_paths) if origin else Owner()
     if not lease.is_token:
-        is_intent = lease.making is not None
+        is_intent = lease.intent is not None
         return (
             None if is_intent else OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time)
         )

@@ -136,8 +136,8 @@ class LeaseRevoker:
             lease = self._index.get_in_transaction(tx, previous.id)
             if lease is None or (exactly and lease is not previous and lease != previous):
                 return
-            if lease.making is not None:
-                claimed = replace(lease, making=replace(lease.making, is_claimed=True))
+            if lease.intent is not None:
+                claimed = replace(lease, intent=replace(lease.intent, is_claimed=True))
                 self._index.put(tx, claimed, lease)
                 lease = claimed
             elif not exactly and lease.due > finish_at:
@@ -151,7 +151,7 @@ class LeaseRevoker:
 
     async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
         """Wait even for intents that were claimed earlier: the node that claimed them may have stopped since."""
-        wait_seconds = max((lease.making.wait_seconds for lease in leases if lease.making is not None), default=0.0)
+        wait_seconds = max((lease.intent.wait_seconds for lease in leases if lease.intent is not None), default=0.0)
         if wait_seconds:
             await self._pause(wait_seconds)
 
@@ -201,10 +201,10 @@ class LeaseRevoker:
                 lease = self._index.get_in_transaction(tx, lease_id)
                 if lease is None:
                     continue
-                if lease.making is not None and lease.making.again_seconds:
-                    due = self._now() + lease.making.again_seconds
-                    making = replace(lease.making, again_seconds=0.0)
-                    self._index.put(tx, replace(lease, making=making, due=due, is_held=False), lease)
+                if lease.intent is not None and lease.intent.again_seconds:
+                    due = self._now() + lease.intent.again_seconds
+                    pending_creation = replace(lease.intent, again_seconds=0.0)
+                    self._index.put(tx, replace(lease, intent=pending_creation, due=due, is_held=False), lease)
                 else:
                     self._index.delete(tx, lease)
                     gone.append(lease)

@@ -89,4 +89,4 @@ class SystemQueue(Reachability):
 
 
 def _get_batch_key(lease: Lease) -> tuple[str, bool]:
-    return lease.kind, lease.making is not None
+    return lease.kind, lease.intent is not None

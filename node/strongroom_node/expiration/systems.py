@@ -155,8 +155,12 @@ class RevocationQueues:
                 del self._queues[key]
 
     def _must_wait_for_intent(self, lease: Lease) -> bool:
-        making = lease.making
-        return making is not None and making.wait_seconds > 0 and not (making.is_claimed and lease.id in self._waited)
+        pending_creation = lease.intent
+        return (
+            pending_creation is not None
+            and pending_creation.wait_seconds > 0
+            and not (pending_creation.is_claimed and lease.id in self._waited)
+        )
 
     async def _wait_for_intents(self, intents: list[Lease]) -> None:
         """Wait for intents outside the queue; they stay due, and the next scan queues them again.
@@ -223,7 +227,7 @@ class RevocationQueues:
     async def _warn_if_late(self, key: str, queue: SystemQueue, batch: list[Lease]) -> None:
         """Warn if a batch is late. Unreachable systems and failed attempts have warnings of their own."""
         now = self._now()
-        expiries = [lease.expire_time for lease in batch if lease.making is None and not lease.attempts]
+        expiries = [lease.expire_time for lease in batch if lease.intent is None and not lease.attempts]
         lag = now - min(expiries, default=now)
         if lag > LAG_SECONDS_MAX and not queue.is_unreachable and now - queue.lag_logged_at >= LOG_INTERVAL_SECONDS:
             queue.lag_logged_at = now

@@ -97,7 +97,7 @@ class Drills:
     def __init__(
         self,
         cluster: DrillCluster,
-        moves: MountMoves,
+        mount_manager: MountMoves,
         find_mount: Callable[[str], Mount | None],
         now: Callable[[], float],
     ) -> None:
@@ -105,7 +105,7 @@ class Drills:
         self.roster = cluster.roster
         self._cluster = cluster
         self._view = cluster.store.barrier.view("core/")
-        self._moves = moves
+        self._mount_manager = mount_manager
         self._find_mount = find_mount
         self._now = now
         self._lock = asyncio.Lock()  # peers accept few connections from one node, and a mount is removed only once
@@ -144,7 +144,7 @@ class Drills:
                 tx.put(_KEY, msgpack.encode(record))
             await tx.commit()
             self._started.set()
-            await self._moves.enable(mount)
+            await self._mount_manager.enable(mount)
         _log.warning("drill started", kind=kind, seconds=seconds)
         self._tasks.begin("drill", self._run(record, standbys))
         return record
@@ -197,7 +197,7 @@ class Drills:
     async def _remove_mount(self) -> None:
         record = self.read_latest()
         if record is not None and (mount := self.find_mount(record)) is not None:
-            await self._moves.disable(mount)
+            await self._mount_manager.disable(mount)
 
     async def _store_outcome(self, drill_id: str, abort_reason: str) -> None:
         with self._view.transaction() as tx:

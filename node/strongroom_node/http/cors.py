@@ -23,7 +23,7 @@ class CORSDecision:
 
 
 def evaluate_cors(
-    parts: Components, listener: CORSSettings | None, origin: str, head: RequestHead
+    components: Components, listener: CORSSettings | None, origin: str, head: RequestHead
 ) -> CORSDecision | None:
     """Evaluate CORS for a request, or return None if it is disabled. Raises WireError.
 
@@ -37,7 +37,7 @@ def evaluate_cors(
             "allow_credentials": listener.allow_credentials,
         }
     else:
-        settings = {} if parts.barrier.is_sealed else parts.settings.read("cors")
+        settings = {} if components.barrier.is_sealed else components.settings.read("cors")
         if not settings.get("enabled"):
             return None
     allowed = settings["allowed_origins"]

@@ -97,7 +97,7 @@ def require_local_client(core: "Core", *, is_here: bool) -> None:
     Such a node cannot check tokens, and it connects to whatever address it is given. An unauthenticated client could
     use the responses to probe its network (SSRF).
     """
-    if not is_here and not core.keeper.is_initialized:
+    if not is_here and not core.seal_manager.is_initialized:
         raise WireError(403, "a join request must come from the node's own machine; otherwise configure retry_join")
 
 
@@ -108,7 +108,7 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     joining = core.cluster.joining
     if joining is None:
         raise WireError(400, "raft storage is not in use")
-    was_member = core.keeper.is_initialized
+    was_member = core.seal_manager.is_initialized
     response = build_json_response(
         await joining.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
     )
@@ -132,12 +132,12 @@ async def handle_ceremony(
         return await core.replication.handle_link_message(body)
     method = "GET" if head.method == "HEAD" else head.method
     fields = decode_small_body(body, head.headers.get("Content-Type", "")) if body else None
-    was_sealed = core.keeper.is_sealed
-    result = await endpoints.handle_ceremony_request(core.keeper, method, path, fields)
-    if was_sealed and not core.keeper.is_sealed and core.parts.audit.is_enabled:
+    was_sealed = core.seal_manager.is_sealed
+    result = await endpoints.handle_ceremony_request(core.seal_manager, method, path, fields)
+    if was_sealed and not core.seal_manager.is_sealed and core.components.audit.is_enabled:
         opened = Request(Operation.UPDATE, path, id=random_uuid(), remote_address=remote[0], remote_port=remote[1])
-        await core.parts.audit.audit_request(opened)
-        await core.parts.audit.audit_response(opened, None, None)
+        await core.components.audit.audit_request(opened)
+        await core.components.audit.audit_response(opened, None, None)
     return EncodedResponse(204) if result is None else build_json_response(result)
 
 
@@ -155,7 +155,7 @@ def handle_in_flight(core: "Core", head: RequestHead, _query: str) -> EncodedRes
     """Handle `sys/in-flight-req` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
-    return build_json_response(core.traffic.list_in_flight())
+    return build_json_response(core.dispatcher.list_in_flight())
 
 
 def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedResponse:
@@ -163,7 +163,7 @@ def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedRespon
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
     output_format = parse_query(query).get("format", "")
-    return core.parts.metrics.render(
+    return core.components.metrics.render(
         output_format if isinstance(output_format, str) else "", head.headers.get("Accept", "")
     )
 

@@ -90,9 +90,9 @@ class PeerRequests:
         if kind in KINDS_FOR_ALL_MEMBERS:
             return await peers.handle_peer_message(forwarded)
         if kind in seal_peers.REQUEST_KINDS:
-            keeper = core.keeper
+            seal_manager = core.seal_manager
             return await seal_peers.handle_peer_request(
-                forwarded, keeper.key_store, keeper.staged, gateway.obtain_read_index
+                forwarded, seal_manager.key_store, seal_manager.staged, gateway.obtain_read_index
             )
         if kind == audit_find.PEER_REQUEST_KIND:
             return await audit_find.handle_peer_request(core, forwarded.payload)
@@ -102,7 +102,7 @@ class PeerRequests:
 
     async def _handle_request(self, request: Request) -> EncodedResponse:
         try:
-            return encode_response(request.id, await self._core.traffic.handle_forwarded(request))
+            return encode_response(request.id, await self._core.dispatcher.handle_forwarded(request))
         except CommitUnknown as error:
             if request.lead:
                 raise ForwardOutcomeUnknown(str(error)) from error
@@ -142,7 +142,7 @@ class PeerRequests:
         if operation is None or path not in endpoints.PATHS or path in endpoints.LOCAL_PATHS:
             raise BadRequest("the forwarded ceremony has an unknown type")
         request = Request(operation, path, fields or {}, random_uuid())
-        return encode_response(request.id, await self._core.traffic.handle_forwarded(request))
+        return encode_response(request.id, await self._core.dispatcher.handle_forwarded(request))
 
 
 def _parse_term(text: str, request_id: str) -> int:

@@ -44,11 +44,11 @@ class Responder(ABC):
     Each kind of node process has its own subclass, which decides where the local endpoints are served.
     """
 
-    def __init__(self, handle: RequestRunner, parts: Components, settings: ListenerSettings) -> None:
+    def __init__(self, handle: RequestRunner, components: Components, settings: ListenerSettings) -> None:
         """Create a responder that passes API requests to `handle`."""
         self.handle = handle
-        self.parts = parts
-        self._cluster_id = parts.settings.cluster_id
+        self.components = components
+        self._cluster_id = components.settings.cluster_id
         self.apply_settings(settings)
 
     def apply_settings(self, settings: ListenerSettings) -> None:
@@ -82,11 +82,11 @@ class Responder(ABC):
             remote = connection.peer
             if settings.forwarded_for.authorized:
                 remote = resolve_client_address(remote, head.headers, settings.forwarded_for)
-            if not head.target.startswith(API_PREFIX) and (page := serve_ui(self._ui_assets, head, self.parts)):
+            if not head.target.startswith(API_PREFIX) and (page := serve_ui(self._ui_assets, head, self.components)):
                 return page
             path, query = split_target(head.target)
             if (origin := head.headers.get(_ORIGIN)) is not None:
-                cors = evaluate_cors(self.parts, settings.cors, origin, head)
+                cors = evaluate_cors(self.components, settings.cors, origin, head)
             if cors is not None and cors.preflight is not None:
                 return cors.preflight
             result = self._route(head, body, path, query, remote, connection, upload)
@@ -182,7 +182,7 @@ class CoreResponder(Responder):
     """The responder of the core process, which holds the entire node."""
 
     def __init__(self, core: "Core", settings: ListenerSettings) -> None:
-        super().__init__(core.traffic.handle, core.parts, settings)
+        super().__init__(core.dispatcher.handle, core.components, settings)
         self.core = core
 
     def handle_local_endpoint(

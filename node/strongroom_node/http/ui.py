@@ -66,7 +66,7 @@ def load_assets() -> Assets:
     return Assets(plain, compressed, headers)
 
 
-def serve_ui(assets: Assets | None, head: RequestHead, parts: Components) -> EncodedResponse | None:
+def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -> EncodedResponse | None:
     """Return the response to a request for `/` or below `/ui`, and None for any other. `assets` is None if disabled."""
     target = _TARGET.match(head.target)
     if target is None:
@@ -74,9 +74,9 @@ def serve_ui(assets: Assets | None, head: RequestHead, parts: Components) -> Enc
     if assets is None:
         return _DISABLED
     headers = dict(assets.headers)
-    if not parts.barrier.is_sealed:
+    if not components.barrier.is_sealed:
         builtin_names = {name.lower(): name for name in headers}
-        for name, values in parts.settings.read("ui-headers").items():
+        for name, values in components.settings.read("ui-headers").items():
             # Browsers enforce every policy in a list, so an operator's policy can only tighten ours.
             own = [headers[_CSP]] if name.lower() == _CSP.lower() else []
             headers[builtin_names.get(name.lower(), name)] = ", ".join([*own, *values])

@@ -130,7 +130,9 @@ class Boundary:
         addressed = self._store.resolve(request.namespace, "")[0]
         if not request.token:
             return addressed
-        home = self._store.find_by_suffix(self._tree.root.parts.wrapping.extract_token(request.token)) or ROOT_LINEAGE
+        home = (
+            self._store.find_by_suffix(self._tree.root.components.wrapping.extract_token(request.token)) or ROOT_LINEAGE
+        )
         name = request.path if field is None else request.data.get(field)
         if request.path in _CALLER_PATHS or (request.path == "auth/token/lookup" and not name):
             return home if home.namespace in addressed.chain or _is_within_chroot(request, home) else addressed
@@ -144,14 +146,14 @@ class Boundary:
 
     def find_route(self, request: Request) -> tuple[Route | None, str]:
         """Return the route that a request addresses, and the request's path in the route's namespace."""
-        route = None if request.namespace else self._tree.root.parts.router.find(request.path)
+        route = None if request.namespace else self._tree.root.components.router.find(request.path)
         if route is not None:
             return route, request.path
         try:
             lineage, path = self._store.resolve(request.namespace, request.path)
         except NotFound:
             return None, request.path
-        return self._tree.open(lineage.namespace.id).parts.router.find(path), path
+        return self._tree.open(lineage.namespace.id).components.router.find(path), path
 
     def select_node(self, request: Request) -> Where:
         """Return which node should handle a request."""

@@ -26,12 +26,12 @@ _log = structlog.get_logger("core")
 
 async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", record: NamespaceRecord) -> bool:
     """Continue a deletion. Return whether it is complete, or must wait for leases that could not be revoked yet."""
-    parts = runtime.parts
-    leases = parts.scope.view("lease/id/")
+    components = runtime.components
+    leases = components.scope.view("lease/id/")
     if leases.walk(limit=1):
         try:
-            await parts.leases.expire_all()
-            await parts.expiration.run_until_idle(with_tasks=False)
+            await components.leases.expire_all()
+            await components.expiration.run_until_idle(with_tasks=False)
         except DECODE_ERRORS:
             if not record.is_forced:
                 raise
@@ -41,29 +41,31 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
         return False
     if has_leases:
         _log.warning("leases abandoned", namespace=record.path, number=tree.ledger.get(record.id).usage.leases)
-    for mount in parts.mounts.all().values():
+    for mount in components.mounts.all().values():
         try:
-            await runtime.moves.tear_down(mount)
+            await runtime.mount_manager.tear_down(mount)
         except Exception as error:  # no engine may prevent a forced deletion
             if not record.is_forced or is_fatal_error(error):
                 raise
             _log.error("external objects of a disabled mount remain", path=mount.path, error=type(error).__name__)
-        parts.lockout.delete_for_mount(mount.accessor)
-    await _purge(tree, parts, record)
+        components.lockout.delete_for_mount(mount.accessor)
+    await _purge(tree, components, record)
     tree.evict(record.id)
     _log.info("namespace deleted", path=record.path, id=record.id)
     return True
 
 
-async def _purge(tree: "NamespaceTree", parts: Components, record: NamespaceRecord) -> None:
+async def _purge(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> None:
     """Delete the data, and then the record in a transaction that finds no data left."""
     commits, is_gone = CommitPipeline(tree.node.lease_pacer), False
     while not is_gone:
         await commits.wait_for_slot()
-        with parts.scope.view("").transaction() as tx:
+        with components.scope.view("").transaction() as tx:
             # Leases go first: after a failover, an abandoned one must not be revoked by a half-deleted mount.
             if not (
-                tx.delete_tree("lease", BATCH_KEYS) or _delete_tokens(tree, parts, tx) or tx.delete_tree("", BATCH_KEYS)
+                tx.delete_tree("lease", BATCH_KEYS)
+                or _delete_tokens(tree, components, tx)
+                or tx.delete_tree("", BATCH_KEYS)
             ):
                 tree.ledger.close(tx, record)
                 tree.store.delete(tx, record)
@@ -72,7 +74,7 @@ async def _purge(tree: "NamespaceTree", parts: Components, record: NamespaceReco
     await commits.finish()
 
 
-def _delete_tokens(tree: "NamespaceTree", parts: Components, tx: Transaction) -> int:
+def _delete_tokens(tree: "NamespaceTree", components: Components, tx: Transaction) -> int:
     """Delete a batch of the remaining token records, with the links to shadows in their homes. Return its size."""
     keys = tx.walk("token/id", limit=BATCH_KEYS)
     for key in keys:
@@ -80,6 +82,6 @@ def _delete_tokens(tree: "NamespaceTree", parts: Components, tx: Transaction) ->
             entry = decode_entry(tx.get("token/id/" + key) or b"")
             if entry.type == SHADOW:
                 home = tree.store.create_scope(entry.namespace or ROOT_ID).view("token/")
-                tx.at(home).delete(build_link_key(key, parts.namespace))
+                tx.at(home).delete(build_link_key(key, components.namespace))
         tx.delete("token/id/" + key)
     return len(keys)

@@ -123,7 +123,7 @@ class Descendants:
     def keep_open(self, namespace_id: str) -> Iterator["Components"]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
         with self._tree.keep_open(self._require_within(namespace_id).id) as runtime:
-            yield runtime.parts
+            yield runtime.components
 
     def find_within(self, namespace_id: str) -> Namespace | None:
         """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
@@ -143,7 +143,7 @@ class Descendants:
     def lookup_token(self, token: str) -> TokenEntry | None:
         """Return the entry of a token whose home is this namespace or a descendant, or None."""
         home = self.find_within(parse_suffix(token) or self._namespace.id)
-        return None if home is None else self._tree.open(home.id).parts.tokens.lookup(token)
+        return None if home is None else self._tree.open(home.id).components.tokens.lookup(token)
 
     # --- creating and changing
 
@@ -177,7 +177,7 @@ class Descendants:
             own = self._store.get(self._namespace.id, tx)
             if own is None or own.tainted:
                 raise build_not_found_error()
-        self._tree.open(self._namespace.id).parts.mounts.require_free_in(tx, name + "/")
+        self._tree.open(self._namespace.id).components.mounts.require_free_in(tx, name + "/")
         namespace_id = random_base62(ID_CHARACTERS)
         while self._store.get(namespace_id, tx) is not None:
             namespace_id = random_base62(ID_CHARACTERS)
@@ -187,7 +187,7 @@ class Descendants:
     def _write_initial_records(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Write the built-in mounts, the default policy and the token salt, without opening the namespace."""
         scope, now = self._store.create_scope(record.id), self._tree.node.now
-        mounts = MountTable(scope, self._tree.root.parts.mounts.limits_usual)
+        mounts = MountTable(scope, self._tree.root.components.mounts.limits_usual)
         for mount in build_default_mounts(now()):
             mounts.put_in(tx, mount)
         PolicyStore(scope, now).put_in(tx, "default", DEFAULT_TEXT)

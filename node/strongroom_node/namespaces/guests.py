@@ -125,9 +125,9 @@ class TenantACLResolver(ACLResolver):
         entity, memberships = links.open_ancestor(home).identity.resolve(entry.entity_id), []
         for namespace in links.ancestors.values():
             if len(namespace.path) > len(home.path):
-                parts = links.open_ancestor(namespace)
-                entity = parts.identity.resolve_guest(entity)
-                memberships.append((namespace, parts.policies, entity))
+                components = links.open_ancestor(namespace)
+                entity = components.identity.resolve_guest(entity)
+                memberships.append((namespace, components.policies, entity))
         return [*memberships, (links.namespace, self._policies, self._identity.resolve_guest(entity))]
 
     def _build_layer(self, namespace: Namespace, acl: ACL) -> ACLLayer:

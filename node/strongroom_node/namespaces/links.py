@@ -35,7 +35,7 @@ class NamespaceLinks:
 
     def open_ancestor(self, ancestor: Namespace) -> Components:
         """Return the components of one of `ancestors`."""
-        return (self._tree.open(ancestor.id) if ancestor.path else self._tree.root).parts
+        return (self._tree.open(ancestor.id) if ancestor.path else self._tree.root).components
 
     def list_ancestor_views(self, prefix: str) -> tuple[StorageView, ...]:
         """Return the view of a prefix in each ancestor, starting with root."""
@@ -59,10 +59,10 @@ class NamespaceLinks:
         home = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
         if home.namespace.id == self.namespace.id or not token:
             return None
-        parts = self._tree.open(home.namespace.id).parts
-        if home.locked_path and parts.tokens.lookup(token) is not None:  # the error names the namespace
+        components = self._tree.open(home.namespace.id).components
+        if home.locked_path and components.tokens.lookup(token) is not None:  # the error names the namespace
             raise build_locked_error(home)
-        return parts.wrapping
+        return components.wrapping
 
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
         """Return the token tree of a descendant without opening it; the ledger schedules what the tree makes due."""

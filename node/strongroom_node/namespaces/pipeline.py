@@ -52,13 +52,13 @@ class TenantPipeline(Pipeline):
     def __init__(
         self,
         node: NodeServices,
-        parts: Components,
+        components: Components,
         logins: LoginProcessor,
         boundary: NamespaceBoundary,
         guard: TenantGuard,
         root_router: Router,
     ) -> None:
-        super().__init__(node, parts, logins, boundary)
+        super().__init__(node, components, logins, boundary)
         self._guard = guard
         self._check_quotas = guard.check_quotas
         self._root_router = root_router
@@ -84,8 +84,8 @@ class TenantPipeline(Pipeline):
 
     async def _write_cubbyhole(self, handler: Handler, route: Route, request: Request) -> Response | None:
         """Give a guest's cubbyhole a shadow token as its owner, with which it is deleted."""
-        entry, tokens = request.auth, self._parts.tokens
-        is_guest = entry is not None and entry.namespace != self._parts.namespace.id
+        entry, tokens = request.auth, self._components.tokens
+        is_guest = entry is not None and entry.namespace != self._components.namespace.id
         if entry is not None and is_guest and entry.type == "service" and isinstance(tokens, TenantTokenStore):
             await tokens.ensure_shadow(entry.key)
         return await super()._run_handler(handler, route, request)

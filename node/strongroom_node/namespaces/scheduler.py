@@ -154,7 +154,7 @@ class NamespaceScheduler:
     async def _process_leases(self, record: NamespaceRecord) -> float:
         """Expire leases and run tasks, or continue the namespace's deletion. Return when more is due."""
         with self._tree.keep_open(record.id) as runtime:
-            worker = runtime.parts.expiration
+            worker = runtime.components.expiration
             worker.on_became_active(self._active_since)
             if not record.tainted:
                 await worker.run_until_idle()

@@ -14,13 +14,13 @@ RESEND_WINDOW_SECONDS: Final = 3600.0
 
 async def resend_synced_secrets(tree: "NamespaceTree") -> None:
     """Start a forced sweep of every destination. Only namespaces that have one are opened."""
-    descendants = tree.root.parts.descendants
-    await _start_sweeps(tree.root.parts.sync)
+    descendants = tree.root.components.descendants
+    await _start_sweeps(tree.root.components.sync)
     async for record in descendants.iter_descendants():
         if tree.store.create_scope(record.id).view(PREFIX).walk("destinations", limit=1):
             try:
-                with descendants.keep_open(record.id) as parts:
-                    await _start_sweeps(parts.sync)
+                with descendants.keep_open(record.id) as components:
+                    await _start_sweeps(components.sync)
             except NotFound:
                 continue  # it is being deleted
 

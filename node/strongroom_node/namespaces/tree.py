@@ -31,15 +31,15 @@ class NamespaceRuntime:
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         node = tree.node
-        self.parts = parts = build_components(node, NamespaceLinks(tree, lineage))
-        self.moves = MountManager(parts, node.move_statuses)
-        self.logins = LoginProcessor(parts)
-        self.periodic = PeriodicRunner(parts.mounts, parts.router.get_route)
-        self.guard = None if parts.namespace.is_root else TenantGuard(node, lineage)
+        self.components = components = build_components(node, NamespaceLinks(tree, lineage))
+        self.mount_manager = MountManager(components, node.move_statuses)
+        self.logins = LoginProcessor(components)
+        self.periodic = PeriodicRunner(components.mounts, components.router.get_route)
+        self.guard = None if components.namespace.is_root else TenantGuard(node, lineage)
         self.pipeline = (
-            Pipeline(node, parts, self.logins, tree.boundary)
+            Pipeline(node, components, self.logins, tree.boundary)
             if self.guard is None
-            else TenantPipeline(node, parts, self.logins, tree.boundary, self.guard, tree.root.parts.router)
+            else TenantPipeline(node, components, self.logins, tree.boundary, self.guard, tree.root.components.router)
         )
         self.users = 0
         self._is_evicted = False
@@ -54,10 +54,10 @@ class NamespaceRuntime:
         """Close the engines now, and the rest once there are no users. The stores remain usable."""
         self._is_evicted = True
         if self.users:
-            self.parts.router.close_engines()
+            self.components.router.close_engines()
         else:
-            self.parts.router.start_closing()
-            self.parts.plugins.clear()
+            self.components.router.start_closing()
+            self.components.plugins.clear()
 
 
 class NamespaceTree:
@@ -88,7 +88,7 @@ class NamespaceTree:
     def register(self, declare: Callable[[NamespaceRuntime], EngineType]) -> None:
         """Give every namespace an engine type that works on its components. Call this before the first request."""
         self._declarations.append(declare)
-        self.root.parts.plugins.register(declare(self.root))
+        self.root.components.plugins.register(declare(self.root))
 
     def open(self, namespace_id: str) -> NamespaceRuntime:
         """Return a namespace, opening it if necessary. Raises NotFound or Sealed.
@@ -108,9 +108,9 @@ class NamespaceTree:
             raise build_not_found_error()
         self._evict_idle()
         runtime = self._open[namespace_id] = NamespaceRuntime(self, lineage)
-        runtime.parts.expiration.wake = partial(self.scheduler.request_visit, namespace_id)
+        runtime.components.expiration.wake = partial(self.scheduler.request_visit, namespace_id)
         for declare in self._declarations:
-            runtime.parts.plugins.register(declare(runtime))
+            runtime.components.plugins.register(declare(runtime))
         self.opened_count += 1
         return runtime
 
@@ -144,17 +144,17 @@ class NamespaceTree:
         """Close all engines and all namespaces but root, after a loss of leadership or a restore."""
         for namespace_id in list(self._open):
             self.evict(namespace_id)
-        self.root.parts.router.close_engines()
+        self.root.components.router.close_engines()
 
     async def close(self) -> None:
         """Close everything, and open nothing until `reopen`. In the meantime, routing raises Sealed."""
         self._is_closed = True
         for runtime in self._open.values():
-            runtime.parts.router.start_closing()
+            runtime.components.router.start_closing()
         self.close_engines()
-        await self.root.parts.router.close()
+        await self.root.components.router.close()
 
     def reopen(self) -> None:
         """Allow namespaces and engines to be opened again."""
         self._is_closed = False
-        self.root.parts.router.reopen()
+        self.root.components.router.reopen()

@@ -11,36 +11,40 @@ from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.token import TokenEntry
 
 
-async def list_accessible_paths(parts: Components, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[str]:
+async def list_accessible_paths(
+    components: Components, entry: TokenEntry, identity_policies: tuple[str, ...]
+) -> list[str]:
     """Return the relative paths of the descendants in which the caller's policies permit anything."""
 
     async def walk(
         parent: NamespaceRecord | None, acl: ACL, base: str, entity: ResolvedEntity | None
     ) -> AsyncIterator[str]:
         """Walk below `parent` with the ACL and the entity of the namespace at the path `base`."""
-        async for child in parts.descendants.iter_children(parent=parent):
+        async for child in components.descendants.iter_children(parent=parent):
             if child.tainted:
                 continue
             child_acl, child_base, child_entity = acl, base, entity
-            if entity is not None and list_guest_group_ids(parts.descendants.create_view(child, "identity/"), entity):
+            if entity is not None and list_guest_group_ids(
+                components.descendants.create_view(child, "identity/"), entity
+            ):
                 try:
-                    with parts.descendants.keep_open(child.id) as opened:
+                    with components.descendants.keep_open(child.id) as opened:
                         child_acl = await opened.acl_resolver.load_acl(entry, identity_policies)
                         child_base, child_entity = child.path, _resolve_entity(opened, entry)
                 except NotFound:  # deleted in the meantime
                     continue
             if child_acl.has_mount_access(child.path[len(child_base) :]):
-                yield child.path[len(parts.namespace.path) :]
+                yield child.path[len(components.namespace.path) :]
             async for path in walk(child, child_acl, child_base, child_entity):
                 yield path
 
-    own_acl = await parts.acl_resolver.load_acl(entry, identity_policies)
-    return [path async for path in walk(None, own_acl, parts.namespace.path, _resolve_entity(parts, entry))]
+    own_acl = await components.acl_resolver.load_acl(entry, identity_policies)
+    return [path async for path in walk(None, own_acl, components.namespace.path, _resolve_entity(components, entry))]
 
 
-def _resolve_entity(parts: Components, entry: TokenEntry) -> ResolvedEntity | None:
+def _resolve_entity(components: Components, entry: TokenEntry) -> ResolvedEntity | None:
     """Return the caller's entity as a namespace sees it, or None if it has none."""
-    resolver = parts.acl_resolver
+    resolver = components.acl_resolver
     if isinstance(resolver, TenantACLResolver) and (memberships := resolver.list_memberships(entry)):
         return memberships[-1][2]
-    return parts.identity.resolve(entry.entity_id) if entry.entity_id else None
+    return components.identity.resolve(entry.entity_id) if entry.entity_id else None

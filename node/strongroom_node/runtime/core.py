@@ -62,7 +62,7 @@ class Core:
         now: Callable[[], float] = time.time,
         old_seal: Seal | None = None,
         host: HostServices | None = None,
-        make_side: Callable[["Core"], ClusterBackend] = StandaloneBackend,
+        create_backend: Callable[["Core"], ClusterBackend] = StandaloneBackend,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         """Construct all components without reading or starting anything.
@@ -96,34 +96,43 @@ class Core:
         )
         self.namespaces = NamespaceTree(services)
         root = self.namespaces.root
-        self.parts = parts = root.parts
-        self.moves, self.logins, self.pipeline, self.periodic = root.moves, root.logins, root.pipeline, root.periodic
+        self.components = components = root.components
+        self.mount_manager, self.logins, self.pipeline, self.periodic = (
+            root.mount_manager,
+            root.logins,
+            root.pipeline,
+            root.periodic,
+        )
         self.background = LoopSupervisor()  # runs while the node is unsealed
         self.duties = LoopSupervisor()  # runs while this node is active
         self.afterwards = LoopSupervisor()  # runs until the node stops
-        self.keeper = self._create_seal_manager(seal, old_seal)
-        self.cluster = make_side(self)
+        self.seal_manager = self._create_seal_manager(seal, old_seal)
+        self.cluster = create_backend(self)
         self.replication = ReplicationService(self, site)
         self.usage = UsageService(self, self._open_usage)
         drill_cluster = self.cluster.drill_cluster
-        self.drills = None if drill_cluster is None else Drills(drill_cluster, self.moves, parts.mounts.get, now)
-        self.traffic = RequestDispatcher(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
+        self.drills = (
+            None if drill_cluster is None else Drills(drill_cluster, self.mount_manager, components.mounts.get, now)
+        )
+        self.dispatcher = RequestDispatcher(
+            components, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight
+        )
         self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
         self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
-        store.log.after_apply(parts.watchers.notify_write)
+        store.log.after_apply(components.watchers.notify_write)
 
     def _create_seal_manager(self, seal: Seal, old_seal: Seal | None) -> SealManager:
         return SealManager(
             self.store.barrier,
             seal,
-            make_root_token=self.parts.tokens.create_root,
+            make_root_token=self.components.tokens.create_root,
             on_unsealed=self._on_unsealed,
             on_sealing=self._on_sealing,
-            discard_root_token=self.parts.tokens.revoke_by_value,
+            discard_root_token=self.components.tokens.revoke_by_value,
             before_init=self._before_init,
             succeed=self._build_rotation_records,
-            facts=lambda: status.get_node_info(self.parts, is_removed=self.cluster.is_removed),
+            facts=lambda: status.get_node_info(self.components, is_removed=self.cluster.is_removed),
             old_seal=old_seal,
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned later
         )
@@ -134,7 +143,7 @@ class Core:
         """Open the store. Raises SealConfigInvalid if it was initialized with a seal type that is not configured."""
         await self.store.start()
         self.auditing.open()
-        self.keeper.key_store.check_seal_type()
+        self.seal_manager.key_store.check_seal_type()
 
     async def auto_unseal(self) -> None:
         """Auto-unseal if the seal supports it, retrying in the background while the seal is unreachable.
@@ -146,23 +155,23 @@ class Core:
                 "not unsealed", reason="this node was removed from its cluster", advice="empty its storage directory"
             )
             return
-        await self.keeper.start()
+        await self.seal_manager.start()
         joining = self.cluster.joining
-        if joining is not None and self.config.retry_join and not self.keeper.is_initialized:
+        if joining is not None and self.config.retry_join and not self.seal_manager.is_initialized:
             joining.start(self.config.retry_join, non_voter=self.config.joins_as_non_voter)
 
     async def stop(self) -> None:
         """Stop background work, discard the keys and close the store."""
         if self.cluster.joining is not None:
             await self.cluster.joining.stop()
-        await self.keeper.stop_auto_unseal()  # otherwise an unseal could restart background work
+        await self.seal_manager.stop_auto_unseal()  # otherwise an unseal could restart background work
         await self.afterwards.stop()
         await self._stop_unsealed_work()
-        await self.keeper.stop()
+        await self.seal_manager.stop()
         await self.auditing.close()
         self.cluster.close()
         await self.store.close()
-        self.parts.node.close()
+        self.components.node.close()
 
     # --- unseal and seal
 
@@ -180,7 +189,7 @@ class Core:
         await self.activity.start()
         self.background.start("site lag", self.replication.track_lag)
         self.auditing.start_delivery()
-        self.background.start("watch", partial(self.parts.watchers.run, self._get_watch_state))
+        self.background.start("watch", partial(self.components.watchers.run, self._get_watch_state))
         self.background.start("usage", self.usage.run_flushes)
         for name, loop in self.host.companions.items():
             self.background.start(name, loop)
@@ -215,18 +224,18 @@ class Core:
         else:
             await self._start_primary_duties()
         self.active_since = self.now()
-        self.duties.start("seal", self.keeper.maintain_seal_when_elected)
+        self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
         for name, loop in {**self.cluster.get_active_loops(), **self.replication.get_active_loops()}.items():
             self.duties.start(name, loop)
 
     async def _start_primary_duties(self) -> None:
         """Create any missing initial records, then start the work that changes shared records or external systems."""
-        parts = self.parts
-        await parts.tokens.ensure_keys()
-        await write_initial_records(parts.mounts, parts.settings, self.config.cluster_name, self.now())
-        await parts.policies.ensure_defaults()
-        self.moves.warn_of_interrupted()
-        self.duties.start("expiration", parts.expiration.run)
+        components = self.components
+        await components.tokens.ensure_keys()
+        await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
+        await components.policies.ensure_defaults()
+        self.mount_manager.warn_of_interrupted()
+        self.duties.start("expiration", components.expiration.run)
         self.duties.start("namespaces", self.namespaces.scheduler.run)
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
@@ -242,11 +251,11 @@ class Core:
 
     async def _stop_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
-        self.parts.watchers.end_all(DEPOSED)
+        self.components.watchers.end_all(DEPOSED)
         await self.duties.stop()
         self.replication.on_duties_stopped()
         self.namespaces.close_engines()
-        self.parts.connections.clear()
+        self.components.connections.clear()
 
     @contextmanager
     def _open_usage(self, namespace_id: str) -> Iterator[NamespaceUsage | None]:
@@ -255,7 +264,7 @@ class Core:
             yield None
             return
         with self.namespaces.keep_open(namespace_id) as runtime:
-            yield runtime.parts.usage
+            yield runtime.components.usage
 
     async def _maintain_keyring(self) -> None:
         while True:
@@ -267,8 +276,8 @@ class Core:
         if self.replication.store.state.is_secondary:  # the other secrets are shared, and the primary replaces them
             return await self.cluster.distribute_root_key(root_key)
         return {
-            **self.parts.tokens.build_rotation_records(),
-            **self.parts.wrapping.build_rotation_records(),
+            **self.components.tokens.build_rotation_records(),
+            **self.components.wrapping.build_rotation_records(),
             **await self.cluster.distribute_root_key(root_key),
         }
 
@@ -284,7 +293,7 @@ class Core:
 
     def on_unable_to_serve(self) -> None:
         """Seal this node because it can no longer serve: it must not continue with stale keys or data."""
-        self.background.start("sealing", self.keeper.seal)
+        self.background.start("sealing", self.seal_manager.seal)
 
     def on_locked_out(self) -> None:
         """Seal this node because the store now has different keys, then auto-unseal if the seal supports it."""
@@ -293,19 +302,19 @@ class Core:
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self._resend_until = max(self._resend_until, self.now() + RESEND_WINDOW_SECONDS)
-        self.parts.watchers.end_all(RESTORED)
+        self.components.watchers.end_all(RESTORED)
         self.namespaces.close_engines()
         self.replication.store.reload()
         self.activity.restart()
 
     def on_role_changed(self) -> None:
         """Restart the duties and end all watches, because this site became a secondary or stopped being one."""
-        self.parts.watchers.end_all(DEPOSED)
+        self.components.watchers.end_all(DEPOSED)
         self.activity.restart()
 
     async def _seal_and_auto_unseal(self) -> None:
         try:
-            await self.keeper.seal_after_key_change()
+            await self.seal_manager.seal_after_key_change()
         except (SealConfigInvalid, UnwrapFailed, StoreCorrupt) as error:
             _log.error("node stays sealed", reason=str(error))
 
@@ -326,17 +335,17 @@ class Core:
     def health(self) -> dict[str, Any]:
         """Return the body of `sys/health`."""
         return status.build_health_status(
-            self.parts,
+            self.components,
             self.auditing,
             self.replication.gate,
-            is_initialized=self.keeper.is_initialized,
+            is_initialized=self.seal_manager.is_initialized,
             is_active=self.is_active,
             are_reads_failing=self.cluster.are_reads_failing,
         )
 
     def leader(self) -> dict[str, Any]:
         """Return the body of `sys/leader`. Raises Sealed."""
-        if self.keeper.is_sealed:
+        if self.seal_manager.is_sealed:
             raise Sealed
         status = self.cluster.get_leader_status(format_micros(micros(self.active_since)))
         if self.cluster.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
@@ -354,6 +363,6 @@ class Core:
 
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
-        self.parts.watchers.close(SEALED)
+        self.components.watchers.close(SEALED)
         await self._stop_drill()
         return not self.store.barrier.is_sealed and await self.cluster.transfer_leadership()

@@ -34,20 +34,20 @@ _log = structlog.get_logger("telemetry")
 
 def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
     """Yield the readings that need no scan. Only a few are available while the node is sealed."""
-    is_sealed = core.parts.barrier.is_sealed
+    is_sealed = core.components.barrier.is_sealed
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
     yield MetricReading("core.active", 1.0 if core.is_active else 0.0)
-    yield MetricReading("core.in_flight_requests", len(core.traffic.list_in_flight()))
-    yield MetricReading("core.locked_users", core.parts.node.lockouts.count_locked(core.now()))
+    yield MetricReading("core.in_flight_requests", len(core.dispatcher.list_in_flight()))
+    yield MetricReading("core.locked_users", core.components.node.lockouts.count_locked(core.now()))
     yield MetricReading("core.open_namespaces", core.namespaces.open_count)
     yield MetricReading("raft_storage.stats.applied_index", core.store.applied_index)
-    if core.keeper.has_recovery_keys:
-        yield MetricReading("seal.unreachable.time", core.keeper.seal_unreachable_seconds * 1000.0)
+    if core.seal_manager.has_recovery_keys:
+        yield MetricReading("seal.unreachable.time", core.seal_manager.seal_unreachable_seconds * 1000.0)
     if is_sealed:
         return
     try:
-        status = core.parts.barrier.keyring.status()
-        mounts = core.parts.mounts.all()
+        status = core.components.barrier.keyring.status()
+        mounts = core.components.mounts.all()
     except StorageError:  # the node was sealed meanwhile
         return
     yield MetricReading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
@@ -57,12 +57,12 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
             labels = (("local", str(local).lower()), ("type", "auth" if is_auth else "logical"))
             yield MetricReading("core.mount_table.num_entries", tally[local, is_auth], labels)
     if core.is_active:
-        yield from _collect_connection_readings(core.parts)
+        yield from _collect_connection_readings(core.components)
 
 
-def _collect_connection_readings(parts: "Components") -> Iterator[MetricReading]:
+def _collect_connection_readings(components: "Components") -> Iterator[MetricReading]:
     """Yield the status of each external system that has been contacted."""
-    for found in parts.connections.list_configured(parts.router):
+    for found in components.connections.list_configured(components.router):
         if found.system.state != "unused":
             yield MetricReading(
                 "connections.up",
@@ -92,7 +92,7 @@ class UsageCollector:
             counting: asyncio.Task[None] | None = None
             while True:
                 is_idle = counting is None or counting.done()
-                if period and is_idle and time.monotonic() >= due and not self._core.parts.barrier.is_sealed:
+                if period and is_idle and time.monotonic() >= due and not self._core.components.barrier.is_sealed:
                     due = time.monotonic() + period
                     counting = group.create_task(self.count())
                 await asyncio.sleep(INTERVAL_SECONDS)
@@ -107,7 +107,7 @@ class UsageCollector:
             _log.debug("usage was not counted", error=type(error).__name__)
 
     async def _scan_usage(self) -> AsyncIterator[MetricReading]:
-        barrier = self._core.parts.barrier
+        barrier = self._core.components.barrier
         leases = barrier.view("lease/")
         yield MetricReading("token.count", await count_keys(barrier.view("token/"), "id"))
         yield MetricReading("expire.num_leases", await count_keys(leases, "id"))
@@ -120,16 +120,16 @@ class UsageCollector:
         for reading in ends.readings():
             yield reading
         if self._core.is_active:
-            parts = self._core.parts
-            await parts.router.open_routes()
-            for found in parts.connections.list_configured(parts.router):
+            components = self._core.components
+            await components.router.open_routes()
+            for found in components.connections.list_configured(components.router):
                 held = await count_keys(leases, "held/" + build_system_key(found.mount.accessor, found.name))
                 yield MetricReading("connections.held_leases", held, _build_connection_labels(found))
 
     def _drop_unmounted_series(self) -> None:
         try:
-            if not self._core.parts.barrier.is_sealed:
-                self._metrics.drop_unmounted_routes(self._core.parts.mounts.all())
+            if not self._core.components.barrier.is_sealed:
+                self._metrics.drop_unmounted_routes(self._core.components.mounts.all())
         except StorageError:  # sealed meanwhile; retry at the next interval
             return
 

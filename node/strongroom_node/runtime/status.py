@@ -12,28 +12,28 @@ if TYPE_CHECKING:
     from strongroom_node.sites.admission import CoreSiteGate
 
 
-def get_node_info(parts: Components, *, is_removed: bool = False) -> NodeInfo:
+def get_node_info(components: Components, *, is_removed: bool = False) -> NodeInfo:
     """Return the version, storage type and cluster identity. The identity is empty while the node is sealed."""
-    cluster = {} if parts.barrier.is_sealed else parts.settings.read("cluster")
+    cluster = {} if components.barrier.is_sealed else components.settings.read("cluster")
     return NodeInfo(
         version=PRODUCT_VERSION,
         build_date="",
-        storage_type=parts.config.storage_type,
+        storage_type=components.config.storage_type,
         cluster_name=cluster.get("name", ""),
         cluster_id=cluster.get("id", ""),
         is_removed=is_removed,
     )
 
 
-def build_snapshot_origin(parts: Components, keeper: SealManager) -> SnapshotSource:
+def build_snapshot_origin(components: Components, seal_manager: SealManager) -> SnapshotSource:
     """Return the origin metadata for a snapshot taken on this node."""
-    info, seal = get_node_info(parts), keeper.get_seal_status()
+    info, seal = get_node_info(components), seal_manager.get_seal_status()
     shares = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
     return SnapshotSource(PRODUCT_VERSION, info.cluster_id, info.cluster_name, shares)
 
 
 def build_health_status(
-    parts: Components,
+    components: Components,
     auditing: AuditManager,
     site: "CoreSiteGate",
     *,
@@ -42,8 +42,8 @@ def build_health_status(
     are_reads_failing: bool,
 ) -> dict[str, Any]:
     """Return the body of `sys/health`."""
-    info = get_node_info(parts)
-    is_sealed = parts.barrier.is_sealed
+    info = get_node_info(components)
+    is_sealed = components.barrier.is_sealed
     replication = "unknown" if is_sealed else "disabled"
     state: dict[str, Any] = {
         "initialized": is_initialized,
@@ -52,7 +52,7 @@ def build_health_status(
         "performance_standby": False,
         "replication_performance_mode": replication,
         "replication_dr_mode": replication,
-        "server_time_utc": int(parts.now()),
+        "server_time_utc": int(components.now()),
         "version": PRODUCT_VERSION,
         "enterprise": False,
         "echo_duration_ms": 0,  # Vault's standbys measure these two; nodes here do not

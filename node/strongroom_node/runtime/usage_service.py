@@ -59,7 +59,7 @@ class UsageService:
     def __init__(self, core: "Core", open_usage: OpenUsage) -> None:
         """Set up the service without starting anything."""
         self._core, self._open_usage = core, open_usage
-        self._process = process = core.parts.usage.process
+        self._process = process = core.components.usage.process
         self._view = core.store.barrier.view("core/")
         self._pending: dict[str, CounterTable] = {}
         self._pending_size = 0

@@ -6,6 +6,7 @@ from typing import Any
 
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.renamed import renamed_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.system import SystemView
@@ -75,13 +76,14 @@ class SecretType:
     """The key of the internal data that names the external account. It is shown if a lease cannot be revoked."""
 
 
+@renamed_fields(make="create")
 @dataclass(frozen=True, slots=True)
 class EngineType:
     """One type of secrets engine or auth method."""
 
     name: str
     summary: str
-    make: Callable[[MountContext], Engine]
+    create: Callable[[MountContext], Engine]
     paths: tuple[Path, ...] = ()
     paths_for: Callable[[Mount], tuple[Path, ...]] | None = None
     """Selects the paths by mount, because KV versions 1 and 2 share one type."""

@@ -7,6 +7,7 @@ from enum import Enum
 from typing import Any
 
 from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
+from strongroom_node.sdk.renamed import renamed_fields
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 
@@ -45,6 +46,7 @@ class Where(Enum):
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
 
+@renamed_fields(answer="response_fields", again="rebuild_response")
 @dataclass(frozen=True, slots=True)
 class Path:
     """One URL pattern below a mount, with its fields and handlers.
@@ -63,9 +65,9 @@ class Path:
     names, such as roles that store what they sign. `writes` predicts this from the engine and the URL captures, so that
     those requests are forwarded immediately and no work starts twice. A wrong prediction only costs time.
 
-    `answer` describes the response data of a read, or of an update if the path cannot be read. Its `secret` fields must
-    not be displayed by accident. A `setting` is operator configuration that `sys/settings` reports: writing back what
-    was read changes nothing. Its response consists of the non-secret fields and `answer`.
+    `response_fields` describes the response data of a read, or of an update if the path cannot be read. Its `secret`
+    fields must not be displayed by accident. A `setting` is operator configuration that `sys/settings` reports: writing
+    back what was read changes nothing. Its response consists of the non-secret fields and `response_fields`.
 
     `record` maps the engine and the URL captures to the key, in the engine's view, of the record that a read depends
     on, or to None if there can be none. `sys/watch` compares its index, so anything that changes the response must
@@ -73,7 +75,7 @@ class Path:
     another. For a record outside the engine's view, it returns the index itself. `listing` likewise returns the prefix
     whose names a LIST returns.
 
-    `again` rebuilds the response to a write that another node committed but could not respond to. It uses
+    `rebuild_response` responds to a write that another node committed but could not respond to. It uses
     `request.written` and the store, and changes nothing. A path that declares it must have no effects outside the
     store, because the request is retried if the write did not commit.
 
@@ -108,12 +110,12 @@ class Path:
     unrecorded: frozenset[str] = frozenset()
     bodies: frozenset[str] = frozenset()
     verbatim: bool = False
-    answer: Mapping[str, Field] = field(default_factory=dict)
+    response_fields: Mapping[str, Field] = field(default_factory=dict)
     setting: bool = False
     where: Where = Where.USUAL
     writes: Writes | None = None
     record: Record | None = None
-    again: Handler | None = None
+    rebuild_response: Handler | None = None
     help: str = ""
     description: str = ""
     body_bytes_max: int = 0
@@ -151,7 +153,7 @@ class Path:
                 for name, declared in self.fields.items()
                 if not (declared.secret or isinstance(declared, Placeholder))
             }
-            object.__setattr__(self, "answer", {**shown, **self.answer})
+            object.__setattr__(self, "response_fields", {**shown, **self.response_fields})
         effective = frozenset(name for name, declared in self.fields.items() if not isinstance(declared, Ignored))
         object.__setattr__(self, "effective_fields", effective.difference(self.captures))
         given = {

@@ -48,6 +48,7 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
 from strongroom_node.sdk.path import Handler, Path
+from strongroom_node.sdk.renamed import renamed_parameters
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
@@ -189,6 +190,7 @@ class Records(Generic[T]):
         """Return whether the record that a request names exists."""
         return self.find(engine, request) is not None
 
+    @renamed_parameters(answer="response_fields")
     def paths(
         self,
         pattern: str,
@@ -203,7 +205,7 @@ class Records(Generic[T]):
         list: Handler | None = None,  # noqa: A002 -- the name that `Path` uses
         list_help: str = "",
         has_create: bool = False,
-        answer: Mapping[str, Field] | None = None,
+        response_fields: Mapping[str, Field] | None = None,
         setting: bool = True,
         watchable: bool = False,
     ) -> tuple[Path, ...]:
@@ -211,9 +213,9 @@ class Records(Generic[T]):
 
         `describe` builds the data of a read response and must omit secrets. With `has_create`, a policy needs `create`
         for new records and `update` for existing ones; otherwise it needs `update` for both. Vault decides this per
-        path. A singleton is not listed, and cannot be deleted unless `delete` is given. `answer` and `setting` are as
-        in `Path`: the output of `describe` is a setting unless `setting` is False. `watchable` offers both paths to
-        `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
+        path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` and `setting`
+        are as in `Path`: the output of `describe` is a setting unless `setting` is False. `watchable` offers both paths
+        to `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
         """
         is_folder = self.folder.endswith("/")
         update = write if decide is None else partial(self._write, decide)
@@ -226,9 +228,9 @@ class Records(Generic[T]):
             update=update,
             delete=delete or (self.delete if is_folder else None),
             exists=self.exists if has_create else None,
-            answer=answer or {},
+            response_fields=response_fields or {},
             setting=setting and describe is not None,
-            again=None if decide is None or delete not in {None, self.delete} else self._rebuild_response,
+            rebuild_response=None if decide is None or delete not in {None, self.delete} else self._rebuild_response,
             record=self.locate if watchable else None,
             help=help,
         )

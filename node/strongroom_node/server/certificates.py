@@ -123,7 +123,7 @@ class ListenerCertificateRenewer:
         held = load_stored_certificate(path)
         names = () if self._asked.get(config.tls_cert_file) == config.tls_pki_names else config.tls_pki_names
         pause = CHECK_INTERVAL_SECONDS_MAX if held is None else compute_check_delay(held)
-        if self._core.keeper.is_sealed or (held is not None and not is_renewal_due(held, names, self._now())):
+        if self._core.seal_manager.is_sealed or (held is not None and not is_renewal_due(held, names, self._now())):
             return pause
         key = ec.generate_private_key(ec.SECP256R1())
         try:
@@ -147,7 +147,7 @@ class ListenerCertificateRenewer:
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .sign(key, hashes.SHA256())
         )
-        token, _ = await self._core.parts.tokens.create(
+        token, _ = await self._core.components.tokens.create(
             TokenEntry(
                 key="",
                 type="batch",
@@ -166,7 +166,7 @@ class ListenerCertificateRenewer:
         request = Request(
             Operation.UPDATE, config.tls_pki_path, data, id=random_uuid(), token=token, remote_address="127.0.0.1"
         )
-        response = await self._core.traffic.handle(request)
+        response = await self._core.dispatcher.handle(request)
         answered = {} if response is None or response.data is None else response.data
         if "certificate" not in answered:
             raise BadRequest(f"{config.tls_pki_path} returned no certificate")

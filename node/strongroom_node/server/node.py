@@ -96,11 +96,16 @@ class ServerNode:
         board = NodeSharedMemory.create() if workers and shared is not None else None
         config = build_core_config(self.config, options, root_token)
         self.core = create_core(
-            opened.store, seal, config, old_seal=old_seal, host=self._build_host(board), make_side=opened.make_side
+            opened.store,
+            seal,
+            config,
+            old_seal=old_seal,
+            host=self._build_host(board),
+            create_backend=opened.create_backend,
         )
-        self.core.keeper.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
+        self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
         self._peers = PeerRequests(self.core)
-        self._seals = SealReloader(self.config.seals, self.core.keeper, self.metrics)
+        self._seals = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
         self._runtime = RuntimeMetrics(self._list_pids)
         self._renewal = ListenerCertificateRenewer(self.core, self._reload_listeners)
         self._background = LoopSupervisor()
@@ -141,8 +146,8 @@ class ServerNode:
             await self.workers.run()
 
     def _read_cluster_name(self) -> str:
-        parts = self.core.parts
-        return "" if parts.barrier.is_sealed else str(parts.settings.read("cluster").get("name", ""))
+        components = self.core.components
+        return "" if components.barrier.is_sealed else str(components.settings.read("cluster").get("name", ""))
 
     # --- lifecycle
 
@@ -160,18 +165,18 @@ class ServerNode:
         if self.options.dev:
             self._log.set_level("warn", "core")  # hide the intermediate unseal and seal of the dev setup
             try:
-                share = await set_up_development(self.core.keeper, self.core.parts)
+                share = await set_up_development(self.core.seal_manager, self.core.components)
             finally:
                 self._log.set_level("", "core")
             _log.info("vault is unsealed")
             if self.options.dev_no_kv:
-                await self.core.moves.disable(self.core.parts.mounts.all()["secret/"])
+                await self.core.mount_manager.disable(self.core.components.mounts.all()["secret/"])
         for number, config in enumerate(self.config.listeners):
             create_bootstrap_certificate(config)
             listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
             await listener.start(None if self.workers is None else partial(self.workers.assign_connection, number))
             self.listeners.append(listener)
-        if self.core.cluster.peers is not None and self.core.keeper.is_sealed:
+        if self.core.cluster.peers is not None and self.core.seal_manager.is_sealed:
             check_cluster_prerequisites(self.config)
         log_unusable_certificates(self.listeners, self.core.now())
         if self.workers is not None:
@@ -200,7 +205,7 @@ class ServerNode:
         await asyncio.gather(*draining)
         self.listeners.clear()
         await self._background.stop()
-        if not self.core.parts.barrier.is_sealed:
+        if not self.core.components.barrier.is_sealed:
             await self.core.usage.flush_with_timeout()
         await self.core.stop()
         self._runtime.stop()
@@ -268,8 +273,8 @@ class ServerNode:
         self.config = reload_plan.config
         if "log_level" in reload_plan.changed:
             self._log.configure_level(reload_plan.config.log_level)
-        self.core.parts.lockout.configure(reload_plan.config.user_lockout)
-        self.core.keeper.access.configure(self.config.enable_unauthenticated_access, is_dev=self.options.dev)
+        self.core.components.lockout.configure(reload_plan.config.user_lockout)
+        self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=self.options.dev)
         for setting in reload_plan.needs_restart:
             _log.warning("setting waits for a restart", setting=setting)
         self.core.auditing.reload(build_audit_rules(self.config, self.options))

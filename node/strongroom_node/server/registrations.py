@@ -20,8 +20,8 @@ def create_state_reader(core: Core) -> Callable[[], ServiceState]:
     def read() -> ServiceState:
         return ServiceState(
             is_active=core.is_active,
-            is_sealed=core.parts.barrier.is_sealed,
-            is_initialized=core.keeper.is_initialized,
+            is_sealed=core.components.barrier.is_sealed,
+            is_initialized=core.seal_manager.is_initialized,
         )
 
     return read

@@ -34,18 +34,18 @@ class SealReloader:
     A disabled stanza matters only at startup, so it is not compared.
     """
 
-    def __init__(self, stanzas: Sequence[SealConfig], keeper: SealManager, metrics: Metrics) -> None:
-        self._keeper = keeper
+    def __init__(self, stanzas: Sequence[SealConfig], seal_manager: SealManager, metrics: Metrics) -> None:
+        self._seal_manager = seal_manager
         self._metrics = metrics
         self._stanzas = [
-            (keeper.key_store.seal, _find_active_seal_stanza(stanzas))
+            (seal_manager.key_store.seal, _find_active_seal_stanza(stanzas))
         ]  # of the seal in use and of the staged one
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal in place of an earlier one. Return False, and log why, if its stanza is invalid."""
-        keeper, stanza = self._keeper, _find_active_seal_stanza(stanzas)
-        self._stanzas = [entry for entry in self._stanzas if entry[0] is keeper.key_store.seal]
-        keeper.stage_seal(None)
+        seal_manager, stanza = self._seal_manager, _find_active_seal_stanza(stanzas)
+        self._stanzas = [entry for entry in self._stanzas if entry[0] is seal_manager.key_store.seal]
+        seal_manager.stage_seal(None)
         if any(stanza == running for _, running in self._stanzas):
             return True
         try:
@@ -54,7 +54,7 @@ class SealReloader:
             _log.error("new seal was not staged", reason=str(error))
             return False
         self._stanzas.append((seal, stanza))
-        keeper.stage_seal(seal)
+        seal_manager.stage_seal(seal)
         _log.warning("new seal staged, run operator change-seal unless it is adopted", kind=seal.kind, seal=repr(seal))
         return True
 

@@ -54,7 +54,7 @@ async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: floa
         raise BadRequest(f'the secondary "{secondary_id}" already exists; choose another id, or revoke it first')
     if len(links) >= LINKS_MAX:
         raise BadRequest(f"the limit of {LINKS_MAX} secondaries has been reached; revoke one first")
-    name, secret = str(context.core.parts.settings.read("cluster")["name"]), random_bytes(_SECRET_BYTES)
+    name, secret = str(context.core.components.settings.read("cluster")["name"]), random_bytes(_SECRET_BYTES)
     link = replace(
         _create_link(context, secondary_id, name, access),
         secret_hash=hashlib.sha256(secret).digest(),
@@ -176,7 +176,7 @@ async def _activate_link(
 def _describe_contents(context: SiteContext) -> str:
     """Name something that an operator has created in this cluster, or return ""."""
     core = context.core
-    mounts = sorted(core.parts.mounts.all().keys() - {mount.path for mount in build_default_mounts(0.0)})
+    mounts = sorted(core.components.mounts.all().keys() - {mount.path for mount in build_default_mounts(0.0)})
     if mounts:
         return f'the mount "{mounts[0]}"'
     if context.barrier.view("ns/").list_page(limit=1):

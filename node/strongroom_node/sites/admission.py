@@ -182,7 +182,7 @@ class CoreSiteGate(SiteGate):
         core = self._context.core
         route, path = core.namespaces.boundary.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
-        is_closed = request.path.startswith("sys/rekey") and core.keeper.access.needs_token(CeremonyFamily.REKEY)
+        is_closed = request.path.startswith("sys/rekey") and core.seal_manager.access.needs_token(CeremonyFamily.REKEY)
         if matched is None or not matched[0].unauthenticated or is_closed:
             raise NoActiveNode(TOKEN_UNVERIFIABLE)
         request.token = ""
@@ -206,7 +206,9 @@ class CoreSiteGate(SiteGate):
         tree, arrived_at = self._context.core.namespaces, time.monotonic()
         while token and self._context.current_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS:
             home = tree.store.find_by_suffix(token)
-            if (tree.root if home is None else tree.open(home.namespace.id)).parts.tokens.lookup(token) is not None:
+            if (tree.root if home is None else tree.open(home.namespace.id)).components.tokens.lookup(
+                token
+            ) is not None:
                 return
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 

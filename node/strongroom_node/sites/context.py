@@ -67,7 +67,7 @@ class SiteContext:
     @property
     def site_id(self) -> str:
         """Return this site's own cluster ID."""
-        return self.core.parts.settings.cluster_id()
+        return self.core.components.settings.cluster_id()
 
     @property
     def lag_seconds(self) -> float:

@@ -26,8 +26,8 @@ async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
         lineage = tree.store.find_by_id(namespace_id)
         if lineage is not None and not lineage.is_tainted:
             with tree.keep_open(namespace_id) as runtime:
-                await _revoke_tokens(runtime.parts, lost)
-                unrevoked += await _revoke_leases(runtime.parts, lost)
+                await _revoke_tokens(runtime.components, lost)
+                unrevoked += await _revoke_leases(runtime.components, lost)
         else:
             path = report.namespace_paths.get(namespace_id, f"{namespace_id}/")
             unrevoked += [_describe_lease(path, *each) async for each in iter_yielding(_iter_leases(lost))]
@@ -48,53 +48,53 @@ async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
     )
 
 
-async def _revoke_tokens(parts: Components, lost: LostRevocations) -> None:
+async def _revoke_tokens(components: Components, lost: LostRevocations) -> None:
     """Revoke the tokens, except those that the old primary may have deleted only because an ancestor expired."""
     expired = frozenset(lost.expired_tokens)
 
     def was_revoked(key: str) -> bool:
-        entry = parts.tokens.get_stored(key)
+        entry = components.tokens.get_stored(key)
         is_stored = entry is not None
         while entry is not None and entry.parent and entry.parent not in expired:
-            entry = parts.tokens.get_stored(entry.parent)
+            entry = components.tokens.get_stored(entry.parent)
         return is_stored and (entry is None or not entry.parent)
 
     async for key in iter_yielding(lost.orphaning_tokens):
         if was_revoked(key):
-            await parts.tokens.revoke_orphan(key)
-    await parts.tokens.revoke(*[key async for key in iter_yielding(lost.tokens) if was_revoked(key)])
+            await components.tokens.revoke_orphan(key)
+    await components.tokens.revoke(*[key async for key in iter_yielding(lost.tokens) if was_revoked(key)])
 
 
-async def _revoke_leases(parts: Components, lost: LostRevocations) -> list[UnrevokedLease]:
+async def _revoke_leases(components: Components, lost: LostRevocations) -> list[UnrevokedLease]:
     """Make the leases due that the old primary revoked, and those that only it knew. Return those without a mount."""
     revoked = [
         lease_id
         async for lease_id in iter_yielding(lost.lease_ids)
-        if (lease := parts.leases.get_stored(lease_id)) is not None and not lease.is_token
+        if (lease := components.leases.get_stored(lease_id)) is not None and not lease.is_token
     ]
-    await parts.leases.schedule_revocation(*revoked)
+    await components.leases.schedule_revocation(*revoked)
     reserved_keys: defaultdict[str, list[str]] = defaultdict(list)
     async for key, lease_id in iter_yielding(lost.reservations):
         reserved_keys[lease_id].append(key)
-    index, leases, unrevoked = LeaseIndex(parts.scope), _iter_leases(lost), []
+    index, leases, unrevoked = LeaseIndex(components.scope), _iter_leases(lost), []
     while page := list(islice(leases, PAGE_SIZE)):
         with index.view.transaction() as tx:
             for lease, account in page:
                 if tx.get("id/" + lease.id) is not None:
                     continue
-                mount = parts.mounts.get_by_accessor(lease.mount_accessor)
+                mount = components.mounts.get_by_accessor(lease.mount_accessor)
                 if mount is None or mount.tainted:
-                    unrevoked.append(_describe_lease(parts.namespace.path, lease, account))
+                    unrevoked.append(_describe_lease(components.namespace.path, lease, account))
                     continue
-                due = replace(lease, token="", expire_time=parts.now(), due=DUE_IMMEDIATELY, is_held=False)
+                due = replace(lease, token="", expire_time=components.now(), due=DUE_IMMEDIATELY, is_held=False)
                 index.put(tx, replace(due, is_irrevocable=False, attempts=0), None)
-                engine_tx = tx.at(parts.scope.view(mount.storage_prefix))
+                engine_tx = tx.at(components.scope.view(mount.storage_prefix))
                 for key in reserved_keys.get(lease.id, ()):
                     name = key.removeprefix(mount.storage_prefix)
                     if name != key and engine_tx.get(name) is None:  # never take a name from another lease
                         engine_tx.put(name, lease.id.encode())
         await tx.commit()
-    parts.expiration.wake()
+    components.expiration.wake()
     return unrevoked
 
 

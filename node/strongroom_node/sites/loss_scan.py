@@ -127,7 +127,7 @@ class _RevocationCollector:
     def _describe_account(self, namespace_id: str, lease: Lease) -> str:
         if self._tree.store.find_by_id(namespace_id) is None:
             return ""
-        return self._tree.open(namespace_id).parts.secrets.describe_account(lease)
+        return self._tree.open(namespace_id).components.secrets.describe_account(lease)
 
     async def _collect_reservations(self) -> None:
         """Find the records that hold a lost lease's ID. Without its reservation, an engine deletes no object."""

@@ -93,11 +93,11 @@ class ObjectNames:
         namespace_id, key = split_namespace(key)
         kind, name, secret_id = key.removeprefix(_ASSOCIATIONS).split("/", 2)
         destination = f"{self._get_namespace_path(namespace_id)}sys/sync/destinations/{kind}/{name}"
-        parts = self._tree.open(namespace_id).parts
-        association = parts.sync.get_association(f"{kind}/{name}", secret_id)
+        components = self._tree.open(namespace_id).components
+        association = components.sync.get_association(f"{kind}/{name}", secret_id)
         if association is None:
             raise KeyError(key)
-        mount = parts.mounts.get_by_accessor(association.accessor)
+        mount = components.mounts.get_by_accessor(association.accessor)
         mount_path = association.mount_path if mount is None else mount.path
         path = f"{destination}/associations/{mount_path}{association.path}"
         return LostChange(path, is_deleted or association.is_removed)
@@ -111,7 +111,7 @@ class ObjectNames:
     def _get_mount(self, namespace_id: str, uuid: str) -> Mount:
         if namespace_id not in self._mounts:
             self._get_namespace_path(namespace_id)
-            mounts = self._tree.open(namespace_id).parts.mounts.all()
+            mounts = self._tree.open(namespace_id).components.mounts.all()
             self._mounts[namespace_id] = {mount.uuid: mount for mount in mounts.values()}
         return self._mounts[namespace_id][uuid]
 

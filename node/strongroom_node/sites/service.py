@@ -72,9 +72,9 @@ class ReplicationService:
         self._announcer = Announcer(context, self.client)
         self._is_secondary = asyncio.Event()
         self.operation_tokens = GenerateRoot(
-            core.keeper.key_store, gate.create_operation_token, gate.revoke_operation_token
+            core.seal_manager.key_store, gate.create_operation_token, gate.revoke_operation_token
         )
-        core.keeper.rekey.list_warnings = self._list_rekey_warnings
+        core.seal_manager.rekey.list_warnings = self._list_rekey_warnings
         gate.attach(context, self._announcer)
         if core.cluster.gateway is not None:
             core.cluster.gateway.wait_for_foreign_index = gate.wait_for_foreign_index
@@ -82,7 +82,7 @@ class ReplicationService:
             self.store.is_restoring = lambda: archives.restorer.is_replacing
         self.store.on_changed.append(self._on_state_changed)
         core.store.log.after_apply(self.store.refresh)
-        core.parts.metrics.readings.append(partial(status.collect_metrics, context))
+        core.components.metrics.readings.append(partial(status.collect_metrics, context))
 
     # --- lifecycle
 
@@ -131,7 +131,7 @@ class ReplicationService:
     def _on_state_changed(self, previous: SiteState) -> None:
         state, context = self.store.state, self.context
         context.history.retain(state.keep_log_bytes if state.is_enabled else 0)
-        self._core.parts.watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
+        self._core.components.watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
         if state.is_secondary:
             self._is_secondary.set()
         else:

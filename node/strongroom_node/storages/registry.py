@@ -41,7 +41,7 @@ class OpenedStorage:
     """An open storage, and the factory for the core's `ClusterBackend`."""
 
     store: "NodeStore"
-    make_side: Callable[["Core"], "ClusterBackend"]
+    create_backend: Callable[["Core"], "ClusterBackend"]
 
 
 @dataclass(frozen=True, slots=True)

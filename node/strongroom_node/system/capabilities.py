@@ -25,7 +25,7 @@ async def read_token_capabilities(engine: "SystemEngine", request: Request) -> R
     token = request.get("token", "")
     if not token:
         raise BadRequest(format_multierror("no token found"))
-    entry = engine.parts.acl_resolver.lookup_token(token) or engine.parts.descendants.lookup_token(token)
+    entry = engine.components.acl_resolver.lookup_token(token) or engine.components.descendants.lookup_token(token)
     if entry is None:
         raise BadRequest(format_multierror("invalid token"))
     return await _build_response(engine, entry, paths)
@@ -34,7 +34,7 @@ async def read_token_capabilities(engine: "SystemEngine", request: Request) -> R
 async def read_accessor_capabilities(engine: "SystemEngine", request: Request) -> Response:
     """Return the capabilities of the token with the given accessor."""
     paths = _parse_paths(request)
-    entry = engine.parts.tokens.lookup_accessor(request.get("accessor", ""))
+    entry = engine.components.tokens.lookup_accessor(request.get("accessor", ""))
     if entry is None:
         raise BadRequest(format_multierror("invalid accessor"))
     return await _build_response(engine, entry, paths)
@@ -57,25 +57,25 @@ def _parse_paths(request: Request) -> list[str]:
 
 
 async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
-    descendants = engine.parts.descendants
+    descendants = engine.components.descendants
     data: dict[str, Any] = {}
     async for path in pace(paths):
         namespace_id, relative = descendants.locate(path.removeprefix("/"))
-        with descendants.keep_open(namespace_id) as parts:
-            resolver = parts.acl_resolver
+        with descendants.keep_open(namespace_id) as components:
+            resolver = components.acl_resolver
             identity = resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
             acl = await resolver.load_acl(entry, identity)
-            data[path] = await _look_up_capabilities(parts, acl, relative)
+            data[path] = await _look_up_capabilities(components, acl, relative)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
     return Response(data=data, flat=True)
 
 
-async def _look_up_capabilities(parts: Components, acl: ACL, path: str) -> list[str]:
-    spelling = parts.router.find_spelling(path)
+async def _look_up_capabilities(components: Components, acl: ACL, path: str) -> list[str]:
+    spelling = components.router.find_spelling(path)
     if spelling is None:
         return acl.capabilities(path)
-    return (await parts.acl_resolver.load_spelling(acl, spelling)).capabilities(spelling.one(path))
+    return (await components.acl_resolver.load_spelling(acl, spelling)).capabilities(spelling.one(path))
 
 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes

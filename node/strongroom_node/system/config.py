@@ -28,7 +28,7 @@ CORS_HEADERS = (
 
 async def read_cors(engine: "SystemEngine", _request: Request) -> Response:
     """Return the CORS settings."""
-    stored = engine.parts.settings.read("cors")
+    stored = engine.components.settings.read("cors")
     if not stored.get("enabled"):
         return Response(data={"enabled": False}, flat=True)
     return Response(data=stored, flat=True)
@@ -49,22 +49,22 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
         "allowed_headers": [*CORS_HEADERS, *(h for h in request.get("allowed_headers") or [] if h not in CORS_HEADERS)],
         "allow_credentials": bool(request.get("allow_credentials", False)),
     }
-    await engine.parts.settings.write("cors", stored)
+    await engine.components.settings.write("cors", stored)
 
 
 async def delete_cors(engine: "SystemEngine", _request: Request) -> None:
     """Disable CORS."""
-    await engine.parts.settings.write("cors", {})
+    await engine.components.settings.write("cors", {})
 
 
 async def list_ui_headers(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the custom UI headers."""
-    return listing(sorted(engine.parts.settings.read("ui-headers")))
+    return listing(sorted(engine.components.settings.read("ui-headers")))
 
 
 async def read_ui_header(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a custom UI header."""
-    stored = engine.parts.settings.read("ui-headers")
+    stored = engine.components.settings.read("ui-headers")
     values = next((v for name, v in stored.items() if name.lower() == request.get("header").lower()), None)
     if values is None:
         return None
@@ -80,24 +80,24 @@ async def write_ui_header(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("X-Vault headers cannot be set")
     if any(not value.isprintable() for value in [name, *values]) or ":" in name:
         raise BadRequest("header and values must be printable")
-    await engine.parts.settings.set("ui-headers", name, values)
+    await engine.components.settings.set("ui-headers", name, values)
     return Response()
 
 
 async def delete_ui_header(engine: "SystemEngine", request: Request) -> None:
     """Delete a custom UI header."""
-    await engine.parts.settings.set("ui-headers", request.get("header"), None)
+    await engine.components.settings.set("ui-headers", request.get("header"), None)
 
 
 async def list_audited_headers(engine: "SystemEngine", _request: Request) -> Response:
     """Return the request headers that are included in audit records."""
-    return Response(data={"headers": engine.parts.settings.read("audited-headers")}, flat=True)
+    return Response(data={"headers": engine.components.settings.read("audited-headers")}, flat=True)
 
 
 async def read_audited_header(engine: "SystemEngine", request: Request) -> Response:
     """Return the settings of an audited request header."""
     name = request.get("header")
-    setting: Any = engine.parts.settings.read("audited-headers").get(name.lower())
+    setting: Any = engine.components.settings.read("audited-headers").get(name.lower())
     if setting is None:
         raise BadRequest("Could not find header in config")
     return Response(data={name: setting}, flat=True)
@@ -106,17 +106,17 @@ async def read_audited_header(engine: "SystemEngine", request: Request) -> Respo
 async def write_audited_header(engine: "SystemEngine", request: Request) -> None:
     """Enable auditing of a request header."""
     entry = {"hmac": bool(request.get("hmac", False))}
-    await engine.parts.settings.set("audited-headers", request.get("header").lower(), entry)
+    await engine.components.settings.set("audited-headers", request.get("header").lower(), entry)
 
 
 async def delete_audited_header(engine: "SystemEngine", request: Request) -> None:
     """Disable auditing of a request header."""
-    await engine.parts.settings.set("audited-headers", request.get("header"), None)
+    await engine.components.settings.set("audited-headers", request.get("header"), None)
 
 
 async def read_sanitized_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the server configuration without its secrets."""
-    return Response(data=engine.parts.config.sanitized)
+    return Response(data=engine.components.config.sanitized)
 
 
 async def reload_subsystem(engine: "SystemEngine", request: Request) -> None:

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state of each external system, and the numbers of requests and leases that wait for it."""
-    await engine.parts.router.open_routes()
-    configured = engine.parts.connections.list_configured(engine.parts.router)
+    await engine.components.router.open_routes()
+    configured = engine.components.connections.list_configured(engine.components.router)
     return Response(data={"connections": [await _describe_connection(engine, each) for each in configured]})
 
 
@@ -31,7 +31,7 @@ async def _describe_connection(engine: "SystemEngine", configured: ConfiguredSys
         "error": system.error,
         "next_try": None if system.next_probe_time is None else format_timestamp(system.next_probe_time),
         "requests_waiting": system.requests_waiting,
-        "leases_waiting": await engine.parts.expiration.systems.count_due(key),
+        "leases_waiting": await engine.components.expiration.systems.count_due(key),
     }
 
 
@@ -40,7 +40,7 @@ PATHS = allow_in_namespaces(
         "connections",
         read=list_connections,
         where=Where.ACTIVE,
-        answer={"connections": AnyValue("The systems, in the order of their mounts.")},
+        response_fields={"connections": AnyValue("The systems, in the order of their mounts.")},
         help="Show the external systems that engines connect to.",
         description="The state is unused, ok, slow (over a second), refused (bad credentials) or away (unreachable).",
     ),

@@ -39,7 +39,7 @@ class SystemEngine(Engine):
     ) -> None:
         """Set up the engine. `core` is None in a worker process, and in every namespace but root."""
         super().__init__(context)
-        self.parts, self.moves, self.logins = runtime.parts, runtime.moves, runtime.logins
+        self.components, self.mount_manager, self.logins = runtime.components, runtime.mount_manager, runtime.logins
         self._core = core
         self.scans, self.documents = shared.scans, shared.documents
         self.has_uniform_version = shared.has_uniform_version
@@ -52,7 +52,7 @@ class SystemEngine(Engine):
     @property
     def core(self) -> "Core":
         """Return the node's core. Raises NotActive in a worker, so that the core process handles the request."""
-        if not self.parts.namespace.is_root:
+        if not self.components.namespace.is_root:
             raise RootNamespaceOnly
         if self._core is None:
             raise NotActive("the core process handles this path")

@@ -24,13 +24,15 @@ COUNT_PAGE_SIZE = 1000
 
 async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     """List the mounts that are publicly visible or on which the token has any capability."""
-    parts = engine.parts
+    components = engine.components
     secret: dict[str, Any] = {}
     auth: dict[str, Any] = {}
     acl = (
-        await parts.acl_resolver.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
+        await components.acl_resolver.load_acl(request.auth, request.identity_policies)
+        if request.auth is not None
+        else None
     )
-    mounts = parts.mounts.all()
+    mounts = components.mounts.all()
     async for path in pace(sorted(mounts)):
         mount = mounts[path]
         public = mount.config.listing_visibility == "unauth"
@@ -59,10 +61,10 @@ async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     prefix = path if path.endswith("/") else path + "/"
     if request.auth is None:
         raise PermissionDenied
-    namespace_id, relative = engine.parts.descendants.locate(prefix)
-    with engine.parts.descendants.keep_open(namespace_id) as parts:
-        route = parts.router.find(relative)
-        acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+    namespace_id, relative = engine.components.descendants.locate(prefix)
+    with engine.components.descendants.keep_open(namespace_id) as components:
+        route = components.router.find(relative)
+        acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
     if route is None or not _is_mount_visible(acl, route.mount, relative):
         raise PermissionDenied(
             f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{prefix}"'
@@ -79,15 +81,15 @@ async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Respon
     """Return the effective ACL of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
-    acl = await engine.parts.acl_resolver.load_acl(request.auth, request.identity_policies)
-    describe = partial(acl.describe_resultant, engine.parts.namespace.path)
+    acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
+    describe = partial(acl.describe_resultant, engine.components.namespace.path)
     is_small = acl.size_bytes <= INLINE_BYTES_MAX
-    return Response(data=describe() if is_small else await engine.parts.policies.offload(describe))
+    return Response(data=describe() if is_small else await engine.components.policies.offload(describe))
 
 
 async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
     """Count the service tokens."""
-    view = engine.parts.scope.view("token/accessor/")
+    view = engine.components.scope.view("token/accessor/")
     total, after = 0, ""
     while page := view.list_page("", after, COUNT_PAGE_SIZE):
         total, after = total + len(page), page[-1]
@@ -97,15 +99,15 @@ async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
 
 async def count_entities(engine: "SystemEngine", _request: Request) -> Response:
     """Count the entities."""
-    return Response(data={"counters": {"entities": {"total": engine.parts.identity.count_entities()}}})
+    return Response(data={"counters": {"entities": {"total": engine.components.identity.count_entities()}}})
 
 
 async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
     generic = bool(request.get("generic_mount_paths"))
-    visible_paths, selected = await list_visible_mounts(engine.parts, request), request.get("mount", "").strip("/")
+    visible_paths, selected = await list_visible_mounts(engine.components, request), request.get("mount", "").strip("/")
     paths = tuple(path for path in visible_paths if not selected or path == f"{selected}/")
-    document = await engine.documents.load(engine.parts, paths, generic_mount_paths=generic)
+    document = await engine.documents.load(engine.components, paths, generic_mount_paths=generic)
     return Response(raw=EncodedResponse(200, document))
 
 

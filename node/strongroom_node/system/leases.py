@@ -30,7 +30,7 @@ TRUNCATED_WARNING: Final = (
 async def lookup_lease(engine: "SystemEngine", request: Request) -> Response:
     """Return a lease's timestamps and TTL."""
     lease_id = _parse_lease_id(request)
-    lease = engine.parts.leases.get(lease_id)
+    lease = engine.components.leases.get(lease_id)
     if lease is None:
         raise BadRequest("invalid lease")
     data: dict[str, Any] = {
@@ -40,7 +40,7 @@ async def lookup_lease(engine: "SystemEngine", request: Request) -> Response:
         "expire_time": format_timestamp(lease.expire_time),
         "last_renewal": format_timestamp(lease.last_renewal),
         "renewable": lease.renewable,
-        "ttl": compute_remaining(lease.expire_time, engine.parts.leases.now()),
+        "ttl": compute_remaining(lease.expire_time, engine.components.leases.now()),
     }
     return Response(data=data)
 
@@ -50,14 +50,14 @@ async def list_leases(engine: "SystemEngine", request: Request) -> Response | No
     prefix = request.get("prefix", "")
     if prefix and "prefix" in request.data:
         _require_list_permission(engine, request, f"sys/leases/lookup/{prefix.strip('/')}/")
-    return listing(engine.parts.leases.list_page(prefix, *request.page))
+    return listing(engine.components.leases.list_page(prefix, *request.page))
 
 
 def _require_list_permission(engine: "SystemEngine", request: Request, path: str) -> None:
     """Authorize the path that is equivalent to a prefix passed in the query. Raises PolicyDenied."""
     if request.auth is None:
         raise PolicyDenied
-    decision = engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies).check(
+    decision = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies).check(
         Operation.LIST, path, request.data
     )
     if not (decision.allowed and decision.sudo):
@@ -67,12 +67,12 @@ def _require_list_permission(engine: "SystemEngine", request: Request, path: str
 async def renew_lease(engine: "SystemEngine", request: Request) -> Response | None:
     """Renew a secret's lease."""
     increment = max(0.0, request.get("increment", 0.0))
-    return await engine.parts.leases.renew(
+    return await engine.components.leases.renew(
         _parse_lease_id(request),
         increment,
-        engine.parts.secrets.renew,
-        engine.parts.router.get_mount_ttl_limits,
-        engine.parts.secrets.extend_expiry,
+        engine.components.secrets.renew,
+        engine.components.router.get_mount_ttl_limits,
+        engine.components.secrets.extend_expiry,
     )
 
 
@@ -80,28 +80,28 @@ async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | N
     """Revoke a lease, synchronously or in the background."""
     lease_id = _parse_lease_id(request)
     if request.get("sync", True):
-        await engine.parts.leases.revoke(lease_id)
+        await engine.components.leases.revoke(lease_id)
         return None
-    await engine.parts.leases.schedule_revocation(lease_id)
+    await engine.components.leases.schedule_revocation(lease_id)
     return Response(status=202)
 
 
 async def revoke_prefix(engine: "SystemEngine", request: Request) -> Response | None:
     """Revoke every lease below a prefix."""
     is_sync = request.get("sync", True)
-    await engine.parts.leases.revoke_prefix(_parse_prefix(request), sync=is_sync)
+    await engine.components.leases.revoke_prefix(_parse_prefix(request), sync=is_sync)
     return None if is_sync else Response(status=202)
 
 
 async def revoke_force(engine: "SystemEngine", request: Request) -> None:
     """Revoke every lease below a prefix, and delete it even if its engine fails."""
-    await engine.parts.leases.revoke_prefix(_parse_prefix(request), force=True)
+    await engine.components.leases.revoke_prefix(_parse_prefix(request), force=True)
 
 
 async def tidy_leases(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Start a background tidy of leases."""
     return Response(
-        warnings=[TIDY_STARTED if engine.parts.expiration.start_tidy("leases") else TIDY_RUNNING], status=202
+        warnings=[TIDY_STARTED if engine.components.expiration.start_tidy("leases") else TIDY_RUNNING], status=202
     )
 
 
@@ -134,13 +134,13 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
 
 async def _iter_lease_stores(engine: "SystemEngine", request: Request) -> AsyncIterator[LeaseStore]:
     """Yield the namespace's leases and, if requested, those of each descendant that has irrevocable ones."""
-    yield engine.parts.leases
-    descendants = engine.parts.descendants
+    yield engine.components.leases
+    descendants = engine.components.descendants
     if request.get("include_child_namespaces", False):
         async for record in descendants.iter_descendants():
             if not record.tainted and descendants.create_view(record, "lease/irrevocable/").walk(limit=1):
-                with descendants.keep_open(record.id) as parts:
-                    yield parts.leases
+                with descendants.keep_open(record.id) as components:
+                    yield components.leases
 
 
 def _parse_limit(request: Request) -> int | None:

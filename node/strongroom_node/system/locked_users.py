@@ -15,17 +15,19 @@ if TYPE_CHECKING:
 
 async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
     """List the locked users of this namespace and its descendants, by mount accessor."""
-    parts = engine.parts
-    found = (parts.descendants.find_within(namespace_id) for namespace_id in parts.lockout.list_namespace_ids())
-    namespaces = sorted({parts.namespace, *filter(None, found)}, key=lambda namespace: namespace.path)
-    listed = [_describe_namespace(parts, namespace, request.get("mount_accessor", "")) for namespace in namespaces]
+    components = engine.components
+    found = (
+        components.descendants.find_within(namespace_id) for namespace_id in components.lockout.list_namespace_ids()
+    )
+    namespaces = sorted({components.namespace, *filter(None, found)}, key=lambda namespace: namespace.path)
+    listed = [_describe_namespace(components, namespace, request.get("mount_accessor", "")) for namespace in namespaces]
     return Response(data={"by_namespace": listed, "total": sum(namespace["counts"] for namespace in listed)})
 
 
-def _describe_namespace(parts: Components, namespace: Namespace, accessor_filter: str) -> dict[str, Any]:
+def _describe_namespace(components: Components, namespace: Namespace, accessor_filter: str) -> dict[str, Any]:
     by_mount = {
         accessor: aliases
-        for accessor, aliases in sorted(parts.lockout.list_locked(parts.now(), namespace.id).items())
+        for accessor, aliases in sorted(components.lockout.list_locked(components.now(), namespace.id).items())
         if not accessor_filter or accessor == accessor_filter
     }
     return {
@@ -41,7 +43,7 @@ def _describe_namespace(parts: Components, namespace: Namespace, accessor_filter
 
 async def unlock_user(engine: "SystemEngine", request: Request) -> None:
     """Unlock a user."""
-    engine.parts.lockout.unlock(request.get("mount_accessor"), request.get("alias_identifier"))
+    engine.components.lockout.unlock(request.get("mount_accessor"), request.get("alias_identifier"))
 
 
 PATHS = allow_in_namespaces(

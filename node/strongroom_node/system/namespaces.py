@@ -37,7 +37,7 @@ def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict
         "uuid": record.uuid,
     }
     if record.tainted:
-        data["leases_left"] = engine.parts.descendants.get_usage(record).leases
+        data["leases_left"] = engine.components.descendants.get_usage(record).leases
     return data
 
 
@@ -51,20 +51,20 @@ def _parse_name(request: Request) -> str:
 
 async def read_namespace(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a child namespace."""
-    record = engine.parts.descendants.get_child(_parse_name(request))
+    record = engine.components.descendants.get_child(_parse_name(request))
     return None if record is None else Response(data=_describe_namespace(engine, record))
 
 
 async def write_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Create a child namespace, or replace its metadata."""
     metadata = _validate_metadata(request.get("custom_metadata", {}))
-    record = await engine.parts.descendants.create_or_update(request.get("path"), metadata)
+    record = await engine.components.descendants.create_or_update(request.get("path"), metadata)
     return Response(data=_describe_namespace(engine, record))
 
 
 async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Merge into a child's metadata. A null value deletes its key, and null metadata deletes all keys."""
-    name, descendants = _parse_name(request), engine.parts.descendants
+    name, descendants = _parse_name(request), engine.components.descendants
     is_cleared = request.data.get("custom_metadata", {}) is None
 
     def merge(record: NamespaceRecord) -> NamespaceRecord:
@@ -93,7 +93,7 @@ async def delete_namespace(engine: "SystemEngine", request: Request) -> Response
     """Start deleting a child namespace with all its data, and revoke its leases."""
     name, force = _parse_name(request), request.get("force", False)
     depth = _require_granting_depth(engine, request, needs_sudo=force)
-    if not await engine.parts.descendants.delete(name, depth, force=force):
+    if not await engine.components.descendants.delete(name, depth, force=force):
         return Response(warnings=["requested namespace does not exist"])
     return Response(data={"status": "in-progress"})
 
@@ -101,13 +101,13 @@ async def delete_namespace(engine: "SystemEngine", request: Request) -> Response
 async def list_children(engine: "SystemEngine", request: Request) -> Response | None:
     """List the child namespaces."""
     after = request.page[0].removesuffix("/")
-    return await _list_records(engine, request, engine.parts.descendants.iter_children(after))
+    return await _list_records(engine, request, engine.components.descendants.iter_children(after))
 
 
 async def scan_descendants(engine: "SystemEngine", request: Request) -> Response | None:
     """List all descendants, each before its own children."""
-    after = (engine.parts.namespace.path + request.page[0]).removesuffix("/").split("/")
-    records = engine.parts.descendants.iter_descendants()
+    after = (engine.components.namespace.path + request.page[0]).removesuffix("/").split("/")
+    records = engine.components.descendants.iter_descendants()
     return await _list_records(engine, request, (each async for each in records if each.path[:-1].split("/") > after))
 
 
@@ -116,7 +116,7 @@ async def _list_records(
 ) -> Response | None:
     key_info: dict[str, Any] = {}
     async for record in records:
-        key_info[record.path.removeprefix(engine.parts.namespace.path)] = _describe_namespace(engine, record)
+        key_info[record.path.removeprefix(engine.components.namespace.path)] = _describe_namespace(engine, record)
         if len(key_info) == request.page[1]:
             break
     return listing(list(key_info), key_info)
@@ -126,27 +126,29 @@ async def list_accessible(engine: "SystemEngine", request: Request) -> Response:
     """List the descendants in which the caller has a permission."""
     if request.auth is None:
         raise PermissionDenied
-    return Response(data={"keys": await list_accessible_paths(engine.parts, request.auth, request.identity_policies)})
+    return Response(
+        data={"keys": await list_accessible_paths(engine.components, request.auth, request.identity_policies)}
+    )
 
 
 async def lock_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Lock the API of the request's namespace or of a descendant, and return the unlock key."""
     depth = _require_granting_depth(engine, request, needs_sudo=False)
-    return Response(data={"unlock_key": await engine.parts.descendants.lock(request.get("path", ""), depth)})
+    return Response(data={"unlock_key": await engine.components.descendants.lock(request.get("path", ""), depth)})
 
 
 async def unlock_namespace(engine: "SystemEngine", request: Request) -> None:
     """Unlock the API of the request's namespace or of a descendant."""
     sudo_depth = _find_granting_depth(engine, request, needs_sudo=True)
     key = request.get("unlock_key", "")
-    await engine.parts.descendants.unlock(request.get("path", ""), "" if key == _KEY_NOT_SET else key, sudo_depth)
+    await engine.components.descendants.unlock(request.get("path", ""), "" if key == _KEY_NOT_SET else key, sudo_depth)
 
 
 def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int | None:
     if request.auth is None:
         return None
-    acl = engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies)
-    spelling = engine.parts.router.find_spelling(request.path)
+    acl = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies)
+    spelling = engine.components.router.find_spelling(request.path)
     if spelling is not None:
         acl, request = acl.with_spelling(spelling), replace(request, path=spelling.one(request.path))
     return find_granting_depth(acl, request, needs_sudo=needs_sudo)
@@ -181,9 +183,13 @@ PATHS: Final = allow_in_namespaces(
         scan=scan_descendants,
         help="List the child namespaces, or scan all descendants.",
     ),
-    Path("namespaces/api-lock/lock", update=lock_namespace, answer=_UNLOCK_KEY, help=_LOCK_HELP),
+    Path("namespaces/api-lock/lock", update=lock_namespace, response_fields=_UNLOCK_KEY, help=_LOCK_HELP),
     Path(
-        "namespaces/api-lock/lock/{path+}", fields=_TARGET, update=lock_namespace, answer=_UNLOCK_KEY, help=_LOCK_HELP
+        "namespaces/api-lock/lock/{path+}",
+        fields=_TARGET,
+        update=lock_namespace,
+        response_fields=_UNLOCK_KEY,
+        help=_LOCK_HELP,
     ),
     Path("namespaces/api-lock/unlock", fields=_UNLOCK_KEY, update=unlock_namespace, help=_UNLOCK_HELP),
     Path(
@@ -203,14 +209,14 @@ PATHS: Final = allow_in_namespaces(
         update=write_namespace,
         patch=patch_namespace,
         delete=delete_namespace,
-        answer=_NAMESPACE,
+        response_fields=_NAMESPACE,
         help="Create, read, change or delete a child namespace.",
     ),
     Path(
         "internal/ui/namespaces",
         read=list_accessible,
         any_token=True,
-        answer={"keys": StringList("Paths of the namespaces, relative to the request's.")},
+        response_fields={"keys": StringList("Paths of the namespaces, relative to the request's.")},
         help="List the namespaces in which the caller has a permission.",
     ),
 )

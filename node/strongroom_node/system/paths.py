@@ -98,11 +98,11 @@ TENANT_PATHS: tuple[Path, ...] = tuple(path for path in PATHS if path.in_namespa
 
 def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState) -> EngineType:
     """Declare the `sys/` engine type for one namespace. `core` is None in a worker, and only root's engine gets it."""
-    is_root = runtime.parts.namespace.is_root
+    is_root = runtime.components.namespace.is_root
     return EngineType(
         name="system",
         summary="Endpoints for control, policy and debugging.",
-        make=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
+        create=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
         paths=PATHS if is_root else TENANT_PATHS,
         periodic=trash.erase_expired_mounts,
         tasks=(sync.TASK,),

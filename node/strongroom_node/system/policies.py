@@ -18,31 +18,31 @@ _KERNEL_ONLY = "passwords always come from the kernel's generator."
 
 async def list_policies(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the ACL policies, with `root` last."""
-    return listing(engine.parts.policies.list_names())
+    return listing(engine.components.policies.list_names())
 
 
 async def list_policies_by_prefix(engine: "SystemEngine", request: Request) -> Response | None:
     """List the ACL policies below a prefix. Policy names may contain slashes."""
     prefix = request.get("name").strip("/") + "/"
-    names = engine.parts.policies.list_names()
+    names = engine.components.policies.list_names()
     return listing([name[len(prefix) :] for name in names if name.startswith(prefix)])
 
 
 async def list_policies_legacy(engine: "SystemEngine", _request: Request) -> Response:
     """List the ACL policies under both keys that legacy clients read."""
-    names = engine.parts.policies.list_names()
+    names = engine.components.policies.list_names()
     return Response(data={"keys": names, "policies": names}, flat=True)
 
 
 async def read_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy."""
-    policy = engine.parts.policies.read(request.get("name"))
+    policy = engine.components.policies.read(request.get("name"))
     return None if policy is None else Response(data={"name": policy.name, "policy": policy.text})
 
 
 async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy in the legacy format, with its text under `rules`."""
-    policy = engine.parts.policies.read(request.get("name"))
+    policy = engine.components.policies.read(request.get("name"))
     return None if policy is None else Response(data={"name": policy.name, "rules": policy.text}, flat=True)
 
 
@@ -54,7 +54,7 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
         text = request.get("rules")
         response.warn("'rules' is deprecated, please use 'policy' instead")
     name: str = request.get("name")
-    response.warnings += (await engine.parts.policies.write(name, text)).warnings
+    response.warnings += (await engine.components.policies.write(name, text)).warnings
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")
     return response if response.warnings else None
@@ -62,42 +62,42 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
 
 async def delete_policy(engine: "SystemEngine", request: Request) -> None:
     """Delete an ACL policy. Tokens keep its name, which then grants nothing."""
-    await engine.parts.policies.delete(request.get("name"))
+    await engine.components.policies.delete(request.get("name"))
 
 
 async def list_password_policies(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the password policies."""
-    return listing(engine.parts.policies.list_password_policies())
+    return listing(engine.components.policies.list_password_policies())
 
 
 async def read_password_policy(engine: "SystemEngine", request: Request) -> Response:
     """Return a password policy."""
-    text: Any = engine.parts.policies.read_password_policy(request.get("name"))
+    text: Any = engine.components.policies.read_password_policy(request.get("name"))
     if text is None:
         raise NotFound(format_multierror("policy does not exist"))
-    source = engine.parts.policies.read_entropy_source(request.get("name"))
+    source = engine.components.policies.read_entropy_source(request.get("name"))
     return Response(data={"policy": text} | ({"entropy_source": source} if source else {}))
 
 
 async def write_password_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Validate a password policy, then create or replace it."""
     source = request.get("entropy_source", "")
-    await engine.parts.policies.write_password_policy(request.get("name"), request.get("policy", ""), source)
+    await engine.components.policies.write_password_policy(request.get("name"), request.get("policy", ""), source)
     return None if source in {"", "platform"} else Response(warnings=[f"entropy_source has no effect: {_KERNEL_ONLY}"])
 
 
 async def delete_password_policy(engine: "SystemEngine", request: Request) -> None:
     """Delete a password policy."""
-    await engine.parts.policies.delete_password_policy(request.get("name"))
+    await engine.components.policies.delete_password_policy(request.get("name"))
 
 
 async def generate_password(engine: "SystemEngine", request: Request) -> Response:
     """Generate a password from a password policy."""
-    return Response(data={"password": engine.parts.policies.generate_password(request.get("name"))})
+    return Response(data={"password": engine.components.policies.generate_password(request.get("name"))})
 
 
 def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> int:
-    return engine.parts.policies.get_index(captures["name"])
+    return engine.components.policies.get_index(captures["name"])
 
 
 _NAME = {"name": Text("Name of the policy.")}

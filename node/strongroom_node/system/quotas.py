@@ -20,12 +20,12 @@ QUOTAS_MAX = 10_000
 
 async def list_quotas(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the rate limit quotas."""
-    return listing(sorted(engine.parts.quotas.get_rules()))
+    return listing(sorted(engine.components.quotas.get_rules()))
 
 
 async def read_quota(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a rate limit quota."""
-    rule = engine.parts.quotas.get_rules().get(request.get("name"))
+    rule = engine.components.quotas.get_rules().get(request.get("name"))
     if rule is None:
         return None
     return Response(
@@ -63,19 +63,19 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
         block_interval=request.get("block_interval", 0.0),
         inheritable=request.get("inheritable", not path),
     )
-    existing = engine.parts.quotas.get_rules()
+    existing = engine.components.quotas.get_rules()
     for other in existing.values():
         if other.name != rule.name and (other.path, other.role) == (rule.path, rule.role):
             raise BadRequest(f'quota rule with similar properties exists under the name "{other.name}"')
     if rule.name not in existing and len(existing) >= QUOTAS_MAX:
         raise BadRequest(f"the limit of {QUOTAS_MAX} rate limit quotas has been reached")
-    await engine.parts.quotas.put(rule)
+    await engine.components.quotas.put(rule)
 
 
 def _has_roles(engine: "SystemEngine", path: str) -> bool:
-    namespace_id, relative = engine.parts.descendants.locate(path)
-    with engine.parts.descendants.keep_open(namespace_id) as parts:
-        route = parts.router.find(relative) if relative else None
+    namespace_id, relative = engine.components.descendants.locate(path)
+    with engine.components.descendants.keep_open(namespace_id) as components:
+        route = components.router.find(relative) if relative else None
     return route is not None and route.type.role_of_login is not None
 
 
@@ -84,33 +84,33 @@ def _normalize_quota_path(engine: "SystemEngine", path: str) -> str:
     if not path:
         return ""
     normalized = path if path.endswith(("/", "*")) else path + "/"
-    namespace_id, rest = engine.parts.descendants.locate(normalized)
+    namespace_id, rest = engine.components.descendants.locate(normalized)
     if not rest:
         return normalized
-    with engine.parts.descendants.keep_open(namespace_id) as parts:
-        relative = path.removeprefix(parts.namespace.path)
-        route = parts.router.find(relative)
+    with engine.components.descendants.keep_open(namespace_id) as components:
+        relative = path.removeprefix(components.namespace.path)
+        route = components.router.find(relative)
         if route is None:
             raise BadRequest(f'invalid mount path "{normalized}"')
         is_mount = relative.strip("/") + "/" == route.mount.path
-        return parts.namespace.path + (route.mount.path if is_mount else route.canonicalize_path(relative))
+        return components.namespace.path + (route.mount.path if is_mount else route.canonicalize_path(relative))
 
 
 async def delete_quota(engine: "SystemEngine", request: Request) -> None:
     """Delete a rate limit quota."""
-    if request.get("name") in engine.parts.quotas.get_rules():
-        await engine.parts.quotas.delete(request.get("name"))
+    if request.get("name") in engine.components.quotas.get_rules():
+        await engine.components.quotas.delete(request.get("name"))
 
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the global quota configuration."""
-    config = msgspec.structs.asdict(engine.parts.quotas.get_config())
+    config = msgspec.structs.asdict(engine.components.quotas.get_config())
     return Response(data={name: list(value) if isinstance(value, tuple) else value for name, value in config.items()})
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Update the global quota configuration."""
-    await engine.parts.quotas.configure(apply_request_fields(engine.parts.quotas.get_config(), request))
+    await engine.components.quotas.configure(apply_request_fields(engine.components.quotas.get_config(), request))
 
 
 _BY_ADDRESS = "requests are counted by client address; other groupings are a feature of Vault Enterprise."
@@ -144,7 +144,7 @@ PATHS = (
             "inheritable": Bool("Apply to child namespaces too."),
             **_GROUPING_FIELDS,
         },
-        answer=_GROUPING_FIELDS,
+        response_fields=_GROUPING_FIELDS,
         read=read_quota,
         update=write_quota,
         delete=delete_quota,

@@ -32,7 +32,7 @@ PROTECTED = (
 
 
 def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
-    if not engine.parts.config.raw_endpoint:
+    if not engine.components.config.raw_endpoint:
         raise UnsupportedPath
     path: str = request.get("path", "")
     if any(path.startswith(protected) or f"{path}/" == protected for protected in PROTECTED):
@@ -42,7 +42,7 @@ def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
 
 async def read_entry(engine: "SystemEngine", request: Request) -> Response | None:
     """Read an entry. Binary values require `encoding=base64`."""
-    value = engine.parts.barrier.whole.get(_require_accessible_path(engine, request))
+    value = engine.components.barrier.whole.get(_require_accessible_path(engine, request))
     if value is None:
         return None
     if request.get("encoding") == "base64":
@@ -58,7 +58,7 @@ async def write_entry(engine: "SystemEngine", request: Request) -> None:
     path = _require_accessible_path(engine, request)
     text = str(request.get("value", ""))
     value = _decode_base64(text) if request.get("encoding") == "base64" else text.encode()
-    with engine.parts.barrier.whole.transaction() as tx:
+    with engine.components.barrier.whole.transaction() as tx:
         tx.put(path, value)
     await tx.commit()
 
@@ -73,7 +73,7 @@ def _decode_base64(text: str) -> bytes:
 async def delete_entry(engine: "SystemEngine", request: Request) -> None:
     """Delete one entry."""
     path = _require_accessible_path(engine, request)
-    with engine.parts.barrier.whole.transaction() as tx:
+    with engine.components.barrier.whole.transaction() as tx:
         tx.delete(path)
     await tx.commit()
 
@@ -82,7 +82,7 @@ async def list_keys(engine: "SystemEngine", request: Request) -> Response | None
     """List the keys below a prefix."""
     path = _require_accessible_path(engine, request)
     prefix = path if not path or path.endswith("/") else path + "/"
-    return listing(engine.parts.barrier.whole.list_page(prefix, request.get("after", ""), 1000))
+    return listing(engine.components.barrier.whole.list_page(prefix, request.get("after", ""), 1000))
 
 
 _QUERY = {

@@ -7,7 +7,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, PolicyDenie
 from strongroom_node.sdk.request import Operation, Request
 
 
-async def authorize_self_service(parts: Components, request: Request) -> ACL:
+async def authorize_self_service(components: Components, request: Request) -> ACL:
     """Return the caller's ACL. Raises PolicyDenied if a rule has `deny` for the request's path.
 
     The pipeline does not count a use on such paths, so a limited-use token could call them forever and is rejected.
@@ -16,7 +16,7 @@ async def authorize_self_service(parts: Components, request: Request) -> ACL:
         raise PermissionDenied
     if request.auth.num_uses:
         raise BadRequest(f"a token with limited uses cannot call {request.path}")
-    acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+    acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
     if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
         raise deny_request(request)
     return acl

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 async def list_version_history(engine: "SystemEngine", _request: Request) -> Response:
     """List the versions that have run on this cluster, with their install times."""
-    history = engine.parts.settings.read("versions")
+    history = engine.components.settings.read("versions")
     return Response(data={"keys": list(history), "key_info": history})
 
 
@@ -53,12 +53,12 @@ async def reset_log_level(engine: "SystemEngine", request: Request) -> None:
 
 async def read_seal_backend_status(engine: "SystemEngine", _request: Request) -> Response:
     """Report the result of this node's latest health check of its seal."""
-    keeper = engine.core.keeper
-    unreachable_seconds = keeper.seal_unreachable_seconds
+    seal_manager = engine.core.seal_manager
+    unreachable_seconds = seal_manager.seal_unreachable_seconds
     health: dict[str, object] = {"healthy": not unreachable_seconds}
     if unreachable_seconds:
-        health["unhealthy_since"] = format_micros(micros(engine.parts.now() - unreachable_seconds))
-    backend = {"name": keeper.key_store.seal.kind, "configured": True, "disabled": False, **health}
+        health["unhealthy_since"] = format_micros(micros(engine.components.now() - unreachable_seconds))
+    backend = {"name": seal_manager.key_store.seal.kind, "configured": True, "disabled": False, **health}
     return plain({**health, "backends": [backend], "fully_wrapped": True})
 
 
@@ -82,13 +82,13 @@ async def read_host_info(_engine: "SystemEngine", _request: Request) -> Response
 
 async def read_metrics(engine: "SystemEngine", request: Request) -> Response:
     """Return the node's metrics in Prometheus format or as a JSON summary."""
-    raw = engine.parts.metrics.render(request.get("format", ""), request.headers.get("Accept", ""))
+    raw = engine.components.metrics.render(request.get("format", ""), request.headers.get("Accept", ""))
     return Response(raw=raw)
 
 
 async def list_in_flight_requests(engine: "SystemEngine", _request: Request) -> Response:
     """List the requests in flight."""
-    return Response(raw=EncodedResponse(200, msgspec.json.encode(engine.core.traffic.list_in_flight())))
+    return Response(raw=EncodedResponse(200, msgspec.json.encode(engine.core.dispatcher.list_in_flight())))
 
 
 _NAME = {"name": Text("Name of the logger.")}

@@ -40,8 +40,8 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     """Return the settings that the token may read, by path and without secret fields."""
     if request.auth is None:
         raise PermissionDenied
-    router = engine.parts.router
-    acl = await engine.parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+    router = engine.components.router
+    acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
     after, limit = request.page
     limit = min(limit, SETTINGS_MAX) if limit > 0 else SETTINGS_MAX
     settings: dict[str, Any] = {}
@@ -51,7 +51,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     async for route, path, name in _iter_settings(router, _locate_setting(router, after) if after else None):
         await pacer.add_work(_SETTING_COST)
         full_path = route.mount.path + _fill_pattern(path, name)
-        if not await _is_read_allowed(engine.parts, acl, path, full_path):
+        if not await _is_read_allowed(engine.components, acl, path, full_path):
             continue
         if readable == limit:
             return Response(data={"settings": settings, "after": last}, warnings=warnings)
@@ -74,11 +74,11 @@ async def iter_auth_settings(
     This does not check whether the caller may read them. A corrupt record is skipped.
     """
     pacer = Pacer()
-    for mount in sorted(engine.parts.mounts.all().values(), key=lambda mount: mount.path):
+    for mount in sorted(engine.components.mounts.all().values(), key=lambda mount: mount.path):
         if not mount.is_auth or mount.tainted:
             continue
         try:
-            route = engine.parts.router.get_route(mount)
+            route = engine.components.router.get_route(mount)
         except RequestError:  # the mount was disabled meanwhile, or its plugin is not installed
             continue
         for path in route.table.paths:
@@ -132,16 +132,16 @@ def _fill_pattern(path: Path, name: str) -> str:
     return path.pattern.rpartition("{")[0] + name if name else path.pattern
 
 
-async def _is_read_allowed(parts: Components, acl: ACL, path: Path, full_path: str) -> bool:
-    spelling = parts.router.find_spelling(full_path)
+async def _is_read_allowed(components: Components, acl: ACL, path: Path, full_path: str) -> bool:
+    spelling = components.router.find_spelling(full_path)
     if spelling is not None:
-        acl, full_path = await parts.acl_resolver.load_spelling(acl, spelling), spelling.one(full_path)
+        acl, full_path = await components.acl_resolver.load_spelling(acl, spelling), spelling.one(full_path)
     decision = acl.check(Operation.READ, full_path, {})
     return decision.allowed and (decision.sudo or not path.sudo)
 
 
 def _list_public_fields(path: Path) -> set[str]:
-    return {name for name, field in path.answer.items() if not field.secret}
+    return {name for name, field in path.response_fields.items() if not field.secret}
 
 
 async def _read_setting(
@@ -175,7 +175,7 @@ PATHS = allow_in_namespaces(
             "after": Text("Start after this path; pass `after` from the previous response.", query=True),
         },
         read=export_settings,
-        answer={
+        response_fields={
             "settings": Map("The settings, by path."),
             "after": Text("Cursor of the next page; absent on the last page."),
         },

@@ -72,37 +72,39 @@ class _Query(NamedTuple):
 
 async def watch(engine: "SystemEngine", request: Request) -> Response:
     """Return a stream that waits for a change."""
-    await authorize_self_service(engine.parts, request)
+    await authorize_self_service(engine.components, request)
     if (entry := request.auth) is None:
         raise PermissionDenied
     seconds: float = request.get("wait")
     if not 0 <= seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
-    leases, parts = request.get("leases") or {}, engine.parts
+    leases, components = request.get("leases") or {}, engine.components
     previous = validate_indexes(request.get("paths") or {}, leases)
-    names = _group_by_namespace(parts, previous, leases)
+    names = _group_by_namespace(components, previous, leases)
     for namespace_id, paths in names.items():
-        with suppress(NotFound), parts.descendants.keep_open(namespace_id) as opened:
+        with suppress(NotFound), components.descendants.keep_open(namespace_id) as opened:
             await _load_acls(opened, request, entry, paths.values())
     uncounted = {name for name in previous if name not in leases}
     query = _Query(request.token, request.remote_address, previous, names, frozenset(leases), uncounted)
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
-    check = partial(_compute_watch_result, parts.descendants, parts.namespace.id, query)
+    check = partial(_compute_watch_result, components.descendants, components.namespace.id, query)
     encode = partial(_encode_response, request.id)
-    size, tenant = sum(map(len, previous)), parts.namespace.tenant
-    pending = Watch(parts.watchers, request.token, seconds, check, encode, size=size, tenant=tenant)
+    size, tenant = sum(map(len, previous)), components.namespace.tenant
+    pending = Watch(components.watchers, request.token, seconds, check, encode, size=size, tenant=tenant)
     return Response(stream=Stream(pending, JSON))
 
 
-def _group_by_namespace(parts: Components, names: Iterable[str], leases: Container[str]) -> dict[str, dict[str, str]]:
+def _group_by_namespace(
+    components: Components, names: Iterable[str], leases: Container[str]
+) -> dict[str, dict[str, str]]:
     """Map the ID of each namespace to the names in it, and each name to its form there. Omit those beyond the limit."""
     groups: dict[str, dict[str, str]] = {}
     for name in names:
         if name in leases:
-            home = parts.descendants.find_within(parse_suffix(name) or parts.namespace.id)
-            namespace_id, relative = (home or parts.namespace).id, name
+            home = components.descendants.find_within(parse_suffix(name) or components.namespace.id)
+            namespace_id, relative = (home or components.namespace).id, name
         else:
-            namespace_id, relative = parts.descendants.locate(name)
+            namespace_id, relative = components.descendants.locate(name)
         if namespace_id in groups or len(groups) < NAMESPACES_MAX:
             groups.setdefault(namespace_id, {})[name] = relative
     return groups
@@ -112,13 +114,13 @@ def _encode_response(request_id: str, result: Result) -> bytes:
     return msgspec.json.encode(envelope(request_id, Response(data=result)))
 
 
-async def _load_acls(parts: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
+async def _load_acls(components: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
     """Compile the rules that checking these paths of a namespace needs, so that polling does not have to."""
-    acl = await parts.acl_resolver.load_acl(entry, request.identity_policies)
+    acl = await components.acl_resolver.load_acl(entry, request.identity_policies)
     async for path in pace(paths, KEY_COST):
         with suppress(NotFound):  # the mount's plugin is not installed
-            if (spelling := parts.router.find_spelling(path)) is not None:
-                await parts.acl_resolver.load_spelling(acl, spelling)
+            if (spelling := components.router.find_spelling(path)) is not None:
+                await components.acl_resolver.load_spelling(acl, spelling)
 
 
 async def _compute_watch_result(descendants: Descendants, own_id: str, query: _Query, pacer: Pacer) -> Result | None:
@@ -132,9 +134,9 @@ async def _compute_watch_result(descendants: Descendants, own_id: str, query: _Q
         pending = deque(names.items())
         try:
             while pending:
-                with descendants.keep_open(namespace_id) as parts:
-                    parts.descendants.require_unlocked()
-                    keys_left = _read_indexes(parts, query, pending, current, keys_left, pacer)
+                with descendants.keep_open(namespace_id) as components:
+                    components.descendants.require_unlocked()
+                    keys_left = _read_indexes(components, query, pending, current, keys_left, pacer)
                 await pacer.add_work(0)
         except PolicyNotCompiled:
             return build_empty_result(POLICIES_CHANGED)
@@ -146,7 +148,7 @@ async def _compute_watch_result(descendants: Descendants, own_id: str, query: _Q
 
 
 def _read_indexes(
-    parts: Components,
+    components: Components,
     query: _Query,
     pending: deque[tuple[str, str]],
     current: dict[str, int | str],
@@ -157,50 +159,50 @@ def _read_indexes(
 
     Raises PolicyNotCompiled.
     """
-    resolver = parts.acl_resolver
+    resolver = components.acl_resolver
     entry = resolver.lookup_token(query.token)
     is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(query.address, entry.bound_cidrs))
     if entry is None or not is_valid or (policies := resolver.get_identity_policies(entry)) is None:
-        current |= dict.fromkeys(query.names[parts.namespace.id], _DENIED)
+        current |= dict.fromkeys(query.names[components.namespace.id], _DENIED)
         pending.clear()
         return keys_left
     acl = resolver.get_acl(entry, policies, at_once=False)
     while pending:
         name, path = pending.popleft()
         if name in query.leases:
-            current[name] = _get_lease_validity(parts, entry, name)
+            current[name] = _get_lease_validity(components, entry, name)
         else:
-            current[name], key_count = _get_path_index(parts, acl, path, has_budget=keys_left > 0)
+            current[name], key_count = _get_path_index(components, acl, path, has_budget=keys_left > 0)
             keys_left -= key_count
         if name in query.uncounted:
             query.uncounted.remove(name)
-            if isinstance(current[name], int) and parts.usage.identify(path) is not None:
-                parts.usage.requests.count_watch(entry, path)
+            if isinstance(current[name], int) and components.usage.identify(path) is not None:
+                components.usage.requests.count_watch(entry, path)
         if pacer.is_due:
             break
     return keys_left
 
 
-def _get_lease_validity(parts: Components, entry: TokenEntry, lease_id: str) -> int | str:
+def _get_lease_validity(components: Components, entry: TokenEntry, lease_id: str) -> int | str:
     """Return 1 for a valid lease of the token, and 0 once it is revoked or has expired.
 
     The record's own index would also wake the client for each of its renewals.
     """
-    lease = parts.leases.get(lease_id) if len(lease_id) <= PATH_LENGTH_MAX else None
+    lease = components.leases.get(lease_id) if len(lease_id) <= PATH_LENGTH_MAX else None
     if lease is None:
         return 0
     if lease.token != (entry.parent if entry.type == "batch" else entry.key):  # a batch token has its parent's
         return _DENIED
-    return 0 if 0 < lease.expire_time <= parts.now() else 1
+    return 0 if 0 < lease.expire_time <= components.now() else 1
 
 
-def _get_path_index(parts: Components, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
+def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
     """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.
 
     A denial does not reveal whether the path exists. Raises PolicyNotCompiled.
     """
     try:
-        route, spelling = parts.router.find(path), parts.router.find_spelling(path)
+        route, spelling = components.router.find(path), components.router.find_spelling(path)
     except NotFound:  # the mount's plugin is not installed
         return _DENIED, 0
     operation = Operation.LIST if path.endswith("/") else Operation.READ
@@ -218,15 +220,15 @@ def _get_path_index(parts: Components, acl: ACL, path: str, *, has_budget: bool)
         return _UNWATCHABLE, 0
     compute = compute_listing_index if operation is Operation.LIST else compute_index
     try:
-        index, key_count = parts.watchers.indexes.get(
-            parts.namespace.path + path,
-            parts.scope.backend.epoch,
+        index, key_count = components.watchers.indexes.get(
+            components.namespace.path + path,
+            components.scope.backend.epoch,
             partial(compute, route.engine, declaration, captures),
         )
     except (NotFound, InputRefused):  # no record can have this name
         return _UNWATCHABLE, 0
     if index and operation is Operation.READ:
-        index += parts.watchers.site_offset
+        index += components.watchers.site_offset
     return _UNWATCHABLE if index is None else index, key_count
 
 
@@ -246,7 +248,7 @@ PATHS = (
         body_bytes_max=BODY_BYTES_MAX,
         where=Where.ANY,
         in_namespaces=True,
-        answer={
+        response_fields={
             "changed": Map("The current index of each path or lease whose index differs; 0 if it does not exist."),
             "refused": Map("The reason for each rejected path or lease: permission denied, or cannot be watched."),
             "ended": Text("What to do if the node ended the watch early."),

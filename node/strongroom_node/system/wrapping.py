@@ -24,13 +24,13 @@ async def echo_data_for_wrapping(engine: "SystemEngine", request: Request) -> Re
 
 async def unwrap_response(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the wrapped response as it would originally have been sent."""
-    body = await engine.parts.wrapping.unwrap(request, request.get("token", ""))
+    body = await engine.components.wrapping.unwrap(request, request.get("token", ""))
     return Response(raw=EncodedResponse(200, body)) if body else None
 
 
 async def rewrap_response(engine: "SystemEngine", request: Request) -> Response:
     """Move a wrapped response to a new wrapping token."""
-    return await engine.parts.wrapping.rewrap(request.get("token", "") or request.token)
+    return await engine.components.wrapping.rewrap(request.get("token", "") or request.token)
 
 
 async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Response:
@@ -38,7 +38,7 @@ async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Res
     token = request.get("token", "") or request.token
     if not token:
         raise BadRequest('missing "token" value in input')
-    record = engine.parts.wrapping.lookup(token)
+    record = engine.components.wrapping.lookup(token)
     return Response(
         data={
             "creation_path": record.creation_path,
@@ -50,7 +50,7 @@ async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Res
 
 async def read_public_key(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Return the public key for JWT wrapping tokens in Vault's format: its coordinates as two large integers."""
-    x, y = await engine.parts.wrapping.get_public_key()
+    x, y = await engine.components.wrapping.get_public_key()
     data = {"jwt_x": msgspec.Raw(str(x).encode()), "jwt_y": msgspec.Raw(str(y).encode()), "jwt_curve": "p521"}
     return Response(data=data)
 

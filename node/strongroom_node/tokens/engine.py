@@ -295,7 +295,7 @@ PATHS: Final = (
         read=lookup_token,
         update=lookup_token,
         where=Where.ANY,
-        answer=TOKEN_DETAILS,
+        response_fields=TOKEN_DETAILS,
         help="Show a token's properties.",
     ),
     Path(
@@ -304,7 +304,7 @@ PATHS: Final = (
         read=lookup_self,
         update=lookup_self,
         where=Where.ANY,
-        answer=TOKEN_DETAILS,
+        response_fields=TOKEN_DETAILS,
         help="Show the caller's properties.",
     ),
     Path(
@@ -312,7 +312,7 @@ PATHS: Final = (
         fields=_ACCESSOR,
         update=lookup_accessor,
         where=Where.ANY,
-        answer=TOKEN_DETAILS,
+        response_fields=TOKEN_DETAILS,
         help="Show a token's properties by accessor.",
     ),
     Path(
@@ -341,7 +341,7 @@ def _reject_direct_creation(context: MountContext) -> Engine:
 ENGINE = EngineType(
     name="token",
     summary="Token-based credentials.",
-    make=_reject_direct_creation,
+    create=_reject_direct_creation,
     paths=PATHS,
     is_auth=True,
     built_in_mount_only=True,

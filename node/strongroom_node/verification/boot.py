@@ -55,31 +55,33 @@ async def _boot(
     try:
         for namespace_id in namespace_ids:
             with namespaces.keep_open(namespace_id) as runtime:
-                await _boot_namespace(runtime.parts, verdict, on_progress)
+                await _boot_namespace(runtime.components, verdict, on_progress)
             namespaces.evict(namespace_id)
     finally:
         await namespaces.close()
         services.close()
 
 
-async def _boot_namespace(parts: Components, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
+async def _boot_namespace(components: Components, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
     step = "a policy"
     try:
-        for name in parts.policies.list_names():
-            for policy in parts.policies.load_policies((name,)):
+        for name in components.policies.list_names():
+            for policy in components.policies.load_policies((name,)):
                 policy.parse()
-        for mount in [mount for mount in parts.mounts.all().values() if not mount.tainted and mount.type != "system"]:
+        for mount in [
+            mount for mount in components.mounts.all().values() if not mount.tainted and mount.type != "system"
+        ]:
             on_progress("Starting mounts", verdict.booted_mounts / verdict.mounts)
             step = f'a mount of type "{mount.type}"'
-            verdict.boot_reads += await _sample_mount(parts, mount)
+            verdict.boot_reads += await _sample_mount(components, mount)
             verdict.booted_mounts += 1
     except Exception as error:  # engines may raise anything, and their messages may hold names
         raise VerificationFailed(FailureReason.BOOT_FAILED, f"{step} cannot be read: {type(error).__name__}") from error
 
 
-async def _sample_mount(parts: Components, mount: Mount) -> int:
+async def _sample_mount(components: Components, mount: Mount) -> int:
     """Start a mount, read its settings and a sample of each collection, and return the number of reads."""
-    route = parts.router.get_route(mount)
+    route = components.router.get_route(mount)
     if mount.type not in _BUILTIN_TYPES or mount.type == "cubbyhole":
         return 0  # a plugin's reads may reach an external system, and a cubbyhole needs its token
     reads = 0

@@ -97,7 +97,7 @@ class WorkerHandlers:
     async def _handle_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         request = decode_request(payload, defer_forwarded_body)
         try:
-            response = encode_response(request.id, await self._core.traffic.handle(request))
+            response = encode_response(request.id, await self._core.dispatcher.handle(request))
         except RedirectToActive:
             raise
         except (RequestError, StorageError) as error:
@@ -116,7 +116,7 @@ class WorkerHandlers:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""
         core = self._core
         orders = StartupSettings(
-            core.parts.barrier.keys.root_key(),
+            core.components.barrier.keys.root_key(),
             self._store,
             serialize_core_config(core.config),
             self._collect_settings(),
@@ -126,7 +126,7 @@ class WorkerHandlers:
 
     async def _export_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
-        return ForwardedResponse({}, self._core.parts.barrier.keys.export_root_key())
+        return ForwardedResponse({}, self._core.components.barrier.keys.export_root_key())
 
     async def _build_settings_response(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         return ForwardedResponse({}, msgpack.encode(self._collect_settings()))
@@ -139,7 +139,7 @@ class WorkerHandlers:
     async def _store_audit_records(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         """Store a worker's audit records in the node's spool."""
         try:
-            await self._core.parts.audit.keeper.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
+            await self._core.components.audit.writer.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
         except RecordLost as error:
             return ForwardedResponse({LOST: truncate_reason(str(error))}, b"")
         return _DONE
@@ -150,8 +150,8 @@ class WorkerHandlers:
         process.silence, process.in_flight = 0, report.in_flight
         for mount, operation, is_login, durations in report.handled:
             for seconds in durations:
-                self._core.parts.metrics.request(seconds, mount, operation, is_login)
+                self._core.components.metrics.request(seconds, mount, operation, is_login)
         for milliseconds in report.stalls:
-            self._core.parts.metrics.summary(STALL_METRIC).observe(milliseconds)
+            self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
         await self._core.usage.accept_worker_counters(report.usage)
         return _DONE

@@ -63,7 +63,7 @@ class WorkerGateway(Gateway):
         self, log: GatewayLog, run: RequestRunner, namespaces: NamespaceTree, forward: ForwardFunction
     ) -> None:
         super().__init__(log, run, namespaces.boundary.select_node, forward, str, namespaces.node.settings.cluster_id)
-        self._router = namespaces.root.parts.router
+        self._router = namespaces.root.components.router
         self._find_route = namespaces.boundary.find_route
 
     def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- see above
@@ -110,8 +110,8 @@ class WorkerMetrics(Metrics):
 class WorkerPipeline(NamedTuple):
     """A worker's parts and the other objects that its listeners need. `look` picks up newly applied entries."""
 
-    parts: Components
-    traffic: RequestDispatcher
+    components: Components
+    dispatcher: RequestDispatcher
     gateway: Gateway
     look: Callable[[], None]
     namespaces: NamespaceTree
@@ -131,7 +131,7 @@ def build_pipeline(
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
     namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
     namespaces.register(partial(_declare_worker_system_type, SharedSystemState(mirror.barrier)))
-    parts, pipeline = namespaces.root.parts, namespaces.root.pipeline
+    components, pipeline = namespaces.root.components, namespaces.root.pipeline
     gateway = WorkerGateway(mirror.log, pipeline.handle, namespaces, partial(sender.forward, "", ""))
     site = namespaces.node.site
     gateway.wait_for_foreign_index = site.wait_for_foreign_index
@@ -140,8 +140,8 @@ def build_pipeline(
     mirror.log.on_replaced.append(site.store.reload)
     mirror.log.on_replaced.append(namespaces.close_engines)
     return WorkerPipeline(
-        parts,
-        RequestDispatcher(parts, mirror.log, pipeline.handle, gateway),
+        components,
+        RequestDispatcher(components, mirror.log, pipeline.handle, gateway),
         gateway,
         mirror.log.poll_changes,
         namespaces,
@@ -153,7 +153,7 @@ async def _raise_not_active() -> None:
 
 
 def _declare_worker_system_type(shared: SharedSystemState, runtime: NamespaceRuntime) -> EngineType:
-    paths = _route_to_core(is_root=runtime.parts.namespace.is_root)
+    paths = _route_to_core(is_root=runtime.components.namespace.is_root)
     return replace(declare_system_type(runtime, None, shared), paths=paths)
 
 
@@ -174,7 +174,7 @@ class WorkerResponder(Responder):
 
         `give_back` hands a connection to the core process.
         """
-        super().__init__(inner.traffic.handle, inner.parts, settings)
+        super().__init__(inner.dispatcher.handle, inner.components, settings)
         self._gateway = inner.gateway
         self._look = inner.look
         self._namespaces = inner.namespaces.store

@@ -136,5 +136,5 @@ class WorkerPool:
     def _publish_sole_writer_era(self) -> None:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
-        is_certain = core.cluster.is_alone and not core.parts.barrier.is_sealed
+        is_certain = core.cluster.is_alone and not core.components.barrier.is_sealed
         self._board.standing = core.store.log.era if is_certain else -1

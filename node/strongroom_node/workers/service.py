@@ -170,9 +170,9 @@ class WorkerService:
             await self._send_report()
 
     async def _send_report(self) -> None:
-        in_flight = {} if self._inner is None else self._inner.traffic.list_in_flight()
+        in_flight = {} if self._inner is None else self._inner.dispatcher.list_in_flight()
         report = self._tally.report(in_flight)
-        report.usage = [] if self._inner is None else self._inner.parts.usage.process.export()
+        report.usage = [] if self._inner is None else self._inner.components.usage.process.export()
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:

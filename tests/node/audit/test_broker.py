@@ -37,7 +37,7 @@ class Keeper:
 @pytest.fixture
 async def audited():
     async with running_node() as node:
-        keeper = node.core.parts.audit.keeper = Keeper()
+        keeper = node.core.components.audit.writer = Keeper()
         await node.request("update", "sys/audit/test", type="file", options={"file_path": "discard"})
         keeper.entries.clear()
         yield node, keeper
@@ -51,7 +51,7 @@ async def test_every_request_is_recorded_before_and_after(audited):
 
 async def test_each_answer_is_recorded_as_it_is(audited):
     node, keeper = audited
-    maker = next(iter(node.core.parts.audit._makers.values()))
+    maker = next(iter(node.core.components.audit._makers.values()))
     changes = (
         ("update", "secret/data/x", {"data": {"a": "1", "at": "2026-01-02T03:04:05Z"}}),
         ("update", "secret/data/x", {"data": {"a": "2"}}),
@@ -162,8 +162,8 @@ async def test_audited_headers_are_shown_or_hashed(audited):
     )
     headers = keeper.entries[0]["request"]["headers"]
     assert headers["x-team"] == ["a"]
-    assert headers["x-who"] == [node.core.parts.audit.hash_for_device("test/", "ann")]
-    assert headers["x-vault-token"] == [node.core.parts.audit.hash_for_device("test/", "root")]
+    assert headers["x-who"] == [node.core.components.audit.hash_for_device("test/", "ann")]
+    assert headers["x-vault-token"] == [node.core.components.audit.hash_for_device("test/", "root")]
     assert len(headers) == 3
 
 

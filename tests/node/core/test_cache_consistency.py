@@ -127,7 +127,7 @@ class Operator:
             type=self.one(("service", "service", "batch")),
             bound_cidrs=self.one(((), (), ("10.0.0.0/8",))),
         )
-        made, _ = await self.node.core.parts.tokens.create(draft)
+        made, _ = await self.node.core.components.tokens.create(draft)
         self.tokens = [*self.tokens[-7:], made]
 
     async def end(self) -> None:
@@ -154,7 +154,7 @@ class Operator:
 
     async def mount(self) -> None:
         """Move a mount away and back, or put an empty one in its place."""
-        there = self.node.core.parts.mounts.get("moved/") is None
+        there = self.node.core.components.mounts.get("moved/") is None
         places = ("kv", "moved") if there else ("moved", "kv")
         await self.request("update", "sys/remount", **dict(zip(("from", "to"), places, strict=True)))
         if self.random.random() < 0.3:
@@ -179,11 +179,11 @@ class Operator:
             await self.request("update", SNAPSHOT, upload=Body(self.archive))
 
     async def seal(self) -> None:
-        await self.node.core.keeper.seal()
+        await self.node.core.seal_manager.seal()
         await self.node.unseal()
 
     async def rekey(self) -> None:
-        rekey = self.node.core.keeper.rekey
+        rekey = self.node.core.seal_manager.rekey
         begun = await rekey.start(RekeyBody(secret_shares=1, secret_threshold=1))
         done = await rekey.submit_share(b64decode(self.node.share), begun["nonce"])
         self.node.share, self.archive = done["keys_base64"][0], b""
@@ -213,16 +213,16 @@ async def compare(operator, count):
     """Ask everybody the same after each change; how often there was which status."""
     core, store = operator.node.core, operator.node.store
     worker, standby = [await Onlooker(core, made(store.shared_backend)).start() for made in (Mapped, Copied)]
-    old = {"node": core.traffic, "worker": worker.traffic, "standby": standby.traffic}
+    old = {"node": core.dispatcher, "worker": worker.dispatcher, "standby": standby.dispatcher}
     steps, seen = deque(maxlen=9), Counter()
     while seen.total() < count:
         steps.append(await operator.change())
         newcomer = await Onlooker(core, Mapped(store.shared_backend)).start()
         for token, question in product(operator.tokens, operator.random.sample(QUESTIONS, 5)):
             caller = token, operator.one(ADDRESSES)
-            wanted = await answer_of(newcomer.traffic, *question, *caller)
-            for name, traffic in old.items():
-                assert await answer_of(traffic, *question, *caller) == wanted, (name, question, steps)
+            wanted = await answer_of(newcomer.dispatcher, *question, *caller)
+            for name, dispatcher in old.items():
+                assert await answer_of(dispatcher, *question, *caller) == wanted, (name, question, steps)
                 seen[wanted[0]] += 1
     return seen
 

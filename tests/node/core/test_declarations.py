@@ -47,7 +47,7 @@ PATHS = (
 async def client_of(*paths):
     """A node with such an engine at `own/`, and a client of it."""
     async with running_node() as node, edge(node.core) as listening:
-        node.core.parts.plugins.register(EngineType(name="own", summary="", make=Engine, paths=paths))
+        node.core.components.plugins.register(EngineType(name="own", summary="", create=Engine, paths=paths))
         await node.request(
             "update", "sys/mounts/own", type="own", config={"allowed_response_headers": ["Replay-Nonce"]}
         )

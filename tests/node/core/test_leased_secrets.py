@@ -47,12 +47,12 @@ async def rotating(node):
     kind = EngineType(
         name="rotating",
         summary="",
-        make=Engine,
+        create=Engine,
         paths=(Path("creds", read=give), Path("roles", update=schedule)),
         secrets=(SecretType("creds", take, renew, prolong=prolong),),
         tasks=(TaskType("rotate", rotate),),
     )
-    node.core.parts.plugins.register(kind)
+    node.core.components.plugins.register(kind)
     await node.request("update", "sys/mounts/db", type="rotating")
     return log
 
@@ -64,24 +64,24 @@ async def test_a_renewal_sets_the_new_end_where_the_secret_is(node, rotating):
     renewed = await node.request("update", "sys/leases/renew", lease_id=made.secret.lease_id)
     assert renewed.secret.ttl == 100
     assert rotating["ends"] == [start + 100, start + 150]
-    assert node.core.parts.leases.get(made.secret.lease_id).expire_time == start + 150
+    assert node.core.components.leases.get(made.secret.lease_id).expire_time == start + 150
 
 
 async def test_a_task_runs_on_the_active_node_at_its_time(node, rotating):
     await node.request("update", "db/roles")
-    engine = node.core.parts.router.find("db/roles").engine
+    engine = node.core.components.router.find("db/roles").engine
     assert engine.system.task("rotate", "app").at == node.time + 5
     node.time += 11
     async with asyncio.timeout(60):
         while engine.system.task("rotate", "app").at < node.time:
-            node.core.parts.expiration.start_tidy("leases")  # wakes the worker, whose clock stands still here
+            node.core.components.expiration.start_tidy("leases")  # wakes the worker, whose clock stands still here
             await asyncio.sleep(0.05)
     assert rotating["rotated"] == ["app"]
 
 
 async def test_a_task_waits_while_its_mount_is_disabled_or_moved(node, rotating):
     """Whatever it wrote would come after the mount's end, or be lost with it."""
-    mounts, run_task = node.core.parts.mounts, node.core.parts.secrets.run_task
+    mounts, run_task = node.core.components.mounts, node.core.components.secrets.run_task
     mount = mounts.get("db/")
     tainted = replace(mount, tainted=True)
     await mounts.replace(mount, tainted)
@@ -98,30 +98,30 @@ async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, mon
         return await intent.settle({}, lambda tx: tx.put("a", b"1"))
 
     word = SecretType("word", drop=lambda tx, lease: tx.delete(lease["record"]))
-    kind = EngineType(name="words", summary="", make=Engine, paths=(Path("creds", read=give),), secrets=(word,))
-    parts = node.core.parts
-    parts.plugins.register(kind)
+    kind = EngineType(name="words", summary="", create=Engine, paths=(Path("creds", read=give),), secrets=(word,))
+    components = node.core.components
+    components.plugins.register(kind)
     await node.request("update", "sys/mounts/words", type="words")
-    view = parts.router.find("words/creds").engine.view
+    view = components.router.find("words/creds").engine.view
     lease_id = (await node.request("read", "words/creds")).secret.lease_id
     await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
     assert view.get("a") is None
 
     lease_id = (await node.request("read", "words/creds")).secret.lease_id
-    find = parts.plugins.find_type
+    find = components.plugins.find_type
 
     def without(name, *, is_auth):
         if name == "words":
             raise BadRequest("plugin not found in the catalog: words")
         return find(name, is_auth=is_auth)
 
-    monkeypatch.setattr(parts.plugins, "find_type", without)
-    parts.router.close_engines()
+    monkeypatch.setattr(components.plugins, "find_type", without)
+    components.router.close_engines()
     assert isinstance(await node.expect_error("update", "sys/leases/revoke", lease_id=lease_id, sync=True), BadRequest)
-    assert parts.leases.get(lease_id) is not None
+    assert components.leases.get(lease_id) is not None
     assert view.get("a") == b"1"
     await node.request("update", "sys/leases/revoke-force/words")
-    assert parts.leases.get(lease_id) is None
+    assert components.leases.get(lease_id) is None
 
 
 async def test_lease_that_expires_on_a_full_disk_is_revoked_once_there_is_space(node, monkeypatch):
@@ -132,8 +132,8 @@ async def test_lease_that_expires_on_a_full_disk_is_revoked_once_there_is_space(
     with monkeypatch.context() as full_disk:
         full_disk.setattr(type(node.core.store.log), "is_full", True)
         with pytest.raises(LogFull):
-            await node.core.parts.expiration.scan_due()
-        await node.core.parts.expiration.systems.running.join()
+            await node.core.components.expiration.scan_due()
+        await node.core.components.expiration.systems.running.join()
         assert accounts.existing == {lease_id}
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     assert accounts.existing == set()

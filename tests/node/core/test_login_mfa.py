@@ -52,7 +52,7 @@ async def with_header(node, *values, **login):
     request = Request(
         Operation.UPDATE, "auth/scripted/login", data, id="r", remote_address="127.0.0.1", headers=headers
     )
-    return (await node.core.traffic.handle(request)).auth
+    return (await node.core.dispatcher.handle(request)).auth
 
 
 async def test_a_login_in_one_step(node, guarded):
@@ -102,7 +102,7 @@ async def test_a_user_who_is_changed_while_the_factor_is_awaited_has_to_log_in_a
 
 async def test_a_role_that_changes_while_a_device_is_asked_lets_nobody_in(node, guarded, monkeypatch):
     async def confirm(*_asked):
-        with node.core.parts.router.find("auth/scripted/").engine.view.transaction() as tx:
+        with node.core.components.router.find("auth/scripted/").engine.view.transaction() as tx:
             tx.put("role/r", b"")
         await tx.commit()
 
@@ -142,7 +142,7 @@ async def test_another_name_is_no_way_around(node, guarded):
     assert merged.mfa_requirement
     assert (await validate(node, merged, **{method: [app.passcode(steps=1)]})).entity_id == bob
     await node.request("delete", f"identity/entity/id/{bob}")
-    assert node.core.parts.identity.mfa.view.walk("secret") == []
+    assert node.core.components.identity.mfa.view.walk("secret") == []
 
 
 @pytest.mark.integration

@@ -31,9 +31,9 @@ async def test_a_login_that_changes_no_membership_writes_only_its_token(node):
     _, accessor = await mount_scripted(node)
     await external_group(node, accessor, "staff")
     await log_in(node, alias="ann", groups=["staff"])
-    generation = node.core.parts.barrier.generation("identity")
+    generation = node.core.components.barrier.generation("identity")
     await log_in(node, alias="ann", groups=["staff"])
-    assert node.core.parts.barrier.generation("identity") == generation
+    assert node.core.components.barrier.generation("identity") == generation
 
 
 async def test_names_of_a_mount_end_with_it(node):

@@ -270,7 +270,7 @@ async def test_namespaces_are_refused_by_name(node):
     from strongroom_node.sdk.request import Operation, Request
 
     with pytest.raises(errors.NotFound, match="namespace not found"):
-        await node.core.traffic.handle(Request(Operation.READ, "sys/mounts", token="root", namespace="ns1/"))
+        await node.core.dispatcher.handle(Request(Operation.READ, "sys/mounts", token="root", namespace="ns1/"))
 
 
 async def test_a_sealed_node_answers_nothing(node):
@@ -309,7 +309,7 @@ def leasing(log):
         log["taken"].append(request.secret_data["user"])
 
     paths = (Path("creds/{name}", read=give),)
-    return EngineType(name="leasing", summary="", make=Engine, paths=paths, secrets=(SecretType("creds", take),))
+    return EngineType(name="leasing", summary="", create=Engine, paths=paths, secrets=(SecretType("creds", take),))
 
 
 async def test_a_mount_sees_and_sends_the_headers_that_it_may(node):
@@ -321,7 +321,7 @@ async def test_a_mount_sees_and_sends_the_headers_that_it_may(node):
         return Response(raw=EncodedResponse(200, b"x", headers={"Location": "/x", "Link": "y"}))
 
     paths = (Path("echo", read=echo), Path("file", read=file))
-    node.core.parts.plugins.register(EngineType(name="echo", summary="", make=Engine, paths=paths))
+    node.core.components.plugins.register(EngineType(name="echo", summary="", create=Engine, paths=paths))
     await node.request("update", "sys/mounts/e", type="echo")
     sent = {"If-Match": "1", "X-Other": "2", "Authorization": "Bearer root"}
     answer = await node.request("read", "e/echo", headers=sent)
@@ -345,7 +345,7 @@ async def leased(node):
         pass
 
     log = {"given": [], "taken": [], "before_given": nothing}
-    node.core.parts.plugins.register(leasing(log))
+    node.core.components.plugins.register(leasing(log))
     await node.request("update", "sys/mounts/db", type="leasing")
     return log
 
@@ -373,7 +373,7 @@ async def test_a_secret_of_a_mount_that_goes_meanwhile_is_taken_back(node, lease
     assert isinstance(await node.expect_error("read", "db/creds/x"), errors.NotFound)
     assert leased["given"] == ["db/creds/x"]
     assert leased["taken"] == ["u"]
-    assert node.core.parts.leases.list_page() == ["auth/"]
+    assert node.core.components.leases.list_page() == ["auth/"]
 
 
 async def test_a_lease_outlives_the_move_of_its_mount_no_longer_than_the_move(node, leased):
@@ -391,9 +391,9 @@ async def test_a_path_has_one_spelling_so_that_no_denial_is_spelled_around(node,
 
 
 async def test_who_has_no_token_cannot_fill_the_store_with_wrapped_answers(node):
-    before = len(node.core.parts.barrier.view("token/id/").walk())
+    before = len(node.core.components.barrier.view("token/id/").walk())
     assert isinstance(await node.expect_error("read", "sys/internal/ui/mounts", "", wrap=1e9), errors.PermissionDenied)
-    assert len(node.core.parts.barrier.view("token/id/").walk()) == before
+    assert len(node.core.components.barrier.view("token/id/").walk()) == before
 
 
 @pytest.mark.integration
@@ -413,11 +413,11 @@ async def test_a_login_that_was_under_way_when_its_method_went_gives_no_token(no
         return Response(login=Login(records=(), alias="ann"))
 
     paths = (Path("login", update=login, unauthenticated=True),)
-    node.core.parts.plugins.register(EngineType(name="slow", summary="", make=Engine, paths=paths, is_auth=True))
+    node.core.components.plugins.register(EngineType(name="slow", summary="", create=Engine, paths=paths, is_auth=True))
     await node.request("update", "sys/auth/slow", type="slow")
-    before = node.core.parts.barrier.view("token/id/").walk()
+    before = node.core.components.barrier.view("token/id/").walk()
     assert isinstance(await node.expect_error("update", "auth/slow/login", ""), errors.NotFound)
-    assert node.core.parts.barrier.view("token/id/").walk() == before
+    assert node.core.components.barrier.view("token/id/").walk() == before
 
 
 @pytest.mark.integration
@@ -433,7 +433,7 @@ async def test_the_open_document_is_made_once_and_follows_the_mounts(node):
     seen = (await node.request("read", "sys/internal/specs/openapi", one)).raw.body
     assert b"/secret/data/" in seen
     assert (await node.request("read", "sys/internal/specs/openapi", other)).raw.body is seen
-    budget = node.core.parts.router.find("sys/x").engine.documents.budget
+    budget = node.core.components.router.find("sys/x").engine.documents.budget
     budget.bytes_max = 3 * len(seen)
     for n in range(5):
         await node.request("update", f"sys/mounts/m{n}", type="kv")
@@ -500,14 +500,14 @@ async def test_a_body_is_decoded_when_it_is_known_whose_it_is(node, path, token,
     request = Request(Operation.UPDATE, path, id="r", token=token, remote_address="127.0.0.1", headers={}, query={})
     request.unread = body
     with contextlib.suppress(errors.RequestError):
-        await node.core.traffic.handle(request)
+        await node.core.dispatcher.handle(request)
     assert body.read_as == read_as
 
 
 async def test_a_write_waits_for_no_other_mount(node):
     """It would stand where a versioned store does not look, or in what is left of a store that is gone."""
     await node.request("update", "sys/mounts/kv", type="kv")
-    view = node.core.parts.barrier.view(node.core.parts.mounts.get("kv/").storage_prefix)
+    view = node.core.components.barrier.view(node.core.components.mounts.get("kv/").storage_prefix)
 
     async def written_during(operation, path, **change):
         class Slow(Body):
@@ -517,7 +517,7 @@ async def test_a_write_waits_for_no_other_mount(node):
 
         request = Request(Operation.UPDATE, "kv/data/a", id="r", token="root", headers={}, query={})
         request.unread = Slow({"data": {"v": 1}})
-        await node.core.traffic.handle(request)
+        await node.core.dispatcher.handle(request)
 
     await written_during("update", "sys/mounts/kv/tune", description="the same store")
     assert view.walk() == ["unversioned/data/a"]

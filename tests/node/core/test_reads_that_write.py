@@ -28,9 +28,11 @@ async def test_reads_that_write_are_the_active_nodes():
     """By that the pipeline knows them, and no other node begins them in vain."""
     async with running_node() as node:
         core = node.core
-        names = [(name, kind == "auth") for kind in ("auth", "secret") for name in core.parts.plugins.list_names(kind)]
+        names = [
+            (name, kind == "auth") for kind in ("auth", "secret") for name in core.components.plugins.list_names(kind)
+        ]
         names += [("token", True), ("cubbyhole", False), ("identity", False), ("system", False)]
-        kinds = [core.parts.plugins.find_type(name, is_auth=is_auth) for name, is_auth in names]
+        kinds = [core.components.plugins.find_type(name, is_auth=is_auth) for name, is_auth in names]
         found = {
             f"{kind.name}: {path.pattern}": path.where
             for kind in kinds

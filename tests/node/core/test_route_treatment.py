@@ -75,7 +75,7 @@ async def list_declarations(node):
         await node.request("update", f"sys/mounts/{name}", type=name)
     for name in auth_registry.BUILTIN:
         await node.request("update", f"sys/auth/{name}", type=name)
-    routes = node.core.parts.router.iter_routes()
+    routes = node.core.components.router.iter_routes()
     return [(route.mount.path, path) for route in routes for path in route.table.paths]
 
 

@@ -19,6 +19,6 @@ async def test_of_two_headers_set_at_once_both_are_there(node):
 async def test_a_header_is_replaced_and_deleted_in_any_case(node):
     await node.request("update", "sys/config/ui/headers/X-One", values=["a"])
     await node.request("update", "sys/config/ui/headers/x-one", values=["b"])
-    assert node.core.parts.settings.read("ui-headers") == {"x-one": ["b"]}
+    assert node.core.components.settings.read("ui-headers") == {"x-one": ["b"]}
     await node.request("delete", "sys/config/ui/headers/X-ONE")
-    assert node.core.parts.settings.read("ui-headers") == {}
+    assert node.core.components.settings.read("ui-headers") == {}

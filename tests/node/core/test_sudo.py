@@ -62,7 +62,7 @@ async def test_looking_one_lease_up_asks_for_no_sudo(node):
 
 def test_no_open_path_asks_for_sudo(node):
     """Open paths skip the policies, and with them the question for sudo."""
-    for mount in node.core.parts.mounts.all().values():
-        for path in node.core.parts.router.get_route(mount).table.paths:
+    for mount in node.core.components.mounts.all().values():
+        for path in node.core.components.router.get_route(mount).table.paths:
             assert not (path.unauthenticated and path.sudo), path.pattern
             assert path.handler(Operation.REVOKE) is None

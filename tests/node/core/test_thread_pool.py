@@ -16,7 +16,7 @@ from strongroom_node.sdk.errors import Unavailable
 
 async def test_a_flood_of_logins_is_refused_and_holds_up_no_engine(node):
     release = threading.Event()
-    mounts, router = node.core.parts.mounts.all(), node.core.parts.router
+    mounts, router = node.core.components.mounts.all(), node.core.components.router
     logins, engines = (router.get_route(mounts[path]).engine.system for path in ("auth/token/", "sys/"))
     waiting = [asyncio.ensure_future(logins.run_blocking(release.wait)) for _ in range(QUEUED_MAX)]
     await asyncio.sleep(0)
@@ -62,12 +62,12 @@ async def test_engines_make_rsa_keys_among_long_work(node, monkeypatch, kind, pa
     run = ThreadPool.run
     monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, tenant: begun.append(pool) or run(pool, *work))
     await node.request("update", path, **fields)
-    assert begun == [node.core.parts.long_work.pool]
+    assert begun == [node.core.components.long_work.pool]
 
 
 async def test_threads_let_requests_go_first(node):
     before = os.nice(0)
-    assert await node.core.parts.login_work.run(os.nice, 0) == min(19, before + NICENESS)
+    assert await node.core.components.login_work.run(os.nice, 0) == min(19, before + NICENESS)
     assert os.nice(0) == before
     assert len(os.sched_getaffinity(0)) == LOGIN_THREADS
     assert ENGINE_THREADS > 1

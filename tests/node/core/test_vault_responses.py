@@ -42,7 +42,7 @@ async def test_the_seal_backend_status_follows_the_health_check(node, monkeypatc
 
     status = await read()
     assert (status["healthy"], status["backends"][0]["name"]) == (True, "shamir")
-    monkeypatch.setattr(type(node.core.keeper), "seal_unreachable_seconds", 20.0)
+    monkeypatch.setattr(type(node.core.seal_manager), "seal_unreachable_seconds", 20.0)
     status = await read()
     assert (status["healthy"], status["backends"][0]["healthy"]) == (False, False)
     assert status["unhealthy_since"] == "2023-11-14T22:13:00Z"

@@ -60,7 +60,9 @@ async def test_of_many_who_unwrap_at_once_one_gets_it(node):
 
 
 async def test_nothing_is_left_behind(node):
-    before = node.core.parts.barrier.view("").walk("token") + node.core.parts.barrier.view("").walk("cubbyhole")
+    before = node.core.components.barrier.view("").walk("token") + node.core.components.barrier.view("").walk(
+        "cubbyhole"
+    )
     await node.request("update", "sys/wrapping/unwrap", token=(await wrapped(node)).token)
     await node.request("update", "sys/wrapping/unwrap", (await wrapped(node)).token)
     info = await wrapped(node)
@@ -68,7 +70,10 @@ async def test_nothing_is_left_behind(node):
     await node.request("update", "sys/wrapping/unwrap", rewrapped.token)
     info = await wrapped(node)
     await node.expect_error("update", "sys/wrapping/rewrap", info.token)
-    assert node.core.parts.barrier.view("").walk("token") + node.core.parts.barrier.view("").walk("cubbyhole") == before
+    assert (
+        node.core.components.barrier.view("").walk("token") + node.core.components.barrier.view("").walk("cubbyhole")
+        == before
+    )
 
 
 async def test_the_token_in_the_body_does_not_authenticate(node):
@@ -163,7 +168,7 @@ async def jwt_of(node, path="auth/token/create", **data):
     request = Request(
         Operation.UPDATE, path, data, id="r", token="root", remote_address="127.0.0.1", wrap_ttl=60.0, wrap_format="jwt"
     )
-    return await node.core.traffic.handle(request)
+    return await node.core.dispatcher.handle(request)
 
 
 def part(text):
@@ -240,6 +245,6 @@ async def test_what_anybody_may_wrap_is_never_signed(node):
 async def test_data_that_is_encoded_already_passes(node):
     await node.request("update", "sys/mounts/one", type="kv")
     request = Request(Operation.UPDATE, "one/k", {"v": "1"}, id="r", token="root", body=msgspec.json.encode({"v": "1"}))
-    await node.core.traffic.handle(request)
+    await node.core.dispatcher.handle(request)
     info = (await node.request("read", "one/k", wrap=30.0)).wrap_info
     assert inside(await node.request("update", "sys/wrapping/unwrap", token=info.token))["data"] == {"v": "1"}

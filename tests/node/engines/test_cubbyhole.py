@@ -32,7 +32,7 @@ async def test_nobody_else_sees_it_not_even_root(node):
 async def test_nobody_reaches_anothers_by_its_path(node):
     ann, bob = await ordinary(node), await ordinary(node)
     await node.request("update", "cubbyhole/k", ann, v="1")
-    key = node.core.parts.tokens.lookup(ann).key
+    key = node.core.components.tokens.lookup(ann).key
     for path in (f"cubbyhole/{key}/k", f"cubbyhole/../{key}/k", f"cubbyhole//{key}/k"):
         with pytest.raises((errors.RequestError, InputRefused)):
             await node.request("read", path, bob)
@@ -42,7 +42,7 @@ async def test_it_ends_with_the_token(node):
     token = await ordinary(node)
     for number in range(5):
         await node.request("update", f"cubbyhole/a/{number}", token, v=number)
-    view = node.core.parts.barrier.view("cubbyhole/")
+    view = node.core.components.barrier.view("cubbyhole/")
     assert len(view.walk()) == 5
     await node.request("update", "auth/token/revoke", token=token)
     assert view.walk() == []

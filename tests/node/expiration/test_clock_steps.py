@@ -22,7 +22,7 @@ class Rotations:
     def __init__(self, node, prefix):
         self.node, self.prefix, self.count = node, prefix, 0
         paths, tasks = (Path("role", update=self._write_role),), (TaskType("rotate", self._rotate),)
-        kind = EngineType("rotating", "", make=Engine, paths=paths, tasks=tasks)
+        kind = EngineType("rotating", "", create=Engine, paths=paths, tasks=tasks)
         node.core.namespaces.register(lambda _runtime: kind)
 
     async def _write_role(self, engine, request):
@@ -39,7 +39,7 @@ class Rotations:
 
     async def count_after(self, seconds):
         self.node.time += seconds
-        await self.node.core.parts.expiration.revoke_all_due()
+        await self.node.core.components.expiration.revoke_all_due()
         await self.node.core.namespaces.scheduler.visit_all_due()
         return self.count
 
@@ -86,7 +86,7 @@ async def test_task_that_a_faster_node_scheduled_keeps_its_delay_after_a_takeove
     await rotations.schedule(PERIOD_SECONDS)
     await node.request("update", "sys/seal")
     node.time -= STEP_SECONDS  # the next active node has both of its clocks elsewhere, and sees no step
-    await node.core.keeper.unseal(UnsealBody(key=node.share))
+    await node.core.seal_manager.unseal(UnsealBody(key=node.share))
     await asyncio.sleep(0)
     assert await rotations.count_after(0) == 0
     assert await rotations.count_after(PERIOD_SECONDS + 2) == 1

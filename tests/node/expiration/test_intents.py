@@ -56,7 +56,7 @@ async def test_what_is_in_the_store_itself_is_written_with_its_lease(harness, ow
 
 
 async def test_what_was_begun_and_not_settled_is_removed_a_minute_later(harness, owner):
-    intent = harness.intend(owner, making=SLOW, internal={"user": "ann"})
+    intent = harness.intend(owner, pending_creation=SLOW, internal={"user": "ann"})
     await intent.begin()
     harness.clock.pass_(59)
     await harness.worker.revoke_all_due()
@@ -74,7 +74,7 @@ async def test_what_was_begun_and_not_settled_is_removed_a_minute_later(harness,
 
 
 async def test_nothing_can_be_made_once_its_removal_was_claimed(harness, owner):
-    intent = harness.intend(owner, making=SLOW)
+    intent = harness.intend(owner, pending_creation=SLOW)
     await intent.begin()
     refused = []
 
@@ -92,7 +92,7 @@ async def test_nothing_can_be_made_once_its_removal_was_claimed(harness, owner):
 
 
 async def test_a_removal_that_may_come_too_early_runs_twice(harness, owner):
-    intent = harness.intend(owner, making=PendingCreation(again_seconds=600.0))
+    intent = harness.intend(owner, pending_creation=PendingCreation(again_seconds=600.0))
     await intent.begin()
     harness.clock.pass_(61)
     await harness.worker.revoke_all_due()
@@ -126,7 +126,7 @@ async def test_an_intent_goes_with_its_token(harness, owner):
 
 
 async def test_an_intent_goes_with_its_mount(harness, owner):
-    intent = harness.intend(owner, making=SLOW)
+    intent = harness.intend(owner, pending_creation=SLOW)
     await intent.begin()
     await harness.leases.revoke_prefix("db/")
     assert harness.revoked == [intent.lease_id]

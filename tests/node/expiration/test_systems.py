@@ -233,7 +233,7 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
     harness.pause, harness.revoke_secret = pause, revoke
     harness.attach()
     for _ in range(5):
-        intent = harness.intend(owner, making=PendingCreation(wait_seconds=20.0), ttl=60)
+        intent = harness.intend(owner, pending_creation=PendingCreation(wait_seconds=20.0), ttl=60)
         await intent.begin()
         intents.append(intent.lease_id)
         harness.clock.pass_(1)

@@ -28,7 +28,7 @@ class FakeCluster:
         self.settings = SimpleNamespace(node_id="n0")
         self.restorer = SimpleNamespace(is_busy=False)
         self.roster = None
-        self.drills = Drills(self, node.core.moves, node.core.parts.mounts.get, node.now)
+        self.drills = Drills(self, node.core.mount_manager, node.core.components.mounts.get, node.now)
 
     def list_standbys(self):
         return Standbys({"n1": "one:8201", "n2": "two:8201"}, 2, self.unhealthy)
@@ -45,12 +45,12 @@ class FakeCluster:
         self.events.append("silent" if is_silent else "audible")
 
     async def start(self, kind, seconds=0):
-        create_mount = partial(build_mount_entry, self.node.core.parts, MOUNT_PATH, {"type": "kv"}, is_auth=False)
+        create_mount = partial(build_mount_entry, self.node.core.components, MOUNT_PATH, {"type": "kv"}, is_auth=False)
         return await self.drills.start(kind, seconds, create_mount)
 
     @property
     def has_mount(self):
-        return self.node.core.parts.mounts.get(MOUNT_PATH) is not None
+        return self.node.core.components.mounts.get(MOUNT_PATH) is not None
 
     async def wait_for_outcome(self):
         await wait_until(lambda: self.drills.read_latest().state != "running")

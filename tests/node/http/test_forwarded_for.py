@@ -53,7 +53,7 @@ async def test_nobody_elsewhere_tells_a_node_without_keys_whom_to_ask():
     join = b'{"leader_api_addr": "http://192.0.2.9:8200"}'
     async with edge(forwarded_for=ForwardedFor(HERE)) as node:
         for address, is_initialized, status in (("1.1.1.1", False, 403), ("::1", False, 400), ("1.1.1.1", True, 400)):
-            node.core.keeper.is_initialized = is_initialized
+            node.core.seal_manager.is_initialized = is_initialized
             client = await node.connect()
             forwarded = f"X-Forwarded-For: {address}"
             answer = await client.request(message("POST", "/v1/sys/storage/raft/join", forwarded, body=join))

@@ -165,13 +165,13 @@ async def test_paths_of_the_node_exist_only_in_root(node):
 
 async def test_a_tenant_has_no_reference_to_the_node(node):
     with node.core.namespaces.keep_open(node.ids["a"]) as runtime:
-        engine = runtime.parts.router.find("sys/").engine
-        assert all(path.in_namespaces for path in runtime.parts.router.find("sys/").table.paths)
-        for owner, name in ((engine, "core"), (engine.parts, "barrier"), (engine.parts, "settings")):
+        engine = runtime.components.router.find("sys/").engine
+        assert all(path.in_namespaces for path in runtime.components.router.find("sys/").table.paths)
+        for owner, name in ((engine, "core"), (engine.components, "barrier"), (engine.components, "settings")):
             with pytest.raises(RootNamespaceOnly):
                 getattr(owner, name)
         for outside in ("root", node.ids["b"]):
-            with pytest.raises(NotFound), runtime.parts.descendants.keep_open(outside):
+            with pytest.raises(NotFound), runtime.components.descendants.keep_open(outside):
                 pass
 
 

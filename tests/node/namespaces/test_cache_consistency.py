@@ -75,7 +75,7 @@ class Operator:
         await self.node.request("update", SNAPSHOT, upload=Body(self.archive))
 
     async def seal(self, _prefix: str) -> None:
-        await self.node.core.keeper.seal()
+        await self.node.core.seal_manager.seal()
         await self.node.unseal()
 
 
@@ -97,9 +97,9 @@ async def test_caches_change_no_response_in_namespaces(tmp_path):
             for token in operator.tokens:
                 for prefix in PREFIXES:
                     query = "read", prefix + operator.random.choice(QUERIES), {}, token, "127.0.0.1"
-                    expected = await answer_of(fresh.traffic, *query)
+                    expected = await answer_of(fresh.dispatcher, *query)
                     statuses[expected[0]] += 1
                     for process in (node.core, worker, standby):
-                        assert await answer_of(process.traffic, *query) == expected, (number, query[1])
+                        assert await answer_of(process.dispatcher, *query) == expected, (number, query[1])
     assert statuses.keys() >= {200, 403, 404, 503}
     assert 500 not in statuses

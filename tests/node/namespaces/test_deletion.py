@@ -104,7 +104,7 @@ async def test_a_request_in_flight_cannot_write_into_a_deleted_namespace(node):
         await node.request("delete", "sys/namespaces/b")
         await run_due_work(node)
         with pytest.raises(NotFound):
-            await runtime.parts.policies.write("late", 'path "x" { capabilities = ["read"] }')
+            await runtime.components.policies.write("late", 'path "x" { capabilities = ["read"] }')
     assert not list_keys(node, f"ns/{node.ids['b']}")
 
 
@@ -138,7 +138,7 @@ async def test_request_in_flight_cannot_write_while_its_namespace_is_being_delet
     node.accounts.is_down = True  # the lease keeps the deletion from completing
     body = SlowBody(custom_metadata={"a": "b"})
     request = Request(Operation.UPDATE, f"b/{path}", token="root", unread=body)
-    writing = asyncio.create_task(node.core.traffic.handle(request))
+    writing = asyncio.create_task(node.core.dispatcher.handle(request))
     await body.is_awaited.wait()
     await node.request("delete", "sys/namespaces/b")
     body.may_continue.set()

@@ -128,8 +128,8 @@ async def test_no_path_reaches_another_namespace():
         others = [await fill_namespace(node, prefix, MARKER) for prefix in ("", "b/")]
         own = await fill_namespace(node, "a/", "own")
         await mount_everything(node, "a/")
-        parts, token = node.core.namespaces.open(own_id).parts, await create_token(node, "a/")
-        routes = [parts.router.get_route(mount) for _, mount in sorted(parts.mounts.all().items())]
+        components, token = node.core.namespaces.open(own_id).components, await create_token(node, "a/")
+        routes = [components.router.get_route(mount) for _, mount in sorted(components.mounts.all().items())]
         before, statuses = dump_outside(node, own_id), Counter()
         assert MARKER in (await send(node, "read", "b/shared/data/x", "root", {}))[1]
         # Deletions come last, so that the objects of the tenant exist for the other operations.
@@ -142,9 +142,9 @@ async def test_no_path_reaches_another_namespace():
                         statuses[status] += 1
                         assert status != 500 or "BadRequestAs500" in text, (where, text)
                         assert MARKER not in text, where
-                        if parts.descendants.get_own_record().lock:
+                        if components.descendants.get_own_record().lock:
                             await node.request("update", "sys/namespaces/api-lock/unlock/a")
-                        if parts.tokens.lookup(token) is None:
+                        if components.tokens.lookup(token) is None:
                             token = await create_token(node, "a/")
                 changed = {key for key, _ in dump_outside(node, own_id).items() ^ before.items()}
                 assert not changed, (operation, route.mount.path, changed)

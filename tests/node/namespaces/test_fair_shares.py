@@ -32,7 +32,7 @@ def release():
 
 
 def get_parts(node, path):
-    return node.core.namespaces.open(node.ids[path]).parts
+    return node.core.namespaces.open(node.ids[path]).components
 
 
 def record_iterations(monkeypatch, module, name):
@@ -131,7 +131,7 @@ async def test_openapi_document_is_built_in_slices_and_once_for_concurrent_reque
 async def test_watch_yields_between_its_paths_in_every_check(node, monkeypatch):
     iterations = record_iterations(monkeypatch, watch, "_get_path_index")
     task = asyncio.create_task(run_watch(node, "root", {f"kv/{number}": 0 for number in range(10)}))
-    while not len(node.core.parts.watchers):
+    while not len(node.core.components.watchers):
         await asyncio.sleep(0)
     await node.request("update", "a/kv/9", value="1")
     assert list((await task)["changed"]) == ["kv/9"]

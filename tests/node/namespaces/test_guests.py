@@ -10,7 +10,7 @@ READ_KV = 'path "kv/*" { capabilities = ["read"] } path "c/kv/*" { capabilities 
 
 async def log_in(node, prefix: str = "", name: str = "ann"):
     """Return the `auth` of a login with only the default policy."""
-    if node.core.namespaces.open(node.ids.get(prefix[:-1], "root")).parts.mounts.get("auth/approle/") is None:
+    if node.core.namespaces.open(node.ids.get(prefix[:-1], "root")).components.mounts.get("auth/approle/") is None:
         await node.request("update", f"{prefix}sys/auth/approle", type="approle")
     role = f"{prefix}auth/approle/role/{name}"
     await node.request("update", role, bind_secret_id=False, token_bound_cidrs=["127.0.0.1/32"])

@@ -23,7 +23,7 @@ class RecordingWriter:
 
 async def test_audit_entries_name_the_namespaces_of_the_request_and_of_its_policies(node):
     token = await create_token(node, "a/")
-    writer = node.core.parts.audit.keeper = RecordingWriter()
+    writer = node.core.components.audit.writer = RecordingWriter()
     await node.request("update", "sys/audit/file", type="file", options={"file_path": "discard"})
     await node.request("read", "a/c/kv/x", token)
     entry = writer.entries[-1]
@@ -47,7 +47,9 @@ async def test_the_oidc_issuer_leads_into_the_namespace(node):
 async def test_irrevocable_leases_of_descendants_are_counted_on_request(node):
     lease_id = (await node.request("read", "a/c/accounts/creds")).secret.lease_id
     for _ in range(6):
-        await node.core.namespaces.open(node.ids["a/c"]).parts.leases.removal.record_failures({lease_id: "rejected"})
+        await node.core.namespaces.open(node.ids["a/c"]).components.leases.removal.record_failures(
+            {lease_id: "rejected"}
+        )
     for prefix, includes, count in (("", False, 0), ("", True, 1), ("b/", True, 0), ("a/c/", False, 1)):
         for path in ("sys/leases", "sys/leases/count"):
             response = await node.request("read", prefix + path, type="irrevocable", include_child_namespaces=includes)

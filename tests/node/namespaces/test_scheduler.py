@@ -30,8 +30,8 @@ async def repeat(count: int, request) -> None:
 async def test_startup_failover_and_idle_time_open_no_namespace():
     async with running_node() as node:
         await repeat(MANY, lambda number: node.request("update", f"sys/namespaces/n{number}"))
-        await node.core.keeper.seal()
-        await node.core.keeper.unseal(UnsealBody(key=node.share))
+        await node.core.seal_manager.seal()
+        await node.core.seal_manager.unseal(UnsealBody(key=node.share))
         await fail_over(node)
         await run_due_work(node, 61)
         await node.core.periodic.run_hooks()
@@ -105,7 +105,7 @@ async def test_a_failing_namespace_is_postponed_and_others_continue(node):
         raise NotFound
 
     with node.core.namespaces.keep_open(node.ids["a"]) as runtime:
-        runtime.parts.expiration.run_until_idle = fail
+        runtime.components.expiration.run_until_idle = fail
         await run_due_work(node, 601)
     assert [lease_id[-6:] for lease_id in node.accounts.existing] == [node.ids["a"]]
     await fail_over(node)

@@ -27,8 +27,11 @@ async def start_watch(node, prefix, token, name, field="paths"):
     """Return the task of a watch that waits for the next change."""
     current = (await watch(node, prefix, token, **{field: {name: None}}))["changed"]
     assert current[name]
-    count, task = len(node.core.parts.watchers), asyncio.create_task(watch(node, prefix, token, **{field: current}))
-    while len(node.core.parts.watchers) == count:
+    count, task = (
+        len(node.core.components.watchers),
+        asyncio.create_task(watch(node, prefix, token, **{field: current})),
+    )
+    while len(node.core.components.watchers) == count:
         assert not task.done(), task.result()
         await asyncio.sleep(0)
     return task

@@ -47,7 +47,9 @@ async def test_a_tenant_exhausts_only_its_own_outgoing_calls(kind, monkeypatch):
     monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 1)
     monkeypatch.setattr(challenges, "VALIDATIONS_MAX", 1)
     call = partial(server.call, CALLS[kind])
-    caller = EngineType(name="caller", summary="Calls.", make=Engine, paths=(Path("call", update=call),), periodic=call)
+    caller = EngineType(
+        name="caller", summary="Calls.", create=Engine, paths=(Path("call", update=call),), periodic=call
+    )
     async with running_node() as node, asyncio.TaskGroup() as tasks:
         node.core.namespaces.register(lambda _runtime: caller)
         await create_namespaces(node, "a", "b")

@@ -43,7 +43,7 @@ async def test_what_a_token_created_two_levels_down_ends_with_it(node, ending):
         await node.request("update", "auth/token/revoke", token=owner)
     else:
         node.time += 301
-        await node.core.parts.expiration.revoke_all_due()
+        await node.core.components.expiration.revoke_all_due()
     for token in (child, grandchild, batch):
         assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
     await run_due_work(node)
@@ -67,7 +67,7 @@ async def test_revoke_orphan_spares_the_children_in_descendants(node):
 async def test_a_tidy_keeps_the_links_and_the_shadows(node):
     owner = await create_token(node, "")
     await node.request("read", "a/accounts/creds", owner)
-    assert await node.core.parts.tokens.tidy() == 0
+    assert await node.core.components.tokens.tidy() == 0
     for path in ("auth/token/tidy", "sys/leases/tidy"):
         await node.request("update", f"a/{path}")
         await run_due_work(node)
@@ -88,7 +88,7 @@ async def test_a_token_has_one_cubbyhole_in_each_namespace(node):
 async def test_a_new_batch_key_of_root_invalidates_the_batch_tokens_of_all_namespaces(node):
     token = await create_token(node, "a/c/", type="batch")
     with node.core.store.barrier.whole.transaction() as tx:
-        for key, value in node.core.parts.tokens.build_rotation_records().items():
+        for key, value in node.core.components.tokens.build_rotation_records().items():
             tx.put(key, value)
     await tx.commit()
     assert isinstance(await node.expect_error("read", "a/c/kv/x", token), PermissionDenied)

@@ -31,10 +31,10 @@ async def test_an_evicted_namespace_is_freed_without_a_garbage_collection(node):
     try:
         for path in ("kv/x", "sys/mounts", "accounts/creds", "auth/token/lookup-self"):
             await node.request("read", f"a/{path}", token)
-        parts = node.core.namespaces.open(node.ids["a"]).parts
+        components = node.core.namespaces.open(node.ids["a"]).components
         names = ("mounts", "router", "policies", "identity", "tokens", "leases", "expiration", "acl_resolver", "usage")
-        references = {name: weakref.ref(getattr(parts, name)) for name in names}
-        del parts
+        references = {name: weakref.ref(getattr(components, name)) for name in names}
+        del components
         node.core.namespaces.evict(node.ids["a"])
         await node.core.namespaces.node.closing_engines.join()
         assert [name for name, reference in references.items() if reference() is not None] == []

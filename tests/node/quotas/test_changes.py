@@ -6,7 +6,7 @@ from support.samples.crowds import put_all
 
 async def test_written_and_deleted_keys_are_listed_once():
     async with running_node() as node:
-        view = node.core.parts.barrier.view("test/")
+        view = node.core.components.barrier.view("test/")
         names = [f"{number:03}" for number in range(128)]
         await put_all(view, [(key, b"1") for key in ("a", "a0", "b/x", *(f"a/{name}" for name in names))])
         listed, first = view.list_changes("a/", None)

@@ -37,7 +37,7 @@ async def test_cheap_readings_tell_the_state_without_a_scan():
         assert found["core.mount_table.num_entries", (("local", "false"), ("type", "auth"))] == 1
         assert found["raft_storage.stats.applied_index", ()] > 0
         assert found["barrier.estimated_encryptions", (("term", "1"),)] > 0
-        await node.core.keeper.seal()
+        await node.core.seal_manager.seal()
         sealed = by_name(collect_cheap_readings(node.core))
         assert sealed["core.unsealed", ()] == 0
         assert all("mount_table" not in name for name, _ in sealed)
@@ -49,10 +49,10 @@ async def test_only_a_seal_that_opens_by_itself_can_be_unreachable():
     service = FakeKMS()
     core = create_core(open_store(None), service.seal(), CoreConfig(dev_root_token="root"))
     await core.start()
-    await set_up_development(core.keeper, core.parts)
+    await set_up_development(core.seal_manager, core.components)
     assert by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] == 0
     service.failure = SealUnavailable("gone")
-    await core.keeper.watch.check_health()
+    await core.seal_manager.watch.check_health()
     assert by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] > 0
     await core.stop()
 
@@ -63,7 +63,7 @@ async def test_a_seal_while_counting_keeps_what_was_known():
         usage = UsageCollector(node.core, metrics)
         await usage.count()
         known = metrics.usage
-        await node.core.keeper.seal()
+        await node.core.seal_manager.seal()
         await usage.count()
         assert metrics.usage is known
 

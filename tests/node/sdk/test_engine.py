@@ -19,7 +19,7 @@ async def server():
 async def node(server):
     """A node with the engine at `accounts/`, and a role."""
     async with running_node() as made:
-        made.core.parts.plugins.register(ENGINE)
+        made.core.components.plugins.register(ENGINE)
         await made.request("update", "sys/mounts/accounts", type="example")
         await made.request("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
         await made.request("update", "accounts/roles/dev", group="people", ttl="1h")

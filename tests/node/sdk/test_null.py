@@ -39,7 +39,7 @@ async def test_every_declared_type_has_a_sample(node):
     sampled = set()
     for sample in SAMPLES:
         url = sample.path.replace("$name", "x")
-        route = node.core.parts.router.find(url)
+        route = node.core.components.router.find(url)
         path, _ = route.table.match(url.removeprefix(route.mount.path), Operation.UPDATE)
         sampled.add(type(path.fields[sample.field]).__name__)
     assert declared - sampled == TYPES_WITHOUT_SAMPLE.keys(), (

@@ -27,7 +27,7 @@ def type_named(name, identity=None):
     if name == "identity":
         return declare_identity_engine(identity, {}.get, list)
     if name == "token":
-        return replace(tokens.ENGINE, make=_token_engine)
+        return replace(tokens.ENGINE, create=_token_engine)
     return engines.load_engine_type(name.removeprefix("secrets/")) if name in SECRETS else auth.load_auth_method(name)
 
 
@@ -79,7 +79,7 @@ async def _check_written_back(mounted, path, example):
     relative = folder + NAMES.get(path.pattern, ("a",))[0] if brace else path.pattern
     await mounted.request("update", relative, example)
     shown = await mounted.body("read", relative)
-    assert shown.keys() <= path.answer.keys(), "declare the others as its `answer`"
+    assert shown.keys() <= path.response_fields.keys(), "declare the others as its `answer`"
     await mounted.request("update", relative, shown)
     assert await mounted.body("read", relative) == shown
 
@@ -107,7 +107,7 @@ SHELVES = Records("shelf/", Shelf, on_change=_note, count_max=3)
 LIBRARY = EngineType(
     name="library",
     summary="",
-    make=Engine,
+    create=Engine,
     paths=SHELVES.paths(
         "shelves/{name}",
         fields={"name": Text(), "books": StringList(), "width": Int()},

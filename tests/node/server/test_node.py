@@ -90,7 +90,7 @@ async def test_without_kv_if_so_wanted():
         dev=True, dev_root_token_id="root", dev_listen_address="127.0.0.1:0", dev_no_kv=True, dev_kv_v1=True
     )
     async with running(options) as node:
-        assert "secret/" not in node.core.parts.mounts.all()
+        assert "secret/" not in node.core.components.mounts.all()
 
 
 async def test_a_wildcard_is_shown_as_an_address_that_can_be_called():
@@ -169,7 +169,7 @@ async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_p
         write("debug", "24h")
         file.write_text(file.read_text() + 'user_lockout "all" { lockout_threshold = 9 }')
         assert node.reload({})
-        assert node.core.parts.lockout.server == {"all": {"lockout_threshold": 9}}
+        assert node.core.components.lockout.server == {"all": {"lockout_threshold": 9}}
         assert node.core.host.log_levels()["core"] == "debug"
         assert (await get(url, context=trust_second))[0] == 200
         assert "setting waits for a restart: setting=max_lease_ttl" in node.stream.getvalue()
@@ -190,7 +190,7 @@ async def test_enable_unauthenticated_access_is_reloaded_and_its_absence_is_logg
     base += "disable_mlock = true\n"  # it would lock the test process
     file.write_text(base + "enable_unauthenticated_access = []")
     async with running(ServerOptions(config_paths=(str(file),))) as node:
-        await set_up_development(node.core.keeper, node.core.parts)
+        await set_up_development(node.core.seal_manager, node.core.components)
         urls = [f"{node.address}/v1/sys/{path}" for path in ("rekey/init", "generate-root/attempt")]
         assert [(await get(url))[0] for url in urls] == [403, 403]
         for setting, statuses in (('enable_unauthenticated_access = ["generate-root"]', [403, 200]), ("", [200, 200])):
@@ -230,10 +230,10 @@ async def test_durable_secrets_survive_a_stop(tmp_path):
         'listener "tcp" { address = "127.0.0.1:0" tls_disable = true }\ndisable_mlock = true\n'
     )
     async with running(ServerOptions(config_paths=(str(file),))) as node:
-        made = await node.core.keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
-        await node.core.keeper.unseal(UnsealBody(key=made["keys_base64"][0]))
+        made = await node.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        await node.core.seal_manager.unseal(UnsealBody(key=made["keys_base64"][0]))
         assert (await get(f"{node.address}/v1/auth/token/lookup-self", made["root_token"]))[0] == 200
     async with running(ServerOptions(config_paths=(str(file),))) as node:
         assert (await get(f"{node.address}/v1/sys/health"))[0] == 503
-        await node.core.keeper.unseal(UnsealBody(key=made["keys_base64"][0]))
+        await node.core.seal_manager.unseal(UnsealBody(key=made["keys_base64"][0]))
         assert (await get(f"{node.address}/v1/auth/token/lookup-self", made["root_token"]))[0] == 200

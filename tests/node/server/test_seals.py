@@ -38,18 +38,18 @@ def test_a_disabled_one_must_be_right_too():
 
 
 async def test_a_reload_stages_only_a_valid_seal_that_differs():
-    keeper = CeremonyHarness(seal=create_seals((STATIC,), Metrics())[0]).keeper
-    reloader = SealReloader((STATIC,), keeper, Metrics())
+    seal_manager = CeremonyHarness(seal=create_seals((STATIC,), Metrics())[0]).seal_manager
+    reloader = SealReloader((STATIC,), seal_manager, Metrics())
     new = SealConfig("static", settings={"current_key_id": "new", "current_key": "33" * 32})
     assert reloader.reload((STATIC, OLD))
-    assert keeper.staged.seal is None
+    assert seal_manager.staged.seal is None
     assert reloader.reload((new,))
-    assert "'new'" in repr(keeper.staged.seal)
+    assert "'new'" in repr(seal_manager.staged.seal)
     assert not reloader.reload((SealConfig("static"),))
-    assert keeper.staged.seal is None
+    assert seal_manager.staged.seal is None
 
     reloader.reload((new,))
-    await keeper.staged.adopt(keeper.staged.seal)
+    await seal_manager.staged.adopt(seal_manager.staged.seal)
     assert reloader.reload((new,))
-    assert keeper.staged.seal is None
-    await keeper.stop()
+    assert seal_manager.staged.seal is None
+    await seal_manager.stop()

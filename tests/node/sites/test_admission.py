@@ -98,7 +98,7 @@ async def test_stale_or_fenced_site_accepts_the_primarys_tokens_only_for_a_failo
     for operation, path in requests:
         assert "DR operation token" in str(await west.expect_error(operation, path))
     assert (await west.read("sys/rekey/init"))["started"] is False
-    west.core.keeper.access.configure([])
+    west.core.seal_manager.access.configure([])
     assert "DR operation token" in str(await west.expect_error("read", "sys/rekey/init"))
     assert isinstance(await west.expect_error("read", OPERATION_ATTEMPT, token="none"), PermissionDenied)
     operation_token = await west.generate_operation_token()
@@ -120,7 +120,9 @@ async def test_a_read_is_never_older_than_the_index_that_it_presents(pair, monke
 
     async def write(value):
         await east.request("update", "kv/data/a", data={"value": value})
-        return {"X-Vault-Index": format_index_header(east.core.parts.settings.cluster_id(), east.store.applied_index)}
+        return {
+            "X-Vault-Index": format_index_header(east.core.components.settings.cluster_id(), east.store.applied_index)
+        }
 
     monkeypatch.setattr(gate, "INDEX_TIMEOUT_SECONDS", 60)
     for value in "abc":
@@ -138,7 +140,7 @@ async def test_a_read_is_never_older_than_the_index_that_it_presents(pair, monke
 async def test_a_watch_reports_a_change_when_its_client_switches_sites(pair):
     await pair.east.request("update", "kv/data/a", data={"a": "b"})
     await pair.link()
-    offsets = {site.core.parts.watchers.site_offset for site in pair.sites}
+    offsets = {site.core.components.watchers.site_offset for site in pair.sites}
     for site in pair.sites:
         chunks = (await site.request("update", "sys/watch", paths={"kv/data/a": None})).stream.pieces
         body = b"".join([chunk async for chunk in chunks])
@@ -202,7 +204,7 @@ async def test_only_the_primary_runs_the_work_that_acts_on_external_systems(pair
         await pair.until(lambda secondary=secondary: "site receiver" in secondary.core.duties)
         assert [name for name in duties if name in secondary.core.duties] == []
         with pytest.raises(WriteFenced):
-            await secondary.core.parts.node.require_primary()
+            await secondary.core.components.node.require_primary()
         await primary.dr("primary/demote")
         await secondary.dr("secondary/promote")
         await pair.converge(secondary, primary)

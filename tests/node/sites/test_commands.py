@@ -64,12 +64,12 @@ async def test_runbooks_work_without_a_token_once_the_closed_ceremony_is_opened(
 
     async def generate_operation_token(site):
         start, submit, decode = (line.replace("$WEST", site.address) for line in read_runbook("Without a token"))
-        site.core.keeper.access.configure(["generate-root"])
+        site.core.seal_manager.access.configure(["generate-root"])
         assert "403" in (await cli(start, VAULT_TOKEN="hvs.expired")).err
-        site.core.keeper.access.configure(["generate-operation-token"])
+        site.core.seal_manager.access.configure(["generate-operation-token"])
         attempt = (await cli(f"{start} -format=json", VAULT_TOKEN="hvs.expired")).json
         done = (await cli(f"{submit} -format=json -nonce={attempt['nonce']} -- {site.share}", VAULT_TOKEN="")).json
-        site.core.keeper.access.configure([])
+        site.core.seal_manager.access.configure([])
         decode = decode.replace("OTP", attempt["otp"]).replace("ENCODED_TOKEN", done["encoded_token"])
         return (await cli(decode)).out.strip()
 

@@ -134,9 +134,9 @@ async def test_lost_revocations_take_effect_and_no_external_account_is_orphaned(
     later_child = await create_token(west, revoked)
     await reconnect(pair, west)
     tokens = (revoked, child, later_child, orphaning, orphan, untouched)
-    assert [west.core.parts.tokens.lookup(token) is not None for token in tokens] == [False] * 4 + [True] * 2
+    assert [west.core.components.tokens.lookup(token) is not None for token in tokens] == [False] * 4 + [True] * 2
     await pair.until(lambda: pair.accounts.existing == {kept})
-    await pair.until(lambda: west.core.parts.leases.get_stored(revoked_lease) is None)
+    await pair.until(lambda: west.core.components.leases.get_stored(revoked_lease) is None)
 
 
 async def test_a_token_that_expired_at_the_old_primary_stays_valid_where_it_was_renewed(pair):
@@ -149,10 +149,10 @@ async def test_a_token_that_expired_at_the_old_primary_stays_valid_where_it_was_
     await west.dr("secondary/promote", force=True)
     await west.request("update", "auth/token/renew", body={"token": parent}, increment=86400)
     east.skew_seconds = 7200
-    east.core.parts.expiration.wake()
+    east.core.components.expiration.wake()
     await pair.until(lambda: not any(b"token/parent/" in key for key in east.read_records()))
     await reconnect(pair, west)
-    assert all(west.core.parts.tokens.lookup(token) is not None for token in (parent, child))
+    assert all(west.core.components.tokens.lookup(token) is not None for token in (parent, child))
 
 
 async def test_without_its_log_the_old_primary_reports_writes_but_is_not_exact(pair, monkeypatch):
@@ -194,7 +194,7 @@ async def test_of_two_sites_that_were_both_promoted_exactly_one_is_fenced(pair):
     for site in pair.sites:
         await site.dr("secondary/promote", force=True)
         await site.request("update", f"kv/data/{site.folder.name}", data={"a": "b"})
-    winner, loser = sorted(pair.sites, key=lambda site: site.core.parts.settings.cluster_id())
+    winner, loser = sorted(pair.sites, key=lambda site: site.core.components.settings.cluster_id())
     report = await reconnect(pair, winner)
     assert (winner.phase, loser.phase) == ("running", "fenced")
     assert report["changes"] == [{"path": f"kv/{loser.folder.name}", "operation": "written"}]
@@ -243,7 +243,7 @@ async def test_lost_lease_is_revoked_although_the_reservation_of_its_name_was_lo
             existing.discard("app")
 
     secrets = (SecretType("user", revoke, drop=release_reservation),)
-    kind = EngineType("reserving", "", make=Engine, paths=(APIPath("creds", read=create),), secrets=secrets)
+    kind = EngineType("reserving", "", create=Engine, paths=(APIPath("creds", read=create),), secrets=secrets)
     for site in pair.sites:
         site.core.namespaces.register(lambda _runtime: kind)
     await east.request("update", "sys/mounts/directory", type="reserving")
@@ -252,7 +252,7 @@ async def test_lost_lease_is_revoked_although_the_reservation_of_its_name_was_lo
     lease_id = (await east.request("read", "directory/creds")).secret.lease_id
     await west.dr("secondary/promote", force=True)
     await reconnect(pair, west)
-    await pair.until(lambda: west.core.parts.leases.get_stored(lease_id) is None)
+    await pair.until(lambda: west.core.components.leases.get_stored(lease_id) is None)
     assert existing == set()
 
 

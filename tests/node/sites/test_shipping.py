@@ -101,7 +101,7 @@ async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data
         while east.store.applied_index < end:
             await east.request("update", f"kv/data/{name}", data={"a": "b"})
         if last_entry == "election":
-            await east.core.keeper.seal()
+            await east.core.seal_manager.seal()
             await east.unseal()
 
     monkeypatch.setattr(announcer, "STARTUP_TIMEOUT_SECONDS", 0)
@@ -140,7 +140,7 @@ async def test_a_position_is_compared_with_every_entry_since_its_last_write(pair
         history.retain(0)
         history.retain(1 << 20)
     for _ in range(2):
-        await east.core.keeper.seal()
+        await east.core.seal_manager.seal()
         await east.unseal()
     log = await history.read_after(start, 1 << 20)
     *_, earlier, last = (entry for entry in log if entry.command)
@@ -168,7 +168,7 @@ async def test_key_holders_of_the_secondary_get_a_token_for_its_replication_path
 
 async def test_metrics_show_the_role_the_position_and_the_lag(pair):
     await pair.link()
-    east, west = (site.core.parts.metrics.render("prometheus", "").body.decode() for site in pair.sites)
+    east, west = (site.core.components.metrics.render("prometheus", "").body.decode() for site in pair.sites)
     assert "vault_replication_wal_last_dr_wal" in east
     assert "vault_replication_lag_seconds" not in east
     assert "vault_replication_fsm_last_remote_wal" in west

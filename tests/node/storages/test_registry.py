@@ -62,8 +62,8 @@ async def test_another_storage_is_a_module_and_a_line(tmp_path, monkeypatch):
     node = ServerNode(ServerOptions(), plan, log, "")
     try:
         await node.start()
-        made = await node.core.keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
-        await node.core.keeper.unseal(UnsealBody(key=made["keys"][0]))
+        made = await node.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        await node.core.seal_manager.unseal(UnsealBody(key=made["keys"][0]))
         assert node.core.health()["standby"] is False
         assert node.core.leader()["ha_enabled"] is False
     finally:

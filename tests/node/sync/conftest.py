@@ -45,7 +45,7 @@ class Synced:
     async def settle(self, seconds=0.0):
         """Advance the clock, run the work that is due, and return the status of each association."""
         self.node.time += seconds
-        await self.node.core.parts.expiration.revoke_all_due()
+        await self.node.core.components.expiration.revoke_all_due()
         await self.node.core.namespaces.scheduler.visit_all_due()
         return [entry["sync_status"] for entry in await self.read_entries()]
 

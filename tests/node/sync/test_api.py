@@ -43,7 +43,7 @@ async def test_reads_and_lists_have_vaults_shape_and_hide_credentials(synced, no
     assert (await node.request("update", "sys/activation-flags/secrets-sync/activate")).data["activated"] == [
         "secrets-sync"
     ]
-    metrics = node.core.parts.metrics
+    metrics = node.core.components.metrics
     assert metrics.counter("secrets_sync.deliveries", destination_type="azure-kv", status="SYNCED").value == 1
 
 
@@ -112,7 +112,7 @@ async def test_an_invalid_association_is_rejected(sync, node, mount, name, messa
 async def test_an_invalid_destination_is_rejected(node, destination, fields, message):
     with pytest.raises(BadRequest, match=message):
         await node.request("update", f"{BASE}/{destination}/x", **(KEYS if destination == "aws-sm" else {}) | fields)
-    assert node.core.parts.sync.list_destinations() == []
+    assert node.core.components.sync.list_destinations() == []
 
 
 async def test_a_destination_with_secrets_cannot_move_and_is_deleted_only_with_purge(sync, node, store):
@@ -126,7 +126,7 @@ async def test_a_destination_with_secrets_cannot_move_and_is_deleted_only_with_p
         await node.request("delete", sync.path)
     assert len(store.read_values()) == 40
     await node.request("delete", sync.path, purge=True)
-    assert (store.read_values(), node.core.parts.sync.view.walk()) == ({}, [])
+    assert (store.read_values(), node.core.components.sync.view.walk()) == ({}, [])
 
 
 async def test_changes_stay_queued_while_sync_is_disabled(synced, node, store):

@@ -44,7 +44,7 @@ async def test_destination_takes_its_credential_only_from_input_and_works_in_a_n
     assert "is empty" in (await cli(write + "-")).err
     assert (await cli("destination list -ns=team -format=json")).json == []
     assert (await cli(write + "-", f"{secret}\n".encode())).code == 0
-    stored = node.core.namespaces.open((await node.request("read", "sys/namespaces/team")).data["id"]).parts.sync
+    stored = node.core.namespaces.open((await node.request("read", "sys/namespaces/team")).data["id"]).components.sync
     assert stored.get_destination(MAIN).settings == store.settings
     shown = (await cli(f"destination read -ns=team {MAIN}")).out
     assert ("team=shop" in shown, secret in shown) == (True, False)

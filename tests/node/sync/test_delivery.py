@@ -24,7 +24,7 @@ async def test_the_remote_secret_follows_writes_deletions_and_the_removal(synced
     assert (await synced.associate("app", "remove"))["sync_status"] == "UNSYNCED"
     assert (await synced.read_entries(), store.read_values()) == ([], {})
     await node.request("delete", synced.path)
-    assert node.core.parts.sync.view.walk() == []
+    assert node.core.components.sync.view.walk() == []
 
 
 async def test_an_unchanged_value_and_an_unassociated_secret_cause_no_call(synced, node):

@@ -23,7 +23,7 @@ async def server():
 @pytest.fixture
 async def node(server):
     async with running_node() as made:
-        made.core.parts.plugins.register(ENGINE)
+        made.core.components.plugins.register(ENGINE)
         await made.request("update", "sys/mounts/accounts", type="example")
         await made.request("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
         await made.request("update", "accounts/roles/dev", group="people", ttl="1s")
@@ -71,7 +71,7 @@ async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
     assert await counted(node) == {"held_leases": 0}
     await server.close()
     node.time += 10
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     found = await shown(node)
     assert (found["state"], found["leases_waiting"]) == ("away", 1)
     assert found["since"] == "2023-11-14T22:13:30Z"
@@ -109,9 +109,9 @@ async def test_a_mount_that_cannot_be_read_hides_no_other(node, fails, error):
     def fail(_engine):
         raise error
 
-    node.core.parts.plugins.register(replace(ENGINE, name="broken"))
+    node.core.components.plugins.register(replace(ENGINE, name="broken"))
     await node.request("update", "sys/mounts/a", type="broken")
-    node.core.parts.plugins.register(replace(ENGINE, name="broken", **{fails: fail}))
+    node.core.components.plugins.register(replace(ENGINE, name="broken", **{fails: fail}))
     await node.request("update", "sys/mounts/a/tune", description="made anew")
     await node.request("read", "accounts/creds/dev")
     assert (await shown(node))["mount"] == "accounts/"

@@ -64,8 +64,8 @@ def large(name, field):
 
 def questions(core):
     """Operation, path and fields of everything that can be asked."""
-    for mount in list(core.parts.mounts.all().values()):
-        for path in core.parts.router.get_route(mount).table.paths:
+    for mount in list(core.components.mounts.all().values()):
+        for path in core.components.router.get_route(mount).table.paths:
             where = mount.path + re.sub(r"\{\w+[+*]?\}", "x", path.pattern)
             if ENDS_IT_ALL.fullmatch(where) is not None:
                 continue
@@ -85,7 +85,7 @@ async def held(core, operation, path, data):
     with pauses() as found:
         try:
             async with asyncio.timeout(60):
-                await core.traffic.handle(request)
+                await core.dispatcher.handle(request)
         except (RequestError, StorageError, TimeoutError):
             pass
     return found.longest

@@ -39,7 +39,7 @@ async def test_every_setting_is_shown_and_may_be_written_back(node):
             name = kind.removeprefix("secrets/")
             where, mount = ("sys/auth", f"auth/{name}/") if kind in auth.BUILTIN else ("sys/mounts", f"{name}/")
             await node.request("update", f"{where}/{name}", type=name)
-        declared = {path.pattern: path for path in node.core.parts.router.find(mount).table.paths if path.setting}
+        declared = {path.pattern: path for path in node.core.components.router.find(mount).table.paths if path.setting}
         for pattern, values in examples.items():
             if pattern in declared and isinstance(values, dict):
                 folder, brace, _ = pattern.partition("{")
@@ -87,7 +87,7 @@ async def test_a_damaged_record_hides_no_other(node):
     await node.request("update", "sys/mounts/database", type="database")
     for name in ("a", "b"):
         await node.request("update", f"database/roles/{name}", db_name="pg")
-    with node.core.parts.router.find("database/").engine.view.transaction() as tx:
+    with node.core.components.router.find("database/").engine.view.transaction() as tx:
         tx.put("role/a", b"\xc1")
     await tx.commit()
     answer = await node.request("read", "sys/settings")

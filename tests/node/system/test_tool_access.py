@@ -258,7 +258,7 @@ async def test_lease_owners_shows_and_revokes_only_what_the_token_can_by_hand(ca
         secret = (await node.request("update", "ssh/creds/r", token, ip="10.0.0.1")).secret.lease_id
         owners = (await node.request("list", "sys/leases/owners")).data["key_info"]
         (owner_id,) = (one for one, owner in owners.items() if f"app{number} " in owner["name"])
-        login = node.core.parts.tokens.lookup(token).lease_id
+        login = node.core.components.tokens.lookup(token).lease_id
         segments = (["lookup", "revoke", "revoke-prefix"], ["auth/*", "ssh/*", "+/creds/r/*", "ssh/creds/r/", "x/*"])
         denied = ["sys/leases/" + "/".join(map(case.generator.choice, segments)) for _ in range(2)]
         denials = "".join(format_rule(pattern, ["deny"]) for pattern in denied)
@@ -268,7 +268,7 @@ async def test_lease_owners_shows_and_revokes_only_what_the_token_can_by_hand(ca
             if path in repr(shown):
                 await case.require("list", f"sys/leases/lookup/{path}")
         revoked = await case.send("update", f"sys/leases/revoke-owner/{owner_id}")
-        is_revoked = {login: node.core.parts.tokens.lookup(token) is None, secret: revoked["secrets"]}
+        is_revoked = {login: node.core.components.tokens.lookup(token) is None, secret: revoked["secrets"]}
         for lease_id in filter(is_revoked.get, is_revoked):
             await case.require("update", f"sys/leases/revoke/{lease_id}")
             await case.require("update", f"sys/leases/revoke-prefix/{lease_id}")

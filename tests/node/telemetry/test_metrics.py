@@ -162,7 +162,7 @@ async def test_the_pipeline_counts_requests_logins_and_tokens():
         await node.token("default", ttl="1h")
         await node.expect_error("read", "secret/absent", "wrong")
         await node.request("update", "auth/token/renew", token=await node.token("default", ttl="1h"))
-        answer = node.core.parts.metrics.render("prometheus", "")
+        answer = node.core.components.metrics.render("prometheus", "")
         text = answer.body.decode()
     assert re.search(r'vault_token_creation\{.*creation_ttl="1h".*mount_point="auth/token/".*\} 2\n', text)
     assert "vault_core_handle_request_count 4\n" in text

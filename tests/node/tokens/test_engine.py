@@ -111,10 +111,10 @@ async def test_a_batch_token_dies_with_its_parent_and_makes_no_children(node):
 async def test_a_batch_token_survives_sealing(node):
     batch = await create(node, policies=["default"], type="batch")
     service = await create(node, policies=["default"])
-    root_key = node.core.parts.barrier.keys.root_key()
-    node.core.parts.barrier.seal()
+    root_key = node.core.components.barrier.keys.root_key()
+    node.core.components.barrier.seal()
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self", batch.client_token), errors.Sealed)
-    node.core.parts.barrier.unseal(root_key)
+    node.core.components.barrier.unseal(root_key)
     for made in (batch, service):
         await node.request("read", "auth/token/lookup-self", made.client_token)
 
@@ -188,7 +188,7 @@ async def test_accessors_are_paged(node):
 @pytest.mark.integration
 async def test_many_accessors_hold_up_nobody(node):
     draft = TokenEntry(key="", policies=("default",), path="auth/token/create", creation_time=node.now())
-    await asyncio.gather(*(node.core.parts.tokens.create(draft) for _ in range(8_000)))
+    await asyncio.gather(*(node.core.components.tokens.create(draft) for _ in range(8_000)))
     with pauses() as found:
         assert len((await node.request("list", "auth/token/accessors")).data["keys"]) > 8_000
     assert found.longest < 0.1  # all at once take 0.2 s and more
@@ -215,7 +215,7 @@ async def test_missing_policies_are_told(node):
 
 
 async def test_the_first_root_token_tells_nothing_of_a_lease(node):
-    token = await node.core.parts.tokens.create_root()
+    token = await node.core.components.tokens.create_root()
     data = (await node.request("read", "auth/token/lookup-self", token)).data
     assert (data["path"], data["display_name"], data["orphan"], data["expire_time"]) == (
         "auth/token/root",

@@ -79,7 +79,7 @@ async def test_deleting_a_namespace_leaves_none_of_its_counters_or_names(node):
     await run_due_work(node)
     await pass_time(node, DAY)
     assert list_keys(node, f"ns/{node.ids[0]}/") == []
-    assert "of-a" not in repr((await node.core.parts.usage.counters.load(0, iter)).totals)
+    assert "of-a" not in repr((await node.core.components.usage.counters.load(0, iter)).totals)
 
 
 async def test_counting_opens_no_idle_namespace_and_schedules_no_work_in_a_busy_one(node):

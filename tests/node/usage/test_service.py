@@ -21,7 +21,7 @@ async def node():
 
 async def load_totals(node):
     await node.core.usage.flush()
-    return (await node.core.parts.usage.counters.load(0, iter)).totals
+    return (await node.core.components.usage.counters.load(0, iter)).totals
 
 
 async def count_requests(node):
@@ -96,7 +96,7 @@ async def test_only_a_rejected_flush_is_repeated(node, monkeypatch, error, expec
 
 @pytest.mark.integration
 async def test_merging_preserves_the_totals_and_old_days_expire(node):
-    usage, view = node.core.parts.usage, node.core.parts.barrier.view("counters/requests/")
+    usage, view = node.core.components.usage, node.core.components.barrier.view("counters/requests/")
     for _ in range(4 * 10):
         await node.request("read", "secret/data/db")
         await node.core.usage.flush()
@@ -131,7 +131,7 @@ async def test_an_hour_above_its_size_limit_is_counted_by_mount(node, monkeypatc
 
 
 async def test_last_reads_exist_only_for_existing_secrets(node):
-    view = node.core.parts.barrier.view("counters/reads/")
+    view = node.core.components.barrier.view("counters/reads/")
     await node.request("read", "secret/data/db")
     await node.expect_error("read", "secret/data/missing")
     for expected in (1, 0):

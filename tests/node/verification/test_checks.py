@@ -43,9 +43,11 @@ def shamir(tmp_path_factory):
         node = RaftNode(tmp_path_factory.mktemp("shamir"))
         await node.core.start()
         try:
-            shares = (await node.core.keeper.initialize(InitBody(secret_shares=3, secret_threshold=2)))["keys_base64"]
+            shares = (await node.core.seal_manager.initialize(InitBody(secret_shares=3, secret_threshold=2)))[
+                "keys_base64"
+            ]
             for share in shares[:2]:
-                await node.core.keeper.unseal(UnsealBody(key=share))
+                await node.core.seal_manager.unseal(UnsealBody(key=share))
             return SimpleNamespace(archive=await save_snapshot(node), shares=shares)
         finally:
             await node.core.stop()

@@ -38,9 +38,9 @@ async def get_index(node, path, token="root"):
 
 
 async def start_watch(node, token="root", **body):
-    count = len(node.core.parts.watchers)
+    count = len(node.core.components.watchers)
     task = asyncio.create_task(watch(node, token, "30s", **body))
-    while len(node.core.parts.watchers) == count:
+    while len(node.core.components.watchers) == count:
         assert not task.done(), task.result()
         await asyncio.sleep(0)
     return task

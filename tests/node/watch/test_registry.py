@@ -41,9 +41,9 @@ async def watch(node, token="root", /, wait="30s", **paths):
 
 async def start_watch(node, *args, **more):
     """Start a watch, and return its task once it is registered."""
-    count = len(node.core.parts.watchers)
+    count = len(node.core.components.watchers)
     task = asyncio.create_task(watch(node, *args, **more))
-    while len(node.core.parts.watchers) == count:
+    while len(node.core.components.watchers) == count:
         assert not task.done(), task.result()
         await asyncio.sleep(0)
     return task
@@ -67,7 +67,7 @@ async def test_writes_and_deletions_are_seen(node):
     task = await start_watch(node, **{"secret/metadata/app": deleted})
     await node.request("delete", "secret/metadata/app")
     assert await task == {"changed": {"secret/metadata/app": 0}, "refused": {}}
-    assert not len(node.core.parts.watchers)
+    assert not len(node.core.components.watchers)
 
 
 async def test_a_store_without_versions(node):
@@ -134,13 +134,13 @@ async def test_a_token_has_limited_watches_and_each_slot_is_released(node):
     tasks = [await start_watch(node, **{"secret/data/none": 0}) for _ in range(WATCHES_PER_TOKEN_MAX)]
     with pytest.raises(TooManyRequests):
         await watch(node, **{"secret/data/none": 0})
-    node.core.parts.watchers.unregister(tasks[0])  # as the listener does for a client that hangs up
+    node.core.components.watchers.unregister(tasks[0])  # as the listener does for a client that hangs up
     assert await tasks[0] == {"changed": {}, "refused": {}}
     tasks[0] = await start_watch(node, **{"secret/data/none": 0})
-    await node.core.keeper.seal()
+    await node.core.seal_manager.seal()
     for task in tasks:
         assert "retry on another node" in (await task)["ended"]
-    assert not len(node.core.parts.watchers)
+    assert not len(node.core.components.watchers)
 
 
 async def test_a_change_of_node_state_ends_only_earlier_watches():
@@ -191,7 +191,7 @@ async def test_a_large_body_and_a_long_path_are_rejected(node):
     body = msgspec.json.encode({"paths": {"secret/data/app": 0}, "padding": "a" * BODY_BYTES_MAX})
     request = Request(Operation.UPDATE, "sys/watch", token="root", body=body, unread=defer_forwarded_body(body))
     with pytest.raises(RequestTooLarge, match=f"limit of {BODY_BYTES_MAX} bytes"):
-        await node.core.traffic.handle(request)
+        await node.core.dispatcher.handle(request)
     path = "secret/data/" + "a" * 1024
     assert (await watch(node, **{path: 0}))["refused"] == {path: "cannot be watched"}
 

@@ -158,7 +158,7 @@ _ROLE: Final = {"name": Text("Name."), "group": Text("Group of the accounts."), 
 ENGINE: Final = EngineType(
     name="example",
     summary="Creates accounts in an external system.",
-    make=ExampleEngine,
+    create=ExampleEngine,
     paths=(
         *CONFIG.paths(
             "config",

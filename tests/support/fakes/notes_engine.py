@@ -36,7 +36,7 @@ async def count(engine, _request):
 ENGINE = EngineType(
     name="notes",
     summary="Store notes.",
-    make=Engine,
+    create=Engine,
     paths=(
         *CONFIG.paths("config", help="Configure the mount.", **RECORD),
         *NOTES.paths("notes/{name}", help="Manage notes.", list_help="List notes.", **RECORD),
@@ -44,10 +44,10 @@ ENGINE = EngineType(
             "repeat/{name}",
             fields={"name": Text("Name of the note.", of="notes"), "times": Int("How often.", required=True)},
             update=repeat,
-            answer={"repeated": Text("The repeated text.")},
+            response_fields={"repeated": Text("The repeated text.")},
             help="Repeat a note.",
         ),
-        Path("statistics", read=count, answer={"notes": Int("Number of notes.")}, help="Count the notes."),
+        Path("statistics", read=count, response_fields={"notes": Int("Number of notes.")}, help="Count the notes."),
     ),
 )
 

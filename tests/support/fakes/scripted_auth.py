@@ -16,7 +16,7 @@ class Scripted:
         self.renewal = None
         login = Path("login", fields={"login": Map()}, update=self._login, unauthenticated=True)
         self.type = EngineType(
-            name="scripted", summary="", make=Engine, is_auth=True, paths=(login,), renew_login=self._renew
+            name="scripted", summary="", create=Engine, is_auth=True, paths=(login,), renew_login=self._renew
         )
 
     async def _login(self, engine, request):
@@ -29,9 +29,9 @@ class Scripted:
 async def mount_scripted(node, path="scripted"):
     """The method, mounted at `auth/<path>/`, and its accessor."""
     scripted = Scripted()
-    node.core.parts.plugins.register(scripted.type)
+    node.core.components.plugins.register(scripted.type)
     await node.request("update", f"sys/auth/{path}", type="scripted")
-    return scripted, node.core.parts.mounts.get(f"auth/{path}/").accessor
+    return scripted, node.core.components.mounts.get(f"auth/{path}/").accessor
 
 
 async def log_in(node, path="scripted", **login):

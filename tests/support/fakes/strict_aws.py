@@ -124,9 +124,9 @@ def keys_of(moto: Moto, user: str) -> list[str]:
 
 async def task_done(node: Node, kind: str, name: str, seconds: float = 31.0, mount: str = "aws/") -> None:
     """Move the clock, and have a task of the mount done that is due by then."""
-    engine = node.core.parts.router.find(mount).engine
+    engine = node.core.components.router.find(mount).engine
     node.time += seconds
     async with asyncio.timeout(60):
         while (task := engine.system.task(kind, name)) is not None and task.at <= node.time:
-            node.core.parts.expiration.start_tidy("leases")  # wakes the worker, whose clock stands still here
+            node.core.components.expiration.start_tidy("leases")  # wakes the worker, whose clock stands still here
             await asyncio.sleep(0.02)

@@ -21,7 +21,7 @@ async def mount_everything(node, prefix: str = "") -> None:
 
 def list_paths(node) -> Iterator[tuple[str, Path]]:
     """Yield each declared path with a URL that matches it."""
-    parts = node.core.parts
-    for prefix, mount in sorted(parts.mounts.all().items()):
-        for path in parts.router.get_route(mount).table.paths:
+    components = node.core.components
+    for prefix, mount in sorted(components.mounts.all().items()):
+        for path in components.router.get_route(mount).table.paths:
             yield prefix + re.sub(r"\{\w+[+*]?\}", PLACEHOLDER, path.pattern), path

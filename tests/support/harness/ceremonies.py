@@ -28,7 +28,7 @@ class CeremonyHarness:
         self.time = 0.0
         self.peers = {}
         self.seal = seal or create_seal(kind, settings)
-        self.keeper = SealManager(
+        self.seal_manager = SealManager(
             self.store.barrier,
             self.seal,
             make_root_token=self._make_root_token,
@@ -42,26 +42,26 @@ class CeremonyHarness:
         )
 
     async def _make_root_token(self):
-        assert not self.keeper.is_sealed
+        assert not self.seal_manager.is_sealed
         self.events.append("token")
         return self.tokens[0]
 
     async def _on_unsealed(self):
-        assert not self.keeper.is_sealed
+        assert not self.seal_manager.is_sealed
         if self.fail_next:
             error, self.fail_next = self.fail_next, None
             raise error
         self.events.append("unsealed")
 
     async def _on_sealing(self):
-        assert not self.keeper.is_sealed
+        assert not self.seal_manager.is_sealed
         self.events.append("sealing")
 
     async def _discard(self, token):
         self.discarded.append(token)
 
     async def request(self, method, path, body=None):
-        return await handle_ceremony_request(self.keeper, method, "sys/" + path, body)
+        return await handle_ceremony_request(self.seal_manager, method, "sys/" + path, body)
 
     async def init(self, shares=5, threshold=3, **more):
         return await self.request("PUT", "init", {"secret_shares": shares, "secret_threshold": threshold, **more})

@@ -42,7 +42,7 @@ class FakeCore:
     auditing = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
 
     def __init__(self, answer=None):
-        self.parts = self.traffic = self.metrics = self
+        self.parts = self.dispatcher = self.metrics = self
         self.login_work = self.watchers = SimpleNamespace(
             drop_queued_work=lambda _task: None, unregister=lambda _task: None
         )
@@ -50,7 +50,7 @@ class FakeCore:
         self.answer = answer
         self.barrier = Barrier()
         self.settings = FakeSettings()
-        self.keeper = Barrier()
+        self.seal_manager = Barrier()
         self.state = {"initialized": True, "sealed": False, "standby": False}
 
     async def handle(self, request):

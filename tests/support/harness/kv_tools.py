@@ -55,4 +55,4 @@ async def dump_folder(node, folder):
 
 def list_records(node, mount):
     """Return the storage keys of a mount."""
-    return node.core.parts.router.find(mount).engine.view.walk()
+    return node.core.components.router.find(mount).engine.view.walk()

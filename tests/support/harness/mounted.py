@@ -174,7 +174,7 @@ class Mounted:
         self.system = System(clock, self.view, mount)
         if kind.prepare is not None:
             kind.prepare(mount)
-        self.engine: Any = kind.make(MountContext(self.view, mount, self.system))
+        self.engine: Any = kind.create(MountContext(self.view, mount, self.system))
         self.table = PathTable(kind.paths_for(mount) if kind.paths_for else kind.paths)
         self.names = index_named_paths(self.table.paths)
 

@@ -31,7 +31,7 @@ async def create_token(node, prefix: str, rules: str = EVERYTHING, name: str = "
 async def ask_in(node, header: str, operation: str, path: str, token: str = "root", /, **data):
     """Send a request with a namespace header."""
     request = Request(Operation(operation), path, data, "r", token, "127.0.0.1", namespace=header)
-    return await node.core.traffic.handle(request)
+    return await node.core.dispatcher.handle(request)
 
 
 async def run_due_work(node, seconds: float = 0.0) -> None:
@@ -70,7 +70,7 @@ class Accounts:
         kind = EngineType(
             name="accounts",
             summary="Creates accounts.",
-            make=Engine,
+            create=Engine,
             paths=(Path("creds", read=self._create, where=Where.ACTIVE),),
             secrets=(SecretType("account", revoke=self._revoke, renew=self._renew, account_field="name"),),
             tear_down=self._tear_down,

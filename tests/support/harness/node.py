@@ -54,7 +54,7 @@ class Node:
             wrap_ttl=wrap,
             query={},
         )
-        return await self.core.traffic.handle(request)
+        return await self.core.dispatcher.handle(request)
 
     async def expect_error(self, operation, path, token="root", body=(), /, **more):
         """The error that one request ends with."""
@@ -79,7 +79,7 @@ class Node:
 async def running_node(**config):
     node = Node(**config)
     await node.core.start()
-    node.share = await set_up_development(node.core.keeper, node.core.parts)
+    node.share = await set_up_development(node.core.seal_manager, node.core.components)
     try:
         yield node
     finally:

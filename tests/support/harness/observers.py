@@ -71,10 +71,10 @@ class Onlooker:
 
     async def start(self) -> "Onlooker":
         await self.log.read_index()
-        self.barrier.unseal(self._core.parts.barrier.keys.root_key())
+        self.barrier.unseal(self._core.components.barrier.keys.root_key())
         with mock.patch.object(pipeline, "NodeServices", partial(NodeServices, now=self._core.now)):
             made = pipeline.build_pipeline(self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets())
-        self.traffic = made.traffic
+        self.dispatcher = made.dispatcher
         return self
 
     async def _era(self) -> int:
@@ -84,23 +84,23 @@ class Onlooker:
         try:
             take_up()
         except RootKeyInvalid:
-            self.barrier.keys.import_root_key(self._core.parts.barrier.keys.export_root_key())
+            self.barrier.keys.import_root_key(self._core.components.barrier.keys.export_root_key())
 
     async def forward(self, _peer, _address, _header, payload, _seconds):
         """As the core process answers its workers."""
         request = decode_request(payload, defer_forwarded_body)
-        return pack_response(await _answer(self._core.traffic, request))
+        return pack_response(await _answer(self._core.dispatcher, request))
 
 
-async def answer_of(traffic, operation, path, data, token, address):
+async def answer_of(dispatcher, operation, path, data, token, address):
     """Status and body that a client would be sent."""
     request = Request(Operation(operation), path, data, "r", token, address)
-    answer = await _answer(traffic, request)
+    answer = await _answer(dispatcher, request)
     return answer.status, answer.body
 
 
-async def _answer(traffic, request):
+async def _answer(dispatcher, request):
     try:
-        return encode_response(request.id, await traffic.handle(request))
+        return encode_response(request.id, await dispatcher.handle(request))
     except Exception as error:  # as the listener does
         return build_exception_response(error, request.id)

@@ -31,7 +31,7 @@ class RaftNode:
             seal or create_seal("shamir"),
             CoreConfig(storage_type="raft", **config),
             now,
-            make_side=partial(RaftBackend, store),
+            create_backend=partial(RaftBackend, store),
             monotonic=now,
         )
         self.store = store
@@ -42,16 +42,16 @@ class RaftNode:
         return self.core.cluster
 
     async def init(self) -> None:
-        if self.core.keeper.has_recovery_keys:
-            made = await self.core.keeper.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
+        if self.core.seal_manager.has_recovery_keys:
+            made = await self.core.seal_manager.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
             self.token = made["root_token"]
             return
-        made = await self.core.keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        made = await self.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
         self.token, self.share = made["root_token"], made["keys_base64"][0]
         await self.unseal()
 
     async def unseal(self) -> None:
-        await self.core.keeper.unseal(UnsealBody(key=self.share))
+        await self.core.seal_manager.unseal(UnsealBody(key=self.share))
 
     async def request(self, operation, path, /, *, upload=None, token=None, body=(), headers=None, **data):
         if operation in {"list", "scan"} and not path.endswith("/"):
@@ -60,7 +60,7 @@ class RaftNode:
             Operation(operation), path, {**dict(body), **data}, id="r", token=self.token if token is None else token,
             remote_address="127.0.0.1", query={}, upload=upload, headers=headers or {},
         )  # fmt: skip
-        return await self.core.traffic.handle(request)
+        return await self.core.dispatcher.handle(request)
 
     async def expect_error(self, operation, path, /, **more):
         try:

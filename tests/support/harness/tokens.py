@@ -134,13 +134,20 @@ class TokenHarness:
         return await self.tokens.create(draft)
 
     def intend(
-        self, entry, path="db/creds/app", limits=LIMITS, mount=MOUNT, making=PendingCreation(), system="", **more
+        self,
+        entry,
+        path="db/creds/app",
+        limits=LIMITS,
+        mount=MOUNT,
+        pending_creation=PendingCreation(),
+        system="",
+        **more,
     ):
         """The lease of a secret that is not made yet."""
         request = Request(operation=Operation.READ, path=path, mount=mount, auth=entry)
         secret = Secret(kind="creds", **{"ttl": 600.0, **more})
         intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active)
-        return intents.intend(request, secret, limits, self.require_live, making, system)
+        return intents.intend(request, secret, limits, self.require_live, pending_creation, system)
 
     async def lease(self, entry, **more):
         """A secret's lease; the answer."""

@@ -16,7 +16,7 @@ def rule(path, *capabilities, extra=""):
 
 async def log_in(node, role, *policies):
     """Return a token of an AppRole role with these policies, creating the mount and the role if needed."""
-    if "auth/approle/" not in node.core.parts.mounts.all():
+    if "auth/approle/" not in node.core.components.mounts.all():
         await node.request("update", "sys/auth/approle", type="approle")
     path = f"auth/approle/role/{role}"
     settings = {"token_policies": list(policies), "bind_secret_id": False, "token_bound_cidrs": "127.0.0.1/32"}

@@ -61,7 +61,7 @@ def repeat(path, body, *setup):
 async def create_identities(node, kind, count, body):
     """Create entities or groups, each with an alias."""
     await node.request("update", "sys/auth/userpass", type="userpass")
-    accessor = node.core.parts.mounts.get("auth/userpass/").accessor
+    accessor = node.core.components.mounts.get("auth/userpass/").accessor
     responses = await write_all(node, [(f"identity/{kind}", {"name": f"Name{n}", **body}) for n in range(count)])
     ids = [response.data["id"] for response in responses]
     aliases = [{"name": owner, "canonical_id": owner, "mount_accessor": accessor} for owner in ids]
@@ -70,7 +70,7 @@ async def create_identities(node, kind, count, body):
 
 async def fill_members(node, count):
     responses = await write_all(node, [("identity/entity", {})] * count)
-    ids, view = [response.data["id"] for response in responses], node.core.parts.identity.view
+    ids, view = [response.data["id"] for response in responses], node.core.components.identity.view
     for number in range(GROUPS):
         group_id = (await node.request("update", f"identity/group/name/g{number}")).data["id"]
         await put_all(view, [(f"{keys.GROUP_MEMBER}{group_id}/{member}", keys.PRESENT) for member in ids])
@@ -80,18 +80,18 @@ async def fill_members(node, count):
 async def fill_quotas(node, count):
     paths = [f"secret/data/{number}{'*' if number % 2 else ''}" for number in range(count - 1)]
     rules = [RateLimit(name=f"q{number}", rate=1e6, path=path) for number, path in enumerate(paths)]
-    view = node.core.parts.barrier.view("sys/quota/rate-limit/")
+    view = node.core.components.barrier.view("sys/quota/rate-limit/")
     await put_all(view, [(rule.name, msgspec.msgpack.encode(rule)) for rule in rules])
     await node.request("read", "sys/quotas/config")  # a process decodes the whole table once
 
 
 async def fill_mounts(node, count):
     await node.request("update", "sys/mounts/model", type="kv")
-    model = node.core.parts.mounts.get("model/")
+    model = node.core.components.mounts.get("model/")
     mounts = [
         msgspec.structs.replace(model, uuid=random_uuid(), path=f"m{n}/", accessor=f"kv_{n}") for n in range(count)
     ]
-    view = node.core.parts.barrier.view("core/mounts/")
+    view = node.core.components.barrier.view("core/mounts/")
     await put_all(view, [(mount.uuid, msgspec.msgpack.encode(mount)) for mount in mounts])
     await node.request("read", "sys/mounts/model")  # a process decodes the whole table once
 
@@ -102,7 +102,7 @@ def clone(mount, kind, path, body, folder):
     async def fill(node, count):
         await node.request("update", f"sys/{mount}" if mount.startswith("auth/") else f"sys/mounts/{mount}", type=kind)
         await node.request("update", f"{mount}/{path}/model", "root", body)
-        view = node.core.parts.router.find(f"{mount}/").engine.view
+        view = node.core.components.router.find(f"{mount}/").engine.view
         value = view.get(f"{folder}model")
         await put_all(view, [(f"{folder}name{number}", value) for number in range(count)])
 

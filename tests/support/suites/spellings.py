@@ -40,8 +40,8 @@ class Thing:
 def things(core):
     """Every path of every mount whose name has several spellings, as the declarations say."""
     found = []
-    for mount in core.parts.mounts.all().values():
-        for named in core.parts.router.get_route(mount).names.values():
+    for mount in core.components.mounts.all().values():
+        for named in core.components.router.get_route(mount).names.values():
             if not named.path.unauthenticated:
                 marks = dict.fromkeys(named.path.captures, "x") | {named.field: "<name>"}
                 before, after = (mount.path + named.written(marks)).split("<name>")
@@ -126,7 +126,7 @@ class World:
         path, _ = split_target(target)
         request = Request(operation, path.removeprefix("/v1/"), auth=TokenEntry(key="k"))
         route = self.core.pipeline._route(request)
-        self.core.parts.acl_resolver.get_acl = lambda _entry, _identity, **_: acl
+        self.core.components.acl_resolver.get_acl = lambda _entry, _identity, **_: acl
         try:
             self.core.pipeline._authorize(request, route).send(None)  # waits for long policies only
         except StopIteration:

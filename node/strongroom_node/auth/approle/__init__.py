@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="approle",
     summary="Authenticates applications with a role ID and a secret ID.",
-    make=AppRoleEngine,
+    create=AppRoleEngine,
     paths=(*roles.PATHS, *role_fields.PATHS, *secret_ids.PATHS, *tidy.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",

@@ -225,21 +225,21 @@ PATHS = (
         fields={**_NEW_FIELDS, **PAGE_FIELDS},
         update=generate,
         list=list_accessors,
-        answer=_NEW_SECRET_ID,
+        response_fields=_NEW_SECRET_ID,
         help="Generate a secret ID, or list the accessors of existing ones.",
     ),
     Path(
         "role/{role_name}/custom-secret-id",
         fields={**_NEW_FIELDS, **_SECRET_ID_FIELD},
         update=register_custom,
-        answer=_NEW_SECRET_ID,
+        response_fields=_NEW_SECRET_ID,
         help="Register a custom secret ID.",
     ),
     Path(
         "role/{role_name}/secret-id/lookup",
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
         update=look_up,
-        answer=_SECRET_ID_DETAILS,
+        response_fields=_SECRET_ID_DETAILS,
         help="Look up a secret ID.",
     ),
     Path(
@@ -253,7 +253,7 @@ PATHS = (
         "role/{role_name}/secret-id-accessor/lookup",
         fields=_ACCESSOR_FIELDS,
         update=look_up_accessor,
-        answer=_SECRET_ID_DETAILS,
+        response_fields=_SECRET_ID_DETAILS,
         help="Look up a secret ID by its accessor.",
     ),
     Path(

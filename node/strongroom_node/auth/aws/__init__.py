@@ -9,7 +9,7 @@ from strongroom_node.sdk.rotation import root as root_rotation
 ENGINE = EngineType(
     name="aws",
     summary="Authenticates AWS IAM principals and EC2 instances.",
-    make=AWSAuthEngine,
+    create=AWSAuthEngine,
     paths=(
         *config.PATHS,
         *aws_rotation.PATHS,

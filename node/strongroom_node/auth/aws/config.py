@@ -91,7 +91,7 @@ PATHS = (
         "config/client",
         fields=_CLIENT_FIELDS,
         describe=_describe_client_config,
-        answer=ENTERPRISE_RESPONSE,
+        response_fields=ENTERPRISE_RESPONSE,
         decide=_update_client_config,
         delete=CLIENT.delete,
         has_create=True,

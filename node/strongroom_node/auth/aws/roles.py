@@ -169,7 +169,7 @@ PATHS = (
         },
         describe=_describe_role,
         write=write,
-        answer={
+        response_fields={
             "bound_iam_principal_id": StringList("AWS unique IDs of the bound principals."),
             "role_id": Text("ID of the role, which role tags refer to."),
         },

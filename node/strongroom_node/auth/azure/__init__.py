@@ -9,7 +9,7 @@ from strongroom_node.sdk.rotation import root as root_rotation
 ENGINE = EngineType(
     name="azure",
     summary="Authenticates Azure managed identities and applications.",
-    make=AzureAuthEngine,
+    create=AzureAuthEngine,
     paths=(*config.PATHS, *azure_rotation.PATHS, *roles.PATHS, *login.PATHS),
     tasks=azure_rotation.TASKS,
     tear_down=root_rotation.tear_down,

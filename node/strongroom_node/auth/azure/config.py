@@ -56,6 +56,6 @@ PATHS = CONFIG.paths(
     write=_write_config,
     delete=AzureAuthEngine.delete_config,
     has_create=True,
-    answer=CONFIG_RESPONSE,
+    response_fields=CONFIG_RESPONSE,
     help="Configure the tenant and the audience of tokens, and the credentials for Azure.",
 )

@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="cert",
     summary="Authenticates clients with a TLS client certificate.",
-    make=CertEngine,
+    create=CertEngine,
     paths=(*roles.PATHS, *config.PATHS, *revocation.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",

@@ -9,7 +9,7 @@ from strongroom_node.sdk.rotation import root as root_rotation
 ENGINE = EngineType(
     name="gcp",
     summary="Authenticates GCP service accounts and Compute Engine instances.",
-    make=GCPAuthEngine,
+    create=GCPAuthEngine,
     paths=(*config.PATHS, gcp_mount.ROTATE_ROOT, *roles.PATHS, *login.PATHS),
     tasks=gcp_mount.TASKS,
     tear_down=root_rotation.tear_down,

@@ -102,7 +102,7 @@ PATHS = CONFIG.paths(
         "google_certs_endpoint": Ignored("use custom_endpoint.", deprecated=True),
     },
     describe=_describe_config,
-    answer={**_KEY_FIELDS, **CONSTANT_RESPONSE_FIELDS},
+    response_fields={**_KEY_FIELDS, **CONSTANT_RESPONSE_FIELDS},
     write=_write_config,
     help="Configure the credentials for calls to GCP, and identity aliases.",
 )

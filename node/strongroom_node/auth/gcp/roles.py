@@ -185,7 +185,7 @@ PATHS = (
         "role/{name}",
         fields=_FIELDS,
         describe=_describe_role,
-        answer={"role_id": Text("The role's generated ID, which is the default alias name.")},
+        response_fields={"role_id": Text("The role's generated ID, which is the default alias name.")},
         write=partial(_write_role, _update_role),
         has_create=True,
         help="Manage roles, which map service accounts and instances to policies.",

@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="github",
     summary="Authenticates members of a GitHub organization with a personal access token.",
-    make=GitHubEngine,
+    create=GitHubEngine,
     paths=(*config.PATHS, *maps.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",

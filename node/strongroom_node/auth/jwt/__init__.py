@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="jwt",
     summary="Authenticates with a JWT from another system, or through an OIDC provider.",
-    make=JWTEngine,
+    create=JWTEngine,
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS, *oidc.PATHS),
     is_auth=True,
     login_path="login",

@@ -172,6 +172,6 @@ PATHS = CONFIG.paths(
     fields=_FIELDS,
     describe=_describe_config,
     write=write,
-    answer={"unsupported_critical_cert_extensions": StringList("Always empty.")},
+    response_fields={"unsupported_critical_cert_extensions": StringList("Always empty.")},
     help="Configure the source of signing keys and the OIDC client.",
 )

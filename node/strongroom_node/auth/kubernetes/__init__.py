@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="kubernetes",
     summary="Authenticates pods with their service account token.",
-    make=KubernetesEngine,
+    create=KubernetesEngine,
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",

@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="ldap",
     summary="Authenticates users with their LDAP username and password.",
-    make=LDAPEngine,
+    create=LDAPEngine,
     paths=(*config.PATHS, *rotation.PATHS, *mappings.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",

@@ -61,6 +61,6 @@ PATHS = CONFIG.paths(
     fields={**FIELDS, **_OWN_FIELDS, **SCHEDULED_ROTATION_FIELDS, **TOKEN_FIELDS},
     describe=_describe_config,
     write=write,
-    answer=SCHEDULED_ROTATION_FIELDS,
+    response_fields=SCHEDULED_ROTATION_FIELDS,
     help="Configure the LDAP connection and the token parameters.",
 )

@@ -7,7 +7,7 @@ from strongroom_node.sdk.api import EngineType
 ENGINE = EngineType(
     name="okta",
     summary="Authenticates users against Okta.",
-    make=OktaEngine,
+    create=OktaEngine,
     paths=(*config.PATHS, *mappings.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",

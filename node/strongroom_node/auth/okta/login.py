@@ -199,7 +199,7 @@ PATHS = (
         unauthenticated=True,
         where=Where.ACTIVE,
         opaque=True,
-        answer={"correct_answer": Int("The number to select in Okta Verify.")},
+        response_fields={"correct_answer": Int("The number to select in Okta Verify.")},
         help="Read the number challenge of a login in flight.",
     ),
 )

@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="radius",
     summary="Authenticates users against a RADIUS server.",
-    make=RADIUSEngine,
+    create=RADIUSEngine,
     paths=(*config.PATHS, *users.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",

@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="userpass",
     summary="Authenticates users with a username and password.",
-    make=UserpassEngine,
+    create=UserpassEngine,
     paths=(*users.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",

@@ -47,7 +47,7 @@ class UnsupportedMethod(UnsupportedOperation):
 
 
 async def handle_ceremony_request(
-    keeper: SealManager, method: str, path: str, body: object = None, *, is_entitled: bool = False
+    seal_manager: SealManager, method: str, path: str, body: object = None, *, is_entitled: bool = False
 ) -> CeremonyResponse:
     """Handle a request. `path` is below `/v1/` and in PATHS, `method` is uppercase, and `body` is decoded JSON.
 
@@ -55,30 +55,32 @@ async def handle_ceremony_request(
     therefore read the nonce and submit bogus shares. For that reason, a ceremony started by an authorized caller
     (`is_entitled`) can be canceled only by an authorized caller.
     """
-    if path not in LOCAL_PATHS and keeper.is_sealed:
+    if path not in LOCAL_PATHS and seal_manager.is_sealed:
         raise Sealed
-    return await _HANDLERS[path](keeper, CeremonyRequest("POST" if method == "PUT" else method, body, is_entitled))
+    return await _HANDLERS[path](
+        seal_manager, CeremonyRequest("POST" if method == "PUT" else method, body, is_entitled)
+    )
 
 
-async def _handle_init(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+async def _handle_init(seal_manager: SealManager, request: CeremonyRequest) -> CeremonyResponse:
     match request.method:
         case "GET":
-            return {"initialized": keeper.is_initialized}
+            return {"initialized": seal_manager.is_initialized}
         case "POST":
-            return await keeper.initialize(parse_body(InitBody, request.body))
+            return await seal_manager.initialize(parse_body(InitBody, request.body))
     raise UnsupportedMethod("GET", "POST", "PUT")
 
 
-async def _handle_unseal(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+async def _handle_unseal(seal_manager: SealManager, request: CeremonyRequest) -> CeremonyResponse:
     if request.method != "POST":
         raise UnsupportedMethod("POST", "PUT")
-    return await keeper.unseal(parse_body(UnsealBody, request.body))
+    return await seal_manager.unseal(parse_body(UnsealBody, request.body))
 
 
-async def _handle_seal_status(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+async def _handle_seal_status(seal_manager: SealManager, request: CeremonyRequest) -> CeremonyResponse:
     if request.method != "GET":
         raise UnsupportedMethod("GET")
-    return keeper.get_seal_status()
+    return seal_manager.get_seal_status()
 
 
 async def _handle_rekey_init(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
@@ -139,14 +141,14 @@ RekeyHandler = Callable[[Rekey, CeremonyRequest], Awaitable[CeremonyResponse]]
 
 
 def _bind_unseal_rekey(handler: RekeyHandler) -> Handler:
-    return lambda keeper, asked: handler(keeper.rekey, asked)
+    return lambda seal_manager, asked: handler(seal_manager.rekey, asked)
 
 
 def _bind_recovery_rekey(handler: RekeyHandler) -> Handler:
-    async def handle(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
-        if not keeper.has_recovery_keys:
+    async def handle(seal_manager: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+        if not seal_manager.has_recovery_keys:
             raise BadRequest("recovery rekeying not supported")
-        return await handler(keeper.rekey_recovery, request)
+        return await handler(seal_manager.rekey_recovery, request)
 
     return handle
 
@@ -161,8 +163,10 @@ _HANDLERS: Final[dict[str, Handler]] = {
     "sys/rekey-recovery-key/init": _bind_recovery_rekey(_handle_rekey_init),
     "sys/rekey-recovery-key/update": _bind_recovery_rekey(_handle_rekey_update),
     "sys/rekey-recovery-key/verify": _bind_recovery_rekey(_handle_rekey_verify),
-    "sys/generate-root/attempt": lambda keeper, request: handle_token_attempt(keeper.generate_root, request),
-    "sys/generate-root/update": lambda keeper, request: handle_token_update(keeper.generate_root, request),
+    "sys/generate-root/attempt": lambda seal_manager, request: handle_token_attempt(
+        seal_manager.generate_root, request
+    ),
+    "sys/generate-root/update": lambda seal_manager, request: handle_token_update(seal_manager.generate_root, request),
 }
 
 PATHS: Final = frozenset(_HANDLERS)

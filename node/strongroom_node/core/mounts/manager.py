@@ -22,43 +22,45 @@ _log = structlog.get_logger("core")
 class MountManager:
     """Mount operations. Disabling and moving run in steps that are safe to interrupt and repeat."""
 
-    def __init__(self, parts: Components, statuses: OrderedDict[tuple[str, str], dict[str, Any]]) -> None:
+    def __init__(self, components: Components, statuses: OrderedDict[tuple[str, str], dict[str, Any]]) -> None:
         """`statuses` are by namespace and migration ID. They are the node's, so that they outlive an eviction."""
-        self._parts = parts
+        self._components = components
         self._statuses = statuses
 
     async def enable(self, mount: Mount) -> None:
         """Enable a new mount."""
-        await self._parts.mounts.add(mount)
+        await self._components.mounts.add(mount)
         _log.info("mounted", path=mount.path, type=mount.type)
 
     async def tune(self, before: Mount, after: Mount) -> None:
         """Write a mount's new settings, and close its engine so that the next instance uses them."""
-        await self._parts.mounts.replace(before, after)
-        self._parts.router.refresh()
+        await self._components.mounts.replace(before, after)
+        self._components.router.refresh()
 
     async def disable(self, mount: Mount, undo_seconds: float = 0.0) -> None:
         """Taint a mount, revoke its leases, and delete its data and its entry. Repeat the call after a failure.
 
         With `undo_seconds`, the data stays in the trash for that long.
         """
-        parts = self._parts
+        components = self._components
         tainted = await self._taint_mount(mount)
-        await parts.leases.revoke_prefix(mount.path)
+        await components.leases.revoke_prefix(mount.path)
         await self.tear_down(mount)
-        await parts.sync.enqueue_mount(mount.accessor)  # the task deletes the remote secrets once the mount is gone
+        await components.sync.enqueue_mount(
+            mount.accessor
+        )  # the task deletes the remote secrets once the mount is gone
         if mount.is_auth:
-            await parts.identity.delete_mount_aliases(mount.accessor)
-            parts.lockout.delete_for_mount(mount.accessor)
+            await components.identity.delete_mount_aliases(mount.accessor)
+            components.lockout.delete_for_mount(mount.accessor)
         if undo_seconds > 0:
-            await back_up_tasks(parts, mount)
-            now, untainted = parts.now(), msgspec.structs.replace(mount, tainted=False)
+            await back_up_tasks(components, mount)
+            now, untainted = components.now(), msgspec.structs.replace(mount, tainted=False)
             entry = TrashedMount(mount=untainted, disabled=now, expires=now + undo_seconds)
-            await parts.mounts.move_to_trash(tainted, entry)
+            await components.mounts.move_to_trash(tainted, entry)
         else:
-            await erase_mount_data(parts.scope.view(mount.storage_prefix))
-            await parts.mounts.remove(tainted)
-        parts.router.refresh()
+            await erase_mount_data(components.scope.view(mount.storage_prefix))
+            await components.mounts.remove(tainted)
+        components.router.refresh()
         _log.info("unmounted", path=mount.path, type=mount.type)
 
     async def move(self, mount: Mount, target: str, migration: str) -> None:
@@ -66,17 +68,17 @@ class MountManager:
 
         After a crash during the move, the mount stays tainted until the move is repeated.
         """
-        parts = self._parts
+        components = self._components
         tainted = await self._taint_mount(mount)
         info = {"source_mount": mount.path, "target_mount": target, "status": "in-progress"}
         self._record_status(migration, info)
         try:
-            await parts.leases.revoke_prefix(mount.path)
-            await parts.mounts.replace(tainted, msgspec.structs.replace(mount, path=target, tainted=False))
-            parts.router.refresh()
+            await components.leases.revoke_prefix(mount.path)
+            await components.mounts.replace(tainted, msgspec.structs.replace(mount, path=target, tainted=False))
+            components.router.refresh()
         except BaseException:
             with suppress(BadRequest):  # the move may have committed if only the wait was canceled
-                await parts.mounts.replace(tainted, mount)
+                await components.mounts.replace(tainted, mount)
             self._record_status(migration, {**info, "status": "failure"})
             raise
         self._record_status(migration, {**info, "status": "success"})
@@ -85,27 +87,27 @@ class MountManager:
     async def tear_down(self, mount: Mount) -> None:
         """Let the engine delete its external objects. An external system that is gone must not keep a mount alive."""
         try:
-            tear_down = self._parts.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down
+            tear_down = self._components.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down
         except BadRequest:
             return  # its plugin is not installed
         if tear_down is not None:
             try:
-                await tear_down(self._parts.router.get_route(mount).engine)
+                await tear_down(self._components.router.get_route(mount).engine)
             except RequestError as error:
                 _log.error("external objects of a disabled mount remain", path=mount.path, error=str(error))
 
     async def _taint_mount(self, mount: Mount) -> Mount:
         """Make the mount reject new requests, so that no lease is issued during the revocation."""
         tainted = msgspec.structs.replace(mount, tainted=True)
-        await self._parts.mounts.replace(mount, tainted)
+        await self._components.mounts.replace(mount, tainted)
         # Writes that started before the taint was applied precede this second write in the log, so they are applied
         # once it completes.
-        await self._parts.mounts.replace(tainted, tainted)
+        await self._components.mounts.replace(tainted, tainted)
         return tainted
 
     def warn_of_interrupted(self) -> None:
         """Log mounts whose removal or move was interrupted. They serve no requests until it is repeated."""
-        for mount in self._parts.mounts.all().values():
+        for mount in self._components.mounts.all().values():
             if mount.tainted:
                 _log.warning(
                     "mount answers nothing, its removal or move was interrupted",
@@ -114,11 +116,11 @@ class MountManager:
                 )
 
     def _record_status(self, migration: str, info: dict[str, Any]) -> None:
-        self._statuses[self._parts.namespace.id, migration] = info
+        self._statuses[self._components.namespace.id, migration] = info
         while len(self._statuses) > STATUSES_MAX:
             self._statuses.popitem(last=False)
 
     def get_move_status(self, migration: str) -> dict[str, Any] | None:
         """Return the status of a move, or None if it is unknown."""
-        info = self._statuses.get((self._parts.namespace.id, migration))
+        info = self._statuses.get((self._components.namespace.id, migration))
         return None if info is None else {"migration_id": migration, "migration_info": info}

@@ -78,7 +78,7 @@ class PluginCatalog:
         kind = self.find_type(mount.type, is_auth=mount.is_auth)
         view = self._scope.view(_STORAGE.get(mount.type, mount.storage_prefix))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
-        return kind, kind.make(context)
+        return kind, kind.create(context)
 
     def list_names(self, kind: str) -> list[str]:
         """List the plugins of a kind: `secret`, `auth` or `database`."""

@@ -78,7 +78,7 @@ class Route:
     def is_replayable(self, full_path: str, operation: Operation) -> bool:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
         match = self.match(full_path[len(self.mount.path) :], operation)
-        return match is not None and match[0].again is not None
+        return match is not None and match[0].rebuild_response is not None
 
     def get_secret_type(self, kind: str) -> SecretType | None:
         """Return the declared secret type with this name, or None."""

@@ -18,9 +18,12 @@ _TRASH_FORMAT: Final = 3
 _PREFIX: Final = ".trashed-tasks/"
 
 
-async def back_up_tasks(parts: Components, mount: Mount) -> None:
+async def back_up_tasks(components: Components, mount: Mount) -> None:
     """Copy the tasks of a mount that is about to be moved to the trash, if an older node could delete them."""
-    tasks, backup = parts.scope.view(f"lease/task/{mount.accessor}/"), parts.scope.view(mount.storage_prefix + _PREFIX)
+    tasks, backup = (
+        components.scope.view(f"lease/task/{mount.accessor}/"),
+        components.scope.view(mount.storage_prefix + _PREFIX),
+    )
     if tasks.all_read(_TRASH_FORMAT):
         return
     after = ""
@@ -33,9 +36,12 @@ async def back_up_tasks(parts: Components, mount: Mount) -> None:
         after = keys[-1]
 
 
-async def restore_tasks(parts: Components, mount: Mount) -> None:
+async def restore_tasks(components: Components, mount: Mount) -> None:
     """Schedule the tasks of the backup that no longer exist. Call this before the mount is restored."""
-    tasks, backup = TaskStore(LeaseIndex(parts.scope), parts.now), parts.scope.view(mount.storage_prefix + _PREFIX)
+    tasks, backup = (
+        TaskStore(LeaseIndex(components.scope), components.now),
+        components.scope.view(mount.storage_prefix + _PREFIX),
+    )
     after = ""
     while keys := backup.walk("", after, PAGE_SIZE):
         with backup.transaction() as tx:
@@ -47,9 +53,9 @@ async def restore_tasks(parts: Components, mount: Mount) -> None:
         after = keys[-1]
 
 
-async def delete_task_backup(parts: Components, mount: Mount) -> None:
+async def delete_task_backup(components: Components, mount: Mount) -> None:
     """Delete the backup of a mount that was restored, and start its tasks that are due."""
-    backup = parts.scope.view(mount.storage_prefix + _PREFIX)
+    backup = components.scope.view(mount.storage_prefix + _PREFIX)
     if backup.walk(limit=1):
         await erase_mount_data(backup)
-        parts.expiration.wake()
+        components.expiration.wake()

@@ -11,7 +11,7 @@ from strongroom_node.sdk.rotation import root as root_rotation
 ENGINE = EngineType(
     name="aws",
     summary="Generates dynamic AWS credentials.",
-    make=AWSSecretsEngine,
+    create=AWSSecretsEngine,
     paths=(*config.PATHS, *aws_rotation.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS),
     secrets=(USER, SESSION),
     tasks=(root_rotation.TASK, static_roles.TASK),

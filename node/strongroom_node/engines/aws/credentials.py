@@ -44,7 +44,7 @@ PATHS = tuple(
         read=_issue_credentials,
         update=_issue_credentials,
         where=Where.ACTIVE,
-        answer={
+        response_fields={
             "access_key": Text("ID of the access key."),
             "secret_key": Text("The secret access key.", secret=True),
             "session_token": Text("Token of an STS session.", secret=True),

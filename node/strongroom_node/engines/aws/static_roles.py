@@ -231,7 +231,10 @@ PATHS = (
     Path(
         "static-creds/{name}",
         read=_read_static_credentials,
-        answer={"access_key": Text("ID of the access key."), "secret_key": Text("The secret access key.", secret=True)},
+        response_fields={
+            "access_key": Text("ID of the access key."),
+            "secret_key": Text("The secret access key.", secret=True),
+        },
         fields={"name": Text("Name of the static role.", of="static-roles")},
         help="Read the current key of a static role.",
     ),

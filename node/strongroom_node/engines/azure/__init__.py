@@ -8,7 +8,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="azure",
     summary="Generates dynamic Azure service principals and passwords.",
-    make=AzureSecretsEngine,
+    create=AzureSecretsEngine,
     paths=(*config.PATHS, *azure_rotation.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.SERVICE_PRINCIPAL, credentials.PASSWORD),
     tasks=(*azure_rotation.TASKS, cleanup.TASK),

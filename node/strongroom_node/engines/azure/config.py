@@ -46,7 +46,7 @@ PATHS = (
         update=_write_config,
         delete=AzureSecretsEngine.delete_config,
         exists=CONFIG.exists,
-        answer=CONFIG_RESPONSE,
+        response_fields=CONFIG_RESPONSE,
         setting=True,
         help="Configure the subscription, and the credentials with which the engine calls Azure.",
     ),

@@ -161,7 +161,7 @@ PATHS = (
         fields={"name": Name("Name of the role.", of="roles")},
         read=_create_credentials,
         where=Where.ACTIVE,
-        answer={
+        response_fields={
             "client_id": Text("Client ID of the application."),
             "client_secret": Text("Its password.", secret=True),
         },

@@ -7,7 +7,7 @@ from strongroom_node.sdk.api import EngineType
 ENGINE = EngineType(
     name="consul",
     summary="Generates Consul ACL tokens.",
-    make=ConsulEngine,
+    create=ConsulEngine,
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
     connections=lambda engine: () if ACCESS.get(engine.view) is None else ("",),

@@ -130,7 +130,7 @@ PATHS = (
         fields={"name": Text("Name of the role.", of="roles")},
         read=_issue_token,
         where=Where.ACTIVE,
-        answer={
+        response_fields={
             "token": Text("The token's secret ID.", secret=True),
             "accessor": Text("The token's accessor ID."),
             "local": Bool("Whether the token is valid only in its datacenter."),

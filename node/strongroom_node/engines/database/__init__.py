@@ -8,7 +8,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="database",
     summary="Generates dynamic database credentials.",
-    make=DatabaseEngine,
+    create=DatabaseEngine,
     paths=(*connections.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS, *root.PATHS, *unleased.PATHS),
     tasks=(static_roles.ROTATE, root.ROTATE),
     secrets=(credentials.USER,),

@@ -321,7 +321,7 @@ PATHS = (
         delete=_delete,
         has_create=True,
         setting=False,  # the read response differs in shape from the write request
-        answer={
+        response_fields={
             "connection_details": Map("The settings of the connection, without secrets."),
             "root_credentials_rotate_statements": StringList("The value of `root_rotation_statements`."),
         },

@@ -272,7 +272,7 @@ PATHS = (
         fields={"name": Text("Name of the role.", of="roles")},
         read=_issue_credentials,
         where=Where.ACTIVE,
-        answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
+        response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         side_effects=True,
         help="Generate a database user, which is deleted when its lease expires.",
     ),

@@ -77,7 +77,7 @@ PATHS = (
         read=_read_password_and_schedule_rotation,
         sudo=True,
         where=Where.ACTIVE,
-        answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
+        response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         fields={"name": Text("Name of the connection.", of="config")},
         side_effects=True,
         help="Read the password of a connection's root user. It is rotated an hour later.",

@@ -233,7 +233,7 @@ PATHS = (
         "static-creds/{name}",
         read=_read,
         record=STATIC.locate,
-        answer={
+        response_fields={
             "username": Text("Name of the user."),
             "password": Text("Password of the user.", secret=True),
             "ttl": Duration("Time until the next rotation."),

@@ -9,7 +9,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="gcp",
     summary="Generates GCP access tokens and service account keys.",
-    make=GCPSecretsEngine,
+    create=GCPSecretsEngine,
     paths=(
         *(*config.PATHS, gcp_mount.ROTATE_ROOT),
         *(*rolesets.PATHS, *static_accounts.PATHS, *impersonation.PATHS),

@@ -29,7 +29,7 @@ PATHS = CONFIG.paths(
         "max_ttl": Duration("Maximum TTL of keys, including renewals, and of impersonated tokens."),
     },
     describe=_describe_config,
-    answer={"service_account_email": Text("Always empty."), **CONSTANT_RESPONSE_FIELDS},
+    response_fields={"service_account_email": Text("Always empty."), **CONSTANT_RESPONSE_FIELDS},
     write=_write_config,
     help="Configure the credentials for calls to GCP, and TTLs.",
 )

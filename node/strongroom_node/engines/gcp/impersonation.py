@@ -87,7 +87,7 @@ PATHS = (
             "ttl": Duration("Lifetime of the tokens; by default the mount's ttl, up to an hour."),
         },
         describe=_describe_account,
-        answer={"service_account_project": Text("Project of the service account.")},
+        response_fields={"service_account_project": Text("Project of the service account.")},
         write=_write_account,
         has_create=True,
         help="Manage impersonated accounts, which issue access tokens without a key.",

@@ -94,7 +94,7 @@ PATHS = (
         "roleset/{name}",
         fields={"name": Text("Name of the roleset."), **_PROJECT, **MANAGED_FIELDS},
         describe=_describe_roleset,
-        answer=_PROJECT | MANAGED_RESPONSE,
+        response_fields=_PROJECT | MANAGED_RESPONSE,
         write=_write_roleset,
         delete=partial(delete_record, ROLESETS),
         has_create=True,

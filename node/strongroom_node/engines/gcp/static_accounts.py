@@ -52,7 +52,7 @@ PATHS = (
         "static-account/{name}",
         fields={"name": Text("Name of the static account."), "service_account_email": EMAIL_FIELD, **MANAGED_FIELDS},
         describe=_describe_account,
-        answer={**MANAGED_RESPONSE, "service_account_project": Text("Project of the service account.")},
+        response_fields={**MANAGED_RESPONSE, "service_account_project": Text("Project of the service account.")},
         write=_write_account,
         delete=partial(delete_record, STATIC_ACCOUNTS),
         has_create=True,

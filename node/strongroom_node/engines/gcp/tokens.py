@@ -27,7 +27,7 @@ def declare_token_path(pattern: str, folder: str, handler: Handler) -> Path:
         update=handler,
         where=Where.ACTIVE,
         side_effects=True,
-        answer={
+        response_fields={
             "token": Text("OAuth access token.", secret=True),
             "token_ttl": Int("Remaining lifetime of the token, in seconds."),
             "expires_at_seconds": UnixTime("Expiry of the token."),

@@ -32,7 +32,7 @@ def declare_identity_engine(
     return EngineType(
         name="identity",
         summary="Manages the entities, aliases and groups that identify callers.",
-        make=lambda context: IdentityEngine(context, store, mount_of, auth_types),
+        create=lambda context: IdentityEngine(context, store, mount_of, auth_types),
         paths=PATHS,
         periodic=run_periodic_work,
         built_in_mount_only=True,

@@ -186,7 +186,11 @@ _ID: Final[dict[str, Field]] = {"id": Text("ID of the entity.")}
 
 PATHS = (
     Path(
-        "entity", fields={**_FIELDS, **_ID}, update=write, answer=responses.ENTITY, help="Create or update an entity."
+        "entity",
+        fields={**_FIELDS, **_ID},
+        update=write,
+        response_fields=responses.ENTITY,
+        help="Create or update an entity.",
     ),
     Path(
         "entity/batch-delete",
@@ -202,7 +206,7 @@ PATHS = (
         read=read_by_id,
         update=write_by_id,
         delete=delete_by_id,
-        answer=responses.ENTITY,
+        response_fields=responses.ENTITY,
         help="Read, update or delete an entity.",
     ),
     Path(
@@ -211,7 +215,7 @@ PATHS = (
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,
-        answer=responses.ENTITY,
+        response_fields=responses.ENTITY,
         help="Create, read, update or delete an entity by name.",
     ),
 )

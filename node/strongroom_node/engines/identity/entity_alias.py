@@ -146,7 +146,13 @@ _FIELDS: Final[dict[str, Field]] = {
 
 def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
     return (
-        Path(prefix, fields=_FIELDS, update=write, answer=responses.ALIAS, help="Create or update an entity alias."),
+        Path(
+            prefix,
+            fields=_FIELDS,
+            update=write,
+            response_fields=responses.ALIAS,
+            help="Create or update an entity alias.",
+        ),
         Path(f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by ID."),
         Path(
             f"{prefix}/id/{{id}}",
@@ -154,7 +160,7 @@ def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
             read=read,
             update=write,
             delete=delete,
-            answer=responses.ALIAS,
+            response_fields=responses.ALIAS,
             help="Read, update or delete an entity alias.",
         ),
     )

@@ -254,7 +254,13 @@ _FIELDS: Final[dict[str, Field]] = {
 _ID: Final[dict[str, Field]] = {"id": Text("ID of the group.")}
 
 PATHS = (
-    Path("group", fields={**_FIELDS, **_ID}, update=write, answer=responses.GROUP, help="Create or update a group."),
+    Path(
+        "group",
+        fields={**_FIELDS, **_ID},
+        update=write,
+        response_fields=responses.GROUP,
+        help="Create or update a group.",
+    ),
     Path("group/id", fields=PAGE_FIELDS, list=list_ids, help="List groups by ID."),
     Path("group/name", fields=PAGE_FIELDS, list=list_names, help="List groups by name."),
     Path(
@@ -263,7 +269,7 @@ PATHS = (
         read=read_by_id,
         update=write_by_id,
         delete=delete_by_id,
-        answer=responses.GROUP,
+        response_fields=responses.GROUP,
         help="Read, update or delete a group.",
     ),
     Path(
@@ -272,7 +278,7 @@ PATHS = (
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,
-        answer=responses.GROUP,
+        response_fields=responses.GROUP,
         help="Create, read, update or delete a group by name.",
     ),
 )

@@ -113,7 +113,13 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("group-alias", fields=_FIELDS, update=write, answer=responses.ALIAS, help="Create or update a group alias."),
+    Path(
+        "group-alias",
+        fields=_FIELDS,
+        update=write,
+        response_fields=responses.ALIAS,
+        help="Create or update a group alias.",
+    ),
     Path("group-alias/id", fields=PAGE_FIELDS, list=list_ids, help="List group aliases by ID."),
     Path(
         "group-alias/id/{id}",
@@ -121,7 +127,7 @@ PATHS = (
         read=read,
         update=write,
         delete=delete,
-        answer=responses.ALIAS,
+        response_fields=responses.ALIAS,
         help="Read, update or delete a group alias.",
     ),
 )

@@ -75,7 +75,7 @@ PATHS = (
         fields=_FIELDS,
         update=lookup_entity,
         where=Where.ANY,
-        answer=responses.ENTITY,
+        response_fields=responses.ENTITY,
         help="Look up an entity.",
     ),
     Path(
@@ -83,7 +83,7 @@ PATHS = (
         fields=_FIELDS,
         update=lookup_group,
         where=Where.ANY,
-        answer=responses.GROUP,
+        response_fields=responses.GROUP,
         help="Find a group.",
     ),
 )

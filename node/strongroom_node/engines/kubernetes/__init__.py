@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="kubernetes",
     summary="Generates Kubernetes service account tokens.",
-    make=KubernetesSecretsEngine,
+    create=KubernetesSecretsEngine,
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
     connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),

@@ -196,7 +196,7 @@ PATHS = (
         },
         update=_issue_token,
         where=Where.ACTIVE,
-        answer={
+        response_fields={
             "service_account_name": Text("Name of the service account."),
             "service_account_namespace": Text("Namespace of the service account."),
             "service_account_token": Text("Token of the service account.", secret=True),

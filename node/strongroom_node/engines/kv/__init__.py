@@ -29,7 +29,7 @@ def _validate_mount(mount: Mount) -> None:
 ENGINE = EngineType(
     name="kv",
     summary="Stores arbitrary secrets, with or without versions.",
-    make=KVEngine,
+    create=KVEngine,
     paths_for=_select_paths,
     prepare=_validate_mount,
     periodic=trash.purge_expired,

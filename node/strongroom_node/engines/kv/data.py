@@ -204,8 +204,8 @@ PATHS = (
         delete=require_upgraded(delete),
         exists=secret_exists,
         record=build_v2_record_key,
-        again=require_upgraded(rebuild_response),
-        answer={
+        rebuild_response=require_upgraded(rebuild_response),
+        response_fields={
             "data": Map("The secret; null for a version that was deleted.", secret=True),
             "metadata": Map("Version number, timestamps and custom metadata."),
         },

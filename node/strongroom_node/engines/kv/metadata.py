@@ -203,7 +203,7 @@ PATHS = (
         listing=_build_listing_prefix,
         exists=secret_exists,
         record=build_v2_record_key,
-        again=require_upgraded(rebuild_response),
+        rebuild_response=require_upgraded(rebuild_response),
         help="Read, update, list and delete secret metadata.",
     ),
 )

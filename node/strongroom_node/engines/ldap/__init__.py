@@ -8,7 +8,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="ldap",
     summary="Manages accounts and passwords in an LDAP directory.",
-    make=LDAPSecretsEngine,
+    create=LDAPSecretsEngine,
     # `library/<name>/status` also matches the pattern of a set, so the check-out paths come first.
     paths=(
         *config.PATHS,

@@ -129,7 +129,7 @@ def _declare_check_in(pattern: str, summary: str, *, is_forced: bool) -> Path:
         fields={**_NAME, "service_account_names": names},
         update=partial(_check_in, is_forced=is_forced),
         where=Where.ACTIVE,
-        answer={"check_ins": StringList("Accounts that were checked in.")},
+        response_fields={"check_ins": StringList("Accounts that were checked in.")},
         help=summary,
     )
 
@@ -141,7 +141,7 @@ PATHS = (
         "library/{name+}/check-out",
         fields={**_NAME, "ttl": Duration("Duration of the check-out, if shorter than the set's `ttl`.")},
         update=_check_out,
-        answer={
+        response_fields={
             "service_account_name": Text("Name of the account."),
             "password": Text("Password of the account until it is checked in.", secret=True),
         },

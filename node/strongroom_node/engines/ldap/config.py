@@ -206,7 +206,7 @@ PATHS = CONFIG.paths(
     write=_write,
     delete=_delete,
     has_create=True,
-    answer={
+    response_fields={
         **{name: field for name, field in _PLACEHOLDER_FIELDS.items() if name in settings.FIELDS},
         "enable_samaccountname_login": Bool("Always false."),
         "rotation_policy": Text("Always empty."),

@@ -100,7 +100,7 @@ PATHS = (
         fields={"name": Name("Name of the role.", of="role")},
         read=_create_account,
         where=Where.ACTIVE,
-        answer={
+        response_fields={
             "username": Text("Name of the account."),
             "password": Text("Password of the account.", secret=True),
             "distinguished_names": StringList("DN of each record in `creation_ldif`."),

@@ -159,7 +159,7 @@ PATHS = (
             delete=_delete,
             has_create=True,
             watchable=True,
-            answer=_LAST_ROTATION,
+            response_fields=_LAST_ROTATION,
             help="Manage static roles, whose passwords are rotated automatically.",
             list_help="List static roles.",
         ),
@@ -169,7 +169,7 @@ PATHS = (
         fields=_NAME,
         read=_read_credentials,
         record=STATIC_ROLES.locate,
-        answer={
+        response_fields={
             **_SHOWN_FIELDS,
             **_LAST_ROTATION,
             "password": Text("Current password.", secret=True),

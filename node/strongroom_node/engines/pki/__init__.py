@@ -35,7 +35,7 @@ async def run_periodic_work(engine: PKIEngine) -> float:
 ENGINE = EngineType(
     name="pki",
     summary="Issues certificates.",
-    make=PKIEngine,
+    create=PKIEngine,
     paths=(
         *crl.PATHS,
         *resign_crls.PATHS,

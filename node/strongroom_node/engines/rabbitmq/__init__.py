@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="rabbitmq",
     summary="Generates dynamic RabbitMQ credentials.",
-    make=RabbitMQEngine,
+    create=RabbitMQEngine,
     paths=(*config.PATHS, *credentials.PATHS),
     secrets=(credentials.USER,),
     connections=lambda engine: () if CONNECTION.get(engine.view) is None else ("",),

@@ -92,7 +92,7 @@ PATHS = (
         fields={"name": Text("Name of the role.", of="roles")},
         read=_create_user,
         where=Where.ACTIVE,
-        answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
+        response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         side_effects=True,
         help="Create a user.",
     ),

@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="ssh",
     summary="Signs SSH keys and generates one-time SSH passwords.",
-    make=SSHEngine,
+    create=SSHEngine,
     paths=(*sign.PATHS, *otp.PATHS, *roles.PATHS, *ca.PATHS),
     secrets=(otp.SECRET,),
     help="A role of type `ca` signs user or host keys with the mount's CA, whose public key servers or "

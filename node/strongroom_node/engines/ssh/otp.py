@@ -153,7 +153,7 @@ PATHS = (
             "username": Text("Username on the host. Default: the role's default_user."),
         },
         update=generate_otp,
-        answer={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
+        response_fields={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
         help="Generate a one-time password.",
     ),
     Path(
@@ -168,7 +168,7 @@ PATHS = (
         fields={"ip": Text("IP address of the host.", required=True)},
         update=lookup_roles,
         where=Where.ANY,
-        answer={"roles": StringList("The roles that cover the address.")},
+        response_fields={"roles": StringList("The roles that cover the address.")},
         help="List the roles that can generate OTPs for a host.",
     ),
     *ZERO_ADDRESS.paths(

@@ -229,7 +229,10 @@ PATHS = (
         fields={**_FIELDS, "public_key": Text("The public key in OpenSSH format.", required=True)},
         update=sign_key,
         where=Where.ANY,
-        answer={"signed_key": Text("The SSH certificate."), "serial_number": Text("Serial number of the certificate.")},
+        response_fields={
+            "signed_key": Text("The SSH certificate."),
+            "serial_number": Text("Serial number of the certificate."),
+        },
         help="Sign an SSH key.",
     ),
     Path(
@@ -241,7 +244,7 @@ PATHS = (
         },
         update=issue,
         where=Where.ANY,
-        answer={
+        response_fields={
             "signed_key": Text("The SSH certificate."),
             "serial_number": Text("Serial number of the certificate."),
             "private_key": Text("The private key. It cannot be read again.", secret=True),

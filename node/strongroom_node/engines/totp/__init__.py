@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="totp",
     summary="Generates and validates time-based one-time passwords.",
-    make=TOTPEngine,
+    create=TOTPEngine,
     paths=(*keys.PATHS, *codes.PATHS),
     help="With an imported secret, the engine acts as an authenticator app: a read returns the current "
     "code. With a generated secret, it acts as the provider and validates the codes from a user's "

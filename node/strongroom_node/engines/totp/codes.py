@@ -59,7 +59,7 @@ PATHS = (
         fields={"name": Text("Name of the key.", of="keys"), "code": Text("The code to validate.", secret=True)},
         read=generate_code,
         update=validate_code,
-        answer={"code": Text("The current code.", secret=True)},
+        response_fields={"code": Text("The current code.", secret=True)},
         help="Read the current code, or validate a code.",
     ),
 )

@@ -21,7 +21,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="transit",
     summary="Encrypts, signs and hashes data without storing it.",
-    make=TransitEngine,
+    create=TransitEngine,
     paths=(
         *encrypt.PATHS,
         *decrypt.PATHS,

@@ -110,7 +110,7 @@ PATHS = (
         },
         read=backup,
         where=Where.ACTIVE,
-        answer=responses.BACKUP,
+        response_fields=responses.BACKUP,
         side_effects=True,
         help="Back up a key.",
     ),

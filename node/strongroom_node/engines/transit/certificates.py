@@ -158,7 +158,7 @@ PATHS = (
         },
         update=create_csr,
         where=Where.ANY,
-        answer=responses.CSR,
+        response_fields=responses.CSR,
         help="Create a certificate signing request (CSR) for a key.",
     ),
     Path(

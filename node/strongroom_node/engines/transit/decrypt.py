@@ -200,7 +200,7 @@ PATHS = (
         },
         update=decrypt,
         where=Where.ANY,
-        answer=responses.PLAINTEXT,
+        response_fields=responses.PLAINTEXT,
         help="Decrypt a ciphertext or a batch of them.",
     ),
     Path(
@@ -213,7 +213,7 @@ PATHS = (
         },
         update=rewrap,
         where=Where.ANY,
-        answer=responses.CIPHERTEXT,
+        response_fields=responses.CIPHERTEXT,
         help="Re-encrypt ciphertexts with the latest version of their key.",
     ),
 )

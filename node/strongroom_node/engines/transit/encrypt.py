@@ -199,7 +199,7 @@ PATHS = (
         exists=key_exists,
         where=Where.ANY,
         writes=lambda engine, names: engine.get_key(names["name"]) is None,
-        answer=responses.CIPHERTEXT,
+        response_fields=responses.CIPHERTEXT,
         help="Encrypt a plaintext or a batch of them.",
     ),
     Path(
@@ -217,7 +217,7 @@ PATHS = (
         },
         update=generate_data_key,
         where=Where.ANY,
-        answer=responses.DATA_KEY,
+        response_fields=responses.DATA_KEY,
         help="Generate a data key.",
     ),
 )

@@ -111,14 +111,14 @@ PATHS = (
         "export/{type}/{name}",
         fields=_FIELDS,
         read=export,
-        answer=responses.EXPORT,
+        response_fields=responses.EXPORT,
         help="Export all versions of a key.",
     ),
     Path(
         "export/{type}/{name}/{version}",
         fields={**_FIELDS, "version": Text("Number of a version, or latest.")},
         read=export,
-        answer=responses.EXPORT,
+        response_fields=responses.EXPORT,
         help="Export one version of a key.",
     ),
 )

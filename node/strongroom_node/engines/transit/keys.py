@@ -252,7 +252,7 @@ PATHS = (
         read=read,
         write=create,
         delete=delete,
-        answer=responses.KEY,
+        response_fields=responses.KEY,
         help="Create, read and delete keys.",
         list_help="List the names of keys.",
     ),

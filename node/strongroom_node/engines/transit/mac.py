@@ -115,7 +115,7 @@ PATHS = (
         fields=_FIELDS,
         update=generate_hmac,
         where=Where.ANY,
-        answer=responses.HMAC,
+        response_fields=responses.HMAC,
         help="Generate the HMAC of data.",
     ),
     Path(
@@ -123,7 +123,7 @@ PATHS = (
         fields={**_FIELDS, "urlalgorithm": Text("Hash algorithm; overrides the one in the body.")},
         update=generate_hmac,
         where=Where.ANY,
-        answer=responses.HMAC,
+        response_fields=responses.HMAC,
         help="Generate the HMAC of data.",
     ),
 )

@@ -219,14 +219,19 @@ _ALGORITHM: Final = Text("Hash algorithm; overrides the one in the body.")
 
 PATHS = (
     Path(
-        "sign/{name}", fields=_SIGN_FIELDS, update=sign, where=Where.ANY, answer=responses.SIGNATURE, help="Sign data."
+        "sign/{name}",
+        fields=_SIGN_FIELDS,
+        update=sign,
+        where=Where.ANY,
+        response_fields=responses.SIGNATURE,
+        help="Sign data.",
     ),
     Path(
         "sign/{name}/{urlalgorithm}",
         fields={**_SIGN_FIELDS, "urlalgorithm": _ALGORITHM},
         update=sign,
         where=Where.ANY,
-        answer=responses.SIGNATURE,
+        response_fields=responses.SIGNATURE,
         help="Sign data.",
     ),
     Path(
@@ -234,7 +239,7 @@ PATHS = (
         fields=_VERIFY_FIELDS,
         update=verify,
         where=Where.ANY,
-        answer=responses.VERIFICATION,
+        response_fields=responses.VERIFICATION,
         help="Verify a signature or an HMAC.",
     ),
     Path(
@@ -242,7 +247,7 @@ PATHS = (
         fields={**_VERIFY_FIELDS, "urlalgorithm": _ALGORITHM},
         update=verify,
         where=Where.ANY,
-        answer=responses.VERIFICATION,
+        response_fields=responses.VERIFICATION,
         help="Verify a signature or an HMAC.",
     ),
 )

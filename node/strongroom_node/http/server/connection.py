@@ -142,9 +142,9 @@ class HTTPConnection(asyncio.Protocol):
         Without TLS, a close is indistinguishable from a half-close, so a client that half-closes loses them too.
         """
         if self._task is not None:
-            parts = self._listener.responder.parts
-            parts.login_work.drop_queued_work(self._task)
-            parts.watchers.unregister(self._task)
+            components = self._listener.responder.components
+            components.login_work.drop_queued_work(self._task)
+            components.watchers.unregister(self._task)
 
     def data_received(self, data: bytes) -> None:
         """Buffer and process incoming bytes."""

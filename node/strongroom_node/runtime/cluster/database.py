@@ -61,7 +61,9 @@ class DatabaseBackend(ClusterComponents):
         facts = build_node_info(store.settings.node_id, core)
         super().__init__(store, facts, build_hooks(core), store.forward, time.monotonic)
         self.store, self.log = store, store.log
-        self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.key_store, self.get_active_address)
+        self.restorer = SnapshotRestorer(
+            store, store.restoration, self, core.seal_manager.key_store, self.get_active_address
+        )
         self.is_frozen = False
         self.peers = self.archives = self.drill_cluster = self
         self._core = core
@@ -248,7 +250,7 @@ class DatabaseBackend(ClusterComponents):
                 self._certificate.renew()  # the first CA may have arrived
         is_initialized = barrier.keyring.is_initialized
         is_founded = is_initialized and not self._was_initialized and not self.log.is_active
-        if is_founded and self._core.keeper.has_recovery_keys and barrier.is_sealed:
+        if is_founded and self._core.seal_manager.has_recovery_keys and barrier.is_sealed:
             self._core.on_locked_out()  # auto-unseal after another node has initialized the cluster
         self._was_initialized = is_initialized
 

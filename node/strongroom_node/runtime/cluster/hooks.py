@@ -19,14 +19,14 @@ def build_node_info(node_id: str, core: "Core") -> ClusterNodeInfo:
 
 def build_hooks(core: "Core") -> CoreHooks:
     """Return the parts of a core that its cluster calls."""
-    parts, boundary = core.parts, core.namespaces.boundary
+    components, boundary = core.components, core.namespaces.boundary
     return CoreHooks(
         run=core.pipeline.handle,
         where=boundary.select_node,
         answers_again=boundary.is_replayable,
-        cluster_id=parts.settings.cluster_id,
-        seal_facts=core.keeper.key_store,
-        origin=partial(status.build_snapshot_origin, parts, core.keeper),
-        observer=lambda: parts.metrics,
+        cluster_id=components.settings.cluster_id,
+        seal_facts=core.seal_manager.key_store,
+        origin=partial(status.build_snapshot_origin, components, core.seal_manager),
+        observer=lambda: components.metrics,
         now=core.now,
     )

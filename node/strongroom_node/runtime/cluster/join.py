@@ -36,9 +36,9 @@ _REASONS: Final = (JoinUnavailable, RequestError, UnwrapFailed, SealUnavailable,
 class ClusterJoiner:
     """Obtains a member's invitation and passes it to the `SealManager`. `is_removed` reports this node's removal."""
 
-    def __init__(self, store: RaftStore, keeper: "SealManager", is_removed: Callable[[], bool]) -> None:
+    def __init__(self, store: RaftStore, seal_manager: "SealManager", is_removed: Callable[[], bool]) -> None:
         self._store = store
-        self._keeper = keeper
+        self._seal_manager = seal_manager
         self._is_removed = is_removed
         self._background = LoopSupervisor()
         self._repeats = LogLimiter(time.monotonic)
@@ -49,8 +49,8 @@ class ClusterJoiner:
         With `retries`, a failed attempt continues in the background and also returns True. Raises BadRequest, also on a
         node that was removed, or Unavailable.
         """
-        if self._keeper.is_initialized:
-            if self._keeper.is_sealed and self._is_removed():
+        if self._seal_manager.is_initialized:
+            if self._seal_manager.is_sealed and self._is_removed():
                 raise BadRequest(REMOVED_MESSAGE)
             return True
         for target in targets:
@@ -82,7 +82,7 @@ class ClusterJoiner:
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""
         asking = self._request_invitation(targets, non_voter=non_voter)
-        self._keeper.asks_to_join = True
+        self._seal_manager.asks_to_join = True
         self._background.start("joining", lambda: self._retry_join(asking))
 
     async def stop(self) -> None:
@@ -96,10 +96,10 @@ class ClusterJoiner:
     async def _request_from_target(self, asking: JoinClient) -> None:
         invitation = await asking.request_invitation()
         self._repeats.log(_log.info, "invited", address=invitation.address, seal=invitation.seal_kind)
-        await self._keeper.accept_invitation(PendingMember(asking, invitation, self._store))
+        await self._seal_manager.accept_invitation(PendingMember(asking, invitation, self._store))
 
     async def _retry_join(self, asking: JoinClient) -> None:
-        while not self._keeper.is_initialized:
+        while not self._seal_manager.is_initialized:
             try:
                 await self._request_from_target(asking)
             except _REASONS as error:

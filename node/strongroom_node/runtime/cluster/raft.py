@@ -28,7 +28,7 @@ class RaftBackend(RaftCluster):
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self.peers = self.archives = self.drill_cluster = self
-        self.joining = ClusterJoiner(store, core.keeper, lambda: self.is_removed)
+        self.joining = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
 
     @property
     def is_alone(self) -> bool:

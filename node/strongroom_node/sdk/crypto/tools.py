@@ -127,7 +127,7 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
             fields=_HASH_FIELDS,
             update=digest,
             where=Where.ANY,
-            answer={"sum": Text("The hash of the input.")},
+            response_fields={"sum": Text("The hash of the input.")},
             help="Hash data.",
         ),
         Path(
@@ -135,7 +135,7 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
             fields={**_HASH_FIELDS, "urlalgorithm": Text("Hash algorithm.")},
             update=digest,
             where=Where.ANY,
-            answer={"sum": Text("The hash of the input.")},
+            response_fields={"sum": Text("The hash of the input.")},
             help="Hash data.",
         ),
     )

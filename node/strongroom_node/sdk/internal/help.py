@@ -34,7 +34,9 @@ def path_help(kind: EngineType, table: PathTable, request: Request) -> Response:
 def _format_path_help(request: Request, path: Path) -> str:
     lines = [f"Request:        {request.relative}", f"Matching Route: ^{path.pattern}$", "", path.help]
     lines += _format_fields("PARAMETERS", path.all_fields)
-    lines += _format_fields("ANSWER", {name: path.answer[name] for name in path.answer if name not in path.captures})
+    lines += _format_fields(
+        "ANSWER", {name: path.response_fields[name] for name in path.response_fields if name not in path.captures}
+    )
     if path.bodies:
         lines += ["", "## BODIES", "", f"    {', '.join(sorted(path.bodies))}"]
     if token := _describe_token_requirement(path):

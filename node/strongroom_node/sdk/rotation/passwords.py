@@ -115,26 +115,26 @@ class RotationTarget(Protocol):
         """Verify the password by logging in. Raises PasswordRefused."""
 
 
-async def rotate(passwords: Passwords, keeper: RotationTarget, now: Callable[[], float]) -> Passwords:
+async def rotate(passwords: Passwords, seal_manager: RotationTarget, now: Callable[[], float]) -> Passwords:
     """Start a rotation or resume the pending one, and return the stored record afterwards.
 
     Raises RotationRefused.
     """
     stored = passwords
-    after, step = begin(stored, keeper.make_password())
+    after, step = begin(stored, seal_manager.make_password())
     was_set = False
     while True:
         if after != stored:
-            await keeper.store(stored, after)
+            await seal_manager.store(stored, after)
             stored = after
         username, is_refused = stored.turn.username, False
         try:
             match step:
                 case Step.SET:
-                    await keeper.set_password(username, stored.next)
+                    await seal_manager.set_password(username, stored.next)
                     was_set = True
                 case Step.LOG_IN:
-                    await keeper.log_in(username, stored.next)
+                    await seal_manager.log_in(username, stored.next)
                 case Step.END:
                     return stored
                 case Step.GIVE_UP:

@@ -42,7 +42,7 @@ class AuditFilter:
 
     async def select_patterns(self) -> tuple[str, ...]:
         """Return the patterns for the nodes to search. Raises PermissionDenied if the caller's policies deny all."""
-        self._is_root = (await load_caller(self._engine.parts, self._request)).acl.is_root
+        self._is_root = (await load_caller(self._engine.components, self._request)).acl.is_root
         if self._is_root:
             return self._patterns
         probes = {pattern: pattern[:-1] + ANY_NAME if pattern.endswith("*") else pattern for pattern in self._patterns}
@@ -75,13 +75,13 @@ class AuditFilter:
 
     def _get_carried_path(self, path: str) -> str:
         """Return the path that follows one of _PATH_CARRIERS, or else the path itself."""
-        relative = self._engine.parts.descendants.locate(path)[1]
+        relative = self._engine.components.descendants.locate(path)[1]
         prefix = next(filter(relative.startswith, _PATH_CARRIERS), "")
         return path.removesuffix(relative) + relative.removeprefix(prefix)
 
     async def _check_paths(self, paths: Iterable[str]) -> set[str]:
         """Return the denied paths. Each is checked in its namespace, where a group may add policies to the caller's."""
-        engine, descendants = self._engine, self._engine.parts.descendants
+        engine, descendants = self._engine, self._engine.components.descendants
         by_namespace: dict[str, dict[str, str]] = {}
         async for path in iter_in_slices(engine, paths):
             namespace_id, relative = descendants.locate(path)
@@ -89,8 +89,8 @@ class AuditFilter:
         denied: set[str] = set()
         for namespace_id, relatives in by_namespace.items():
             denied.update(relatives)  # fail closed if the namespace is deleted during the request
-            with suppress(NotFound), descendants.keep_open(namespace_id) as parts:
-                path_filter = PathFilter(parts, (await load_caller(parts, self._request)).acl)
+            with suppress(NotFound), descendants.keep_open(namespace_id) as components:
+                path_filter = PathFilter(components, (await load_caller(components, self._request)).acl)
                 async for path, relative in iter_in_slices(engine, relatives.items()):
                     if not path_filter.is_denied(relative):
                         denied.remove(path)

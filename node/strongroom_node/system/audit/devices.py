@@ -52,7 +52,7 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
     path, text = _parse_device_path(request), request.get("input", "")
     if not text:
         raise BadRequest('the "input" parameter is empty')
-    digest = engine.parts.audit.hash_for_device(path, text)
+    digest = engine.components.audit.hash_for_device(path, text)
     if digest is None:
         raise BadRequest(f'unknown audit backend "{path}"')
     return Response(data={"hash": digest}, flat=True)

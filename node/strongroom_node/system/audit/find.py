@@ -79,7 +79,7 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
     device = core.auditing.table.all().get(query.device)
     if device is None:
         return SearchResult(error="the device is not enabled on this node")
-    return await core.parts.long_work.run(search_device, device, core.auditing.rules.folders, query)
+    return await core.components.long_work.run(search_device, device, core.auditing.rules.folders, query)
 
 
 async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
@@ -124,17 +124,17 @@ async def _merge_results(
 
 def _name_caller(engine: "SystemEngine", access: Access) -> str:
     """Name a caller as `sys/leases/owners` does. A display name starts with its auth mount, with dashes for slashes."""
-    descendants, name = engine.parts.descendants, access.display_name
-    mount_paths = [*engine.parts.mounts.all()]
+    descendants, name = engine.components.descendants, access.display_name
+    mount_paths = [*engine.components.mounts.all()]
     if access.namespace:
-        with suppress(NotFound), descendants.keep_open(descendants.locate(access.path)[0]) as parts:
-            mount_paths += parts.mounts.all()
+        with suppress(NotFound), descendants.keep_open(descendants.locate(access.path)[0]) as components:
+            mount_paths += components.mounts.all()
     prefixes = {path: path.removeprefix("auth/").replace("/", "-") for path in mount_paths if path.startswith("auth/")}
     mount = max((path for path, prefix in prefixes.items() if f"{name}-".startswith(prefix)), key=len, default="")
     if access.role:
         return f"{mount or name} role {access.role}"
-    if mount == "auth/token/" and access.entity_id and engine.parts.identity.get_entity(access.entity_id):
-        return str(describe_owner(engine.parts, Owner(access.entity_id, mount))["name"])
+    if mount == "auth/token/" and access.entity_id and engine.components.identity.get_entity(access.entity_id):
+        return str(describe_owner(engine.components, Owner(access.entity_id, mount))["name"])
     if mount == "auth/token/":
         return f"{mount} {name} [{', '.join(sorted(access.policies))}]"
     return f"{mount} {name[len(prefixes[mount]) :]}".strip() if mount else name
@@ -184,12 +184,14 @@ def _select_device(engine: "SystemEngine", request: Request) -> str:
 
 def _expand_kv_v2_path(engine: "SystemEngine", path: str) -> tuple[str, ...]:
     """Add the API paths of a KV v2 secret that is given as the `kv` commands name it."""
-    namespace_id, relative = engine.parts.descendants.locate(path)
-    with suppress(NotFound), engine.parts.descendants.keep_open(namespace_id) as parts:
-        for mount in parts.mounts.all().values():
+    namespace_id, relative = engine.components.descendants.locate(path)
+    with suppress(NotFound), engine.components.descendants.keep_open(namespace_id) as components:
+        for mount in components.mounts.all().values():
             name = relative.removeprefix(mount.path)
             if name != relative and is_versioned_mount(mount) and name.partition("/")[0] not in VERSIONED_PREFIXES:
-                return path, *(f"{parts.namespace.path}{mount.path}{prefix}/{name}" for prefix in VERSIONED_PREFIXES)
+                return path, *(
+                    f"{components.namespace.path}{mount.path}{prefix}/{name}" for prefix in VERSIONED_PREFIXES
+                )
     return (path,)
 
 
@@ -209,7 +211,7 @@ PATHS: Final = (
         update=find_entries,
         sudo=True,
         where=Where.OWN,
-        answer={
+        response_fields={
             "device": Text("The device that was searched."),
             "entries": AnyValue("The requests, newest first: when, by whom, from where, and with what outcome."),
             "hidden": Int("Number of entries in the searched folders that were skipped because of a `deny`."),

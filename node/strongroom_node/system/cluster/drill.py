@@ -63,7 +63,7 @@ async def start_drill(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest(f'"seconds" must be between {SILENCE_SECONDS_MIN} and {SILENCE_SECONDS_MAX}')
     drills = _require_drills(engine)
     record = await drills.start(
-        kind, seconds, partial(build_mount_entry, engine.parts, MOUNT_PATH, _MOUNT, is_auth=False)
+        kind, seconds, partial(build_mount_entry, engine.components, MOUNT_PATH, _MOUNT, is_auth=False)
     )
     return Response(data=_describe_drill(drills, record))
 

@@ -70,7 +70,9 @@ async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Res
         raise BadRequest("ttl must be between 1 second and 7 days")
     access = await _parse_access(request, "secondary_api_addr")
     token = await activation.issue_token(engine.core.replication.context, request.get("id", ""), ttl, access)
-    return Response(wrap_info=WrapInfo(token, "", int(ttl), format_micros(micros(engine.parts.now())), request.path))
+    return Response(
+        wrap_info=WrapInfo(token, "", int(ttl), format_micros(micros(engine.components.now())), request.path)
+    )
 
 
 async def revoke_secondary(engine: "SystemEngine", request: Request) -> None:
@@ -125,7 +127,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
 
 async def read_lost(engine: "SystemEngine", _request: Request) -> Response:
     """Return the writes that were lost in the last promotion."""
-    return Response(data=_format_report(loss_report.read(engine.core.parts.barrier)))
+    return Response(data=_format_report(loss_report.read(engine.core.components.barrier)))
 
 
 async def delete_operation_token(engine: "SystemEngine", request: Request) -> None:

@@ -38,7 +38,7 @@ _ACCESSOR: Final = re.compile(r"auth_[A-Za-z0-9_-]{1,100}")
 
 
 async def _authorize(
-    parts: Components, request: Request, operation: Operation, path: str, *, sudo: bool = False
+    components: Components, request: Request, operation: Operation, path: str, *, sudo: bool = False
 ) -> None:
     """Raise PolicyDenied unless the caller could send this operation to the path itself, with any parameters.
 
@@ -46,9 +46,9 @@ async def _authorize(
     """
     if request.auth is None:
         raise PermissionDenied
-    acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
-    if (spelling := parts.router.find_spelling(path)) is not None:
-        acl, path = await parts.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
+    acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
+    if (spelling := components.router.find_spelling(path)) is not None:
+        acl, path = await components.acl_resolver.load_spelling(acl, spelling), spelling.one(path)
     decision, permission = acl.check(operation, path), acl.find_permission(operation, path)
     is_constrained = permission is not None and permission.is_constrained(operation)
     if not decision.allowed or is_constrained or (sudo and not decision.sudo):
@@ -57,15 +57,15 @@ async def _authorize(
 
 async def read_support(engine: "SystemEngine", _request: Request) -> Response:
     """Return what an import must know about this server before it plans."""
-    parts = engine.parts
+    components = engine.components
     return Response(
         data={
-            "auth_types": parts.plugins.list_names("auth"),
-            "secret_types": [*parts.plugins.list_names("secret"), *LEGACY_TYPES],
+            "auth_types": components.plugins.list_names("auth"),
+            "secret_types": [*components.plugins.list_names("secret"), *LEGACY_TYPES],
             "default_policy": DEFAULT_TEXT,
             # An older node ignores these keys, and would grant the rule's capabilities to the requests that it serves.
             "denying_policy_keys": list(UNENFORCED_KEYS) if engine.has_uniform_version() else [],
-            "fingerprint_key": parts.tokens.derive_key(_KEY_PURPOSE + parts.namespace.id.encode()).hex(),
+            "fingerprint_key": components.tokens.derive_key(_KEY_PURPOSE + components.namespace.id.encode()).hex(),
         }
     )
 
@@ -73,8 +73,8 @@ async def read_support(engine: "SystemEngine", _request: Request) -> Response:
 async def read_fields(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the fields that a write to a path accepts, without the secret ones."""
     path: str = request.fields["path"]
-    await _authorize(engine.parts, request, Operation.READ, path)
-    route = engine.parts.router.find(path)
+    await _authorize(engine.components, request, Operation.READ, path)
+    route = engine.components.router.find(path)
     matched = None if route is None else route.match(path[len(route.mount.path) :], Operation.UPDATE)
     if matched is None:
         return None
@@ -88,15 +88,15 @@ async def read_fields(engine: "SystemEngine", request: Request) -> Response | No
 
 async def import_secret(engine: "SystemEngine", request: Request) -> None:
     """Replace the whole history of a KV v2 secret."""
-    parts, path = engine.parts, request.fields["path"]
-    route = parts.router.find(path)
+    components, path = engine.components, request.fields["path"]
+    route = components.router.find(path)
     if route is None or route.mount.tainted or not is_versioned_mount(route.mount):
-        await _authorize(parts, request, Operation.UPDATE, path)  # only a caller with access learns of mounts
+        await _authorize(components, request, Operation.UPDATE, path)  # only a caller with access learns of mounts
         raise BadRequest("the path is not in a KV version 2 mount")
     mount, name, cas = route.mount.path, path[len(route.mount.path) :], request.get("cas", "")
-    await _authorize(parts, request, Operation.READ, f"{mount}metadata/{name}")
+    await _authorize(components, request, Operation.READ, f"{mount}metadata/{name}")
     for prefix in ("data", "metadata", "delete", "undelete", "destroy") if cas else ("data", "metadata"):
-        await _authorize(parts, request, Operation.UPDATE if cas else Operation.CREATE, f"{mount}{prefix}/{name}")
+        await _authorize(components, request, Operation.UPDATE if cas else Operation.CREATE, f"{mount}{prefix}/{name}")
     if not name or name.endswith("/"):
         raise BadRequest("cannot write to a path ending in '/'")
     await replace_history(cast("KVEngine", route.engine), name, parse_history(request.get("history", {})), cas)
@@ -107,8 +107,8 @@ async def import_transit_key(engine: "SystemEngine", request: Request) -> None:
     from strongroom_node.engines.transit.exported import restore_exported_key  # noqa: PLC0415 -- loaded on first use
 
     mount, _, name = request.fields["path"].rpartition("/")
-    await _authorize(engine.parts, request, Operation.UPDATE, f"{mount}/restore/{name}")
-    route = engine.parts.router.find(f"{mount}/")
+    await _authorize(engine.components, request, Operation.UPDATE, f"{mount}/restore/{name}")
+    route = engine.components.router.find(f"{mount}/")
     if route is None or route.mount.tainted or (route.mount.path, route.mount.type) != (f"{mount}/", "transit"):
         raise BadRequest("the path is not in a transit mount")
     transit = cast("TransitEngine", route.engine)
@@ -117,32 +117,32 @@ async def import_transit_key(engine: "SystemEngine", request: Request) -> None:
 
 async def import_auth_method(engine: "SystemEngine", request: Request) -> None:
     """Enable an auth method under a given accessor, which policy templates and aliases refer to."""
-    parts, accessor = engine.parts, request.get("accessor", "")
-    await _authorize(parts, request, Operation.UPDATE, f"sys/auth/{request.get('path')}", sudo=True)
-    mount = build_mount_entry(parts, request.get("path"), request.fields, is_auth=True)
+    components, accessor = engine.components, request.get("accessor", "")
+    await _authorize(components, request, Operation.UPDATE, f"sys/auth/{request.get('path')}", sudo=True)
+    mount = build_mount_entry(components, request.get("path"), request.fields, is_auth=True)
     if mount.type == "token":
         raise BadRequest("token credential backend cannot be instantiated")
     if not _ACCESSOR.fullmatch(accessor):
         raise BadRequest("accessor must look like auth_userpass_1a2b3c4d")
-    if parts.mounts.get_by_accessor(accessor) is not None:
+    if components.mounts.get_by_accessor(accessor) is not None:
         raise BadRequest(f"the accessor {accessor} is already in use")
-    await engine.moves.enable(msgspec.structs.replace(mount, accessor=accessor))
+    await engine.mount_manager.enable(msgspec.structs.replace(mount, accessor=accessor))
 
 
-async def _authorize_identity(parts: Components, request: Request, kind: str) -> "IdentityEngine":
+async def _authorize_identity(components: Components, request: Request, kind: str) -> "IdentityEngine":
     for suffix in ("", "-alias", f"/id/{request.fields['id']}", f"/name/{request.get('name', '')}"):
-        await _authorize(parts, request, Operation.UPDATE, f"identity/{kind}{suffix}")
-    return cast("IdentityEngine", parts.router.get_route(parts.mounts.all()["identity/"]).engine)
+        await _authorize(components, request, Operation.UPDATE, f"identity/{kind}{suffix}")
+    return cast("IdentityEngine", components.router.get_route(components.mounts.all()["identity/"]).engine)
 
 
 async def import_entity(engine: "SystemEngine", request: Request) -> None:
     """Create or replace an entity under a given ID."""
-    await imported.put_entity(await _authorize_identity(engine.parts, request, "entity"), request.fields)
+    await imported.put_entity(await _authorize_identity(engine.components, request, "entity"), request.fields)
 
 
 async def import_group(engine: "SystemEngine", request: Request) -> None:
     """Create or replace a group under a given ID."""
-    await imported.put_group(await _authorize_identity(engine.parts, request, "group"), request.fields)
+    await imported.put_group(await _authorize_identity(engine.components, request, "group"), request.fields)
 
 
 _IDENTITY_FIELDS: Final[dict[str, Field]] = {
@@ -159,7 +159,7 @@ PATHS: Final = (
         read=read_support,
         sudo=True,
         in_namespaces=True,
-        answer={
+        response_fields={
             "auth_types": StringList("Types of the auth methods that can be enabled."),
             "secret_types": StringList("Types of the secrets engines that can be enabled."),
             "default_policy": Text("The default policy as it is before anyone edits it."),
@@ -175,7 +175,7 @@ PATHS: Final = (
         read=read_fields,
         sudo=True,
         in_namespaces=True,
-        answer={"fields": Map("The type of each field, by name.")},
+        response_fields={"fields": Map("The type of each field, by name.")},
         help="List the fields that an import can write to a path.",
     ),
     Path(

@@ -112,14 +112,14 @@ class KVCaller:
         return PermissionDenied(f"permission denied: {reason}")
 
 
-async def load_caller(parts: Components, request: Request) -> KVCaller:
+async def load_caller(components: Components, request: Request) -> KVCaller:
     """Return the caller of a request that has passed the policy check."""
     if request.auth is None:
         raise PermissionDenied
-    return KVCaller(request, await parts.acl_resolver.load_acl(request.auth, request.identity_policies))
+    return KVCaller(request, await components.acl_resolver.load_acl(request.auth, request.identity_policies))
 
 
-async def resolve_location(parts: Components, caller: KVCaller, field: str) -> KVLocation:
+async def resolve_location(components: Components, caller: KVCaller, field: str) -> KVLocation:
     """Resolve the path in a field of the request. Raises BadRequest or PermissionDenied.
 
     A caller without access to a mount gets the same error whether or not the mount exists.
@@ -129,7 +129,7 @@ async def resolve_location(parts: Components, caller: KVCaller, field: str) -> K
         raise BadRequest(f"{field} is required")
     if not path.isprintable() or {"", ".", ".."}.intersection(path.removesuffix("/").split("/")):
         raise BadRequest(f'{field} must not contain control characters, or segments that are empty, "." or ".."')
-    route = parts.router.find(path)
+    route = components.router.find(path)
     if not caller.acl.has_mount_access(path.removesuffix("/") + "/" if route is None else route.mount.path):
         raise caller.deny(f"the token has no access to {path}")
     if route is None or route.mount.tainted or not is_kv_mount(route.mount):

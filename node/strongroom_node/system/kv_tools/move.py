@@ -191,15 +191,15 @@ def _resolve_target(source: KVLocation, target: KVLocation) -> KVLocation:
 
 async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     """Move or copy the secrets, or their next batch. With `dry_run`, only check and count them."""
-    parts = engine.parts
-    caller = await load_caller(parts, request)
-    source = await resolve_location(parts, caller, "from")
-    target = _resolve_target(source, await resolve_location(parts, caller, "to"))
+    components = engine.components
+    caller = await load_caller(components, request)
+    source = await resolve_location(components, caller, "from")
+    target = _resolve_target(source, await resolve_location(components, caller, "to"))
     if source.path == target.path:
         raise BadRequest(f"from and to are both {source.path}")
     move = _Move(caller, source, target)
     move.authorizer.require_locations()
-    key = parts.tokens.derive_key(KEY_PURPOSE)
+    key = components.tokens.derive_key(KEY_PURPOSE)
     binding = msgspec.json.encode([request.token, source.path, target.path, move.mover.is_copy, move.is_batched])
     after = decrypt_cursor(key, binding, cursor).name if (cursor := request.get("after", "")) else ""
     await engine.scans.run_steps(move.scan(after))
@@ -216,9 +216,9 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
         policies = await compare_readers(engine, caller, source, target, is_copy=move.mover.is_copy)
         counts = {"secrets": move.size.secrets, "versions": move.version_count}
         return Response(data={**data, **counts, "policies": policies})
-    async with audit_accesses(parts.audit, caller, move.iter_accesses()):
+    async with audit_accesses(components.audit, caller, move.iter_accesses()):
         for location in (source, target):
-            parts.mounts.require_live(location.engine.mount, location.path)
+            components.mounts.require_live(location.engine.mount, location.path)
         with source.engine.view.transaction() as tx:
             move.write(tx)
         await tx.commit()
@@ -242,7 +242,7 @@ PATHS: Final = (
         update=move_secrets,
         in_namespaces=True,
         body_bytes_max=64 << 10,
-        answer={
+        response_fields={
             "from": Text("The source."),
             "to": Text("The target."),
             "secrets": Int("Number of secrets that this request transferred, or that a dry run found."),

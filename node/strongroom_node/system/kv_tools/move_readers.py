@@ -82,11 +82,11 @@ async def compare_readers(
 
 async def _load_readers(engine: "SystemEngine", folders: tuple[str, str]) -> list[_Reader]:
     """Compile the policies that may grant something below one of the folders. No ACL is cached, or evicted."""
-    parts, readers = engine.parts, []
-    for name in parts.policies.list_names():
+    components, readers = engine.components, []
+    for name in components.policies.list_names():
         await engine.scans.wait_for_turn()
-        policies = await parse_policies(engine, parts.policies.load_policies((name,)))
-        acl = await run_by_size(engine, policies, compile_policies, policies, parts.now())
+        policies = await parse_policies(engine, components.policies.load_policies((name,)))
+        acl = await run_by_size(engine, policies, compile_policies, policies, components.now())
         if not acl.is_root and any(map(acl.may_grant_below, folders)):
             readers.append(_Reader(name, acl))
     return readers

@@ -61,13 +61,13 @@ class _Search:
         self._describe = describe
         self.results: list[dict[str, Any]] = []
         self._engine, self._acl, self._query, self._limit = engine, acl, query, limit
-        self._deadline = engine.parts.now() + DEADLINE_SECONDS
+        self._deadline = engine.components.now() + DEADLINE_SECONDS
         self._last_visible: Position | None = None
         self._has_progress = self._is_full = False
 
     async def run(self, start: Position) -> Position | None:
         """Collect the results after `start`. Return the position at which to continue, or None at the end."""
-        for path, mount in sorted(self._engine.parts.mounts.all().items()):
+        for path, mount in sorted(self._engine.components.mounts.all().items()):
             is_selected = path.startswith(self._query.path) or self._query.path.startswith(path)
             if path >= start.mount and is_selected and is_kv_mount(mount) and not mount.tainted:
                 position = await self._scan_mount(mount, start.name if path == start.mount else "")
@@ -76,16 +76,16 @@ class _Search:
         return None
 
     async def _scan_mount(self, mount: Mount, after: str) -> Position | None:
-        parts, folder = self._engine.parts, self._query.path[len(mount.path) :]
+        components, folder = self._engine.components, self._query.path[len(mount.path) :]
         secret_filter = SecretFilter(self._acl, mount.path, is_versioned=is_versioned_mount(mount), start=folder)
         if secret_filter.find_hidden_folder(folder) is not None:
             return None
         try:
-            view = parts.router.get_route(mount).engine.view
+            view = components.router.get_route(mount).engine.view
         except NotFound:  # the mount was disabled during the scan
             return None
         while True:
-            if self._has_progress and parts.now() >= self._deadline:
+            if self._has_progress and components.now() >= self._deadline:
                 # A visible position says nothing about hidden names, even if the cursor is used as an oracle.
                 return self._last_visible or Position(mount.path, after)
             self._has_progress = True
@@ -160,8 +160,8 @@ def _describe_match(
 
 async def search_secrets(engine: "SystemEngine", request: Request) -> Response:
     """Return one page of the matching secrets that the caller may see."""
-    acl = await authorize_self_service(engine.parts, request)
-    describe = partial(_describe_match, request.get("where", {}), engine.parts.now)
+    acl = await authorize_self_service(engine.components, request)
+    describe = partial(_describe_match, request.get("where", {}), engine.components.now)
     results, cursor = await scan_secrets(engine, request, acl, describe)
     return Response(data={"results": results, "next": cursor})
 
@@ -186,7 +186,7 @@ async def scan_secrets(
     if not path.isprintable():
         raise BadRequest("path must not contain control characters")
     query = _Query(tuple(request.get("text", "").casefold().split()), path and path + "/", request.get("where", {}))
-    key = engine.parts.tokens.derive_key(KEY_PURPOSE)
+    key = engine.components.tokens.derive_key(KEY_PURPOSE)
     binding = msgspec.json.encode([request.token, query], order="sorted")
     start = decrypt_cursor(key, binding, cursor) if (cursor := request.get("after", "")) else Position()
     search = _Search(engine, acl, query, limit, describe)
@@ -214,7 +214,7 @@ PATHS: Final = (
         where=Where.ANY,
         in_namespaces=True,
         body_bytes_max=64 << 10,
-        answer={
+        response_fields={
             "results": AnyValue("Secrets, with path, mount, name, kv_version, version, updated_time, deleted."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },

@@ -23,8 +23,8 @@ _log = structlog.get_logger("core")
 
 
 def _list_restorable(engine: "SystemEngine") -> list[TrashedMount]:
-    now = engine.parts.now()
-    return [entry for entry in engine.parts.mounts.trash.list_entries() if entry.expires > now]
+    now = engine.components.now()
+    return [entry for entry in engine.components.mounts.trash.list_entries() if entry.expires > now]
 
 
 def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
@@ -36,7 +36,9 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
         choices = ", ".join(f"{entry.mount.accessor} ({_format_time(entry.disabled)})" for entry in selected[:10])
         raise BadRequest(f"{len(selected)} mounts were disabled at {path}; select one by its accessor: {choices}")
     if not selected:
-        reason = "" if entries or engine.parts.config.undo_window else "; undo_window is not set, so disabling is final"
+        reason = (
+            "" if entries or engine.components.config.undo_window else "; undo_window is not set, so disabling is final"
+        )
         raise NotFound(f"the trash has no {'such ' if accessor else ''}mount from {path}{reason}")
     return selected[0]
 
@@ -60,16 +62,16 @@ def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
 async def list_trash(engine: "SystemEngine", _request: Request) -> Response:
     """List the mounts that can be restored, the most recently disabled first."""
     mounts = [_describe_entry(entry) for entry in _list_restorable(engine)]
-    return Response(data={"mounts": mounts, "undo_window": int(engine.parts.config.undo_window)})
+    return Response(data={"mounts": mounts, "undo_window": int(engine.components.config.undo_window)})
 
 
 async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
     """Enable a disabled mount again, with its data, settings and accessor."""
-    parts = engine.parts
+    components = engine.components
     target = normalize_mount_path(request.get("to", "") or request.get("path"))
     if target.startswith(PROTECTED_PATHS):
         raise BadRequest(f'cannot restore to "{target}"')
-    caller = await load_caller(parts, request)
+    caller = await load_caller(components, request)
     mount_path = f"sys/mounts/{target.removesuffix('/')}"
     entry = _select_entry(engine, request)
     if not caller.acl.check(Operation.UPDATE, mount_path, {"type": entry.mount.type}).allowed:
@@ -78,24 +80,24 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
         decision = caller.acl.check(Operation.UPDATE, "sys/remount", {"from": entry.mount.path, "to": target})
         if not (decision.allowed and decision.sudo):
             raise caller.deny('a restore at another path needs "update" and "sudo" on sys/remount')
-    parts.mounts.check_free(target)
+    components.mounts.check_free(target)
     if not request.get("dry_run"):
-        await restore_tasks(parts, entry.mount)
-        await parts.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))
-        await delete_task_backup(parts, entry.mount)
-        await parts.sync.enqueue_mount(entry.mount.accessor)
+        await restore_tasks(components, entry.mount)
+        await components.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))
+        await delete_task_backup(components, entry.mount)
+        await components.sync.enqueue_mount(entry.mount.accessor)
         _log.info("mount restored", path=target, type=entry.mount.type)
     return Response(data={**_describe_entry(entry), "to": target})
 
 
 async def erase_mount(engine: "SystemEngine", request: Request) -> None:
     """Erase a disabled mount's data before its window has passed."""
-    await engine.parts.mounts.trash.erase(_select_entry(engine, request))
+    await engine.components.mounts.trash.erase(_select_entry(engine, request))
 
 
 async def erase_expired_mounts(engine: "SystemEngine") -> float:
     """Erase the mounts whose window has passed, and return the next expiry."""
-    return await engine.parts.mounts.trash.erase_expired(engine.parts.now())
+    return await engine.components.mounts.trash.erase_expired(engine.components.now())
 
 
 PATHS: Final = (
@@ -103,7 +105,7 @@ PATHS: Final = (
         "trash/mounts",
         read=list_trash,
         in_namespaces=True,
-        answer={
+        response_fields={
             "mounts": AnyValue("Mounts, with path, type, accessor, description, disabled_time, expire_time."),
             "undo_window": Int("The server's undo_window in seconds."),
         },

@@ -86,11 +86,11 @@ class FolderUndo:
     """The scan and the transactions of one request."""
 
     def __init__(
-        self, parts: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
+        self, components: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
     ) -> None:
         """Check what does not depend on the store, so that these errors reveal nothing. Raises PermissionDenied."""
         self.archive = ArchivedFolder()
-        self._parts, self._scans = parts, scans
+        self._components, self._scans = components, scans
         self._caller, self._location, self._time = caller, location, time
         self._filter = location.create_filter(caller.acl)
         self._trash_keys: dict[str, str] = {}
@@ -102,7 +102,7 @@ class FolderUndo:
         self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
         self._folder_problems: set[str] = set()
         """Denials whose secrets must not be named."""
-        self._key = parts.tokens.derive_key(KEY_PURPOSE)
+        self._key = components.tokens.derive_key(KEY_PURPOSE)
         self._binding = msgspec.json.encode([caller.request.token, location.engine.mount.uuid, location.path, time])
         self._start = self._parse_cursor()
         if location.is_folder:
@@ -273,15 +273,15 @@ class FolderUndo:
             )
 
     async def _apply(self, changes: Sequence[SecretUndo]) -> None:
-        parts, location = self._parts, self._location
+        components, location = self._components, self._location
         mount = location.engine.mount
         accesses = (
             SecretAccess(operation, mount, location.build_api_path(prefix, undo.name))
             for undo in changes
             for operation, prefix in self._list_accesses(undo)
         )
-        async with audit_accesses(parts.audit, self._caller, accesses):
-            parts.mounts.require_live(mount, location.path)
+        async with audit_accesses(components.audit, self._caller, accesses):
+            components.mounts.require_live(mount, location.path)
             with location.engine.view.transaction() as tx:
                 for planned in changes:
                     self._undoer.apply(tx, self._refresh_plan(tx, planned))
@@ -337,10 +337,10 @@ def parse_time(text: str, now: int) -> int:
 
 async def undo_changes(engine: "SystemEngine", request: Request) -> Response:
     """Return the secrets at a path to their state at a time. With `dry_run`, only return the plan."""
-    time = parse_time(request.get("to", ""), micros(engine.parts.now()))
-    caller = await load_caller(engine.parts, request)
+    time = parse_time(request.get("to", ""), micros(engine.components.now()))
+    caller = await load_caller(engine.components, request)
     return await FolderUndo(
-        engine.parts, engine.scans, caller, await resolve_location(engine.parts, caller, "path"), time
+        engine.components, engine.scans, caller, await resolve_location(engine.components, caller, "path"), time
     ).run()
 
 
@@ -370,7 +370,7 @@ PATHS: Final = (
         update=undo_changes,
         in_namespaces=True,
         body_bytes_max=64 << 10,
-        answer=RESPONSE_FIELDS,
+        response_fields=RESPONSE_FIELDS,
         unrecorded=UNRECORDED,
         help="Return KV v2 secrets to their state at an earlier time.",
         description="Policies apply to each secret. Without `partial`, one problem prevents all changes.",

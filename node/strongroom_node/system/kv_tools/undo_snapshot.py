@@ -62,17 +62,17 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
     request.fields = coerce_fields(FIELDS, request.query)
     if (upload := request.upload) is None:
         raise BadRequest("no snapshot provided: send it as the request body")
-    time = parse_time(text, micros(engine.parts.now())) if (text := request.get("to", "")) else None
-    namespace_id, path = engine.parts.descendants.locate(request.get("path", "").removeprefix("/"))
-    with engine.parts.descendants.keep_open(namespace_id) as parts:
-        parts.descendants.require_unlocked()
-        if not parts.namespace.is_root:  # the audit entries of the secrets belong to their namespace
-            header, fields = parts.namespace.path.removesuffix("/"), {**request.fields, "path": path}
-            request = replace(request, namespace=header, resolved_namespace=parts.namespace, fields=fields)
-        caller = await load_caller(parts, request)
-        location = await resolve_location(parts, caller, "path")
-        undo, mount = FolderUndo(parts, engine.scans, caller, location, time), location.engine.mount
-        query = ExportQuery(mount.uuid, mount.path, location.name, parts.namespace.path)
+    time = parse_time(text, micros(engine.components.now())) if (text := request.get("to", "")) else None
+    namespace_id, path = engine.components.descendants.locate(request.get("path", "").removeprefix("/"))
+    with engine.components.descendants.keep_open(namespace_id) as components:
+        components.descendants.require_unlocked()
+        if not components.namespace.is_root:  # the audit entries of the secrets belong to their namespace
+            header, fields = components.namespace.path.removesuffix("/"), {**request.fields, "path": path}
+            request = replace(request, namespace=header, resolved_namespace=components.namespace, fields=fields)
+        caller = await load_caller(components, request)
+        location = await resolve_location(components, caller, "path")
+        undo, mount = FolderUndo(components, engine.scans, caller, location, time), location.engine.mount
+        query = ExportQuery(mount.uuid, mount.path, location.name, components.namespace.path)
         export = ExportRequest(query, _ArchiveCollector(undo.archive, location).add_part)
         verdict = await archives.verifier.verify_upload(upload, export)
         if verdict.result != GOOD:
@@ -87,7 +87,7 @@ PATHS: Final = (
         update=undo_from_snapshot,
         where=Where.OWN,
         sudo=True,
-        answer=RESPONSE_FIELDS,
+        response_fields=RESPONSE_FIELDS,
         unrecorded=UNRECORDED,
         help="Return KV v2 secrets to their state in a snapshot.",
         description="The request body is the snapshot, and the fields of `sys/undo` are query parameters. With `to`, "

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
     """List the auth methods by their path below `auth/`."""
-    mounts = engine.parts.mounts.all()
+    mounts = engine.components.mounts.all()
     paths = sorted(path for path, mount in mounts.items() if mount.is_auth)
     data = {
         path.removeprefix("auth/"): encode_if_many(describe_mount(mounts[path]), len(paths))
@@ -34,7 +34,7 @@ async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
 async def read_method(engine: "SystemEngine", request: Request) -> Response:
     """Return the mount entry of an auth method."""
     path = request.get("path") + "/"
-    mount = engine.parts.mounts.get("auth/" + path)
+    mount = engine.components.mounts.get("auth/" + path)
     if mount is None:
         raise BadRequest(f"No auth engine at {path}")
     return Response(data=describe_mount(mount), flat=True)
@@ -44,9 +44,9 @@ async def enable_method(engine: "SystemEngine", request: Request) -> Response | 
     """Mount an auth method."""
     if request.get("type") == "token":
         raise BadRequest("token credential backend cannot be instantiated")
-    mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=True)
-    await engine.moves.enable(mount)
-    return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
+    mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=True)
+    await engine.mount_manager.enable(mount)
+    return list_ineffective_setting_warnings(engine.components, mount, request.fields)
 
 
 async def disable_method(engine: "SystemEngine", request: Request) -> None:
@@ -54,9 +54,9 @@ async def disable_method(engine: "SystemEngine", request: Request) -> None:
     path = request.get("path") + "/"
     if path == "token/":
         raise BadRequest("token credential backend cannot be disabled")
-    mount = engine.parts.mounts.get("auth/" + path)
+    mount = engine.components.mounts.get("auth/" + path)
     if mount is not None:
-        await engine.moves.disable(mount)
+        await engine.mount_manager.disable(mount)
 
 
 PATHS = allow_in_namespaces(

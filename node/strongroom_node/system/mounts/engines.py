@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
     """List the secrets engines by path."""
-    mounts = engine.parts.mounts.all()
+    mounts = engine.components.mounts.all()
     data = {
         path: encode_if_many(describe_mount(mounts[path]), len(mounts))
         async for path in pace(sorted(mounts))
@@ -39,7 +39,7 @@ async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
 async def read_mount(engine: "SystemEngine", request: Request) -> Response:
     """Read a mount entry. Terraform reads auth methods here as `auth/<path>`, because `sys/auth` needs sudo."""
     path = request.get("path") + "/"
-    mount = engine.parts.mounts.get(path)
+    mount = engine.components.mounts.get(path)
     if mount is None:
         raise BadRequest(f"No secret engine mount at {path}")
     return Response(data=describe_mount(mount), flat=True)
@@ -47,9 +47,9 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
 
 async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount a secrets engine."""
-    mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=False)
-    await engine.moves.enable(mount)
-    return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
+    mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=False)
+    await engine.mount_manager.enable(mount)
+    return list_ineffective_setting_warnings(engine.components, mount, request.fields)
 
 
 async def disable_mount(engine: "SystemEngine", request: Request) -> None:
@@ -57,26 +57,26 @@ async def disable_mount(engine: "SystemEngine", request: Request) -> None:
     path = request.get("path") + "/"
     if path in PROTECTED_PATHS:
         raise BadRequest(f'cannot unmount "{path}"')
-    mount = engine.parts.mounts.get(path)
+    mount = engine.components.mounts.get(path)
     if mount is not None and mount.is_auth:
         # Auth methods are disabled through sys/auth, which requires sudo and protects the token store.
         raise BadRequest(f'cannot unmount "{path}"')
     if mount is not None:
-        await engine.moves.disable(mount, engine.parts.config.undo_window)
+        await engine.mount_manager.disable(mount, engine.components.config.undo_window)
 
 
 async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Request) -> Mount:
     """Return the mount that contains the request's path. Terraform tunes `auth/gcp` through `auth/gcp/config`."""
     path = f"{prefix}{request.get('path')}/"
-    mount = engine.parts.mounts.get(path)
+    mount = engine.components.mounts.get(path)
     if mount is not None:
         return mount
-    if (route := engine.parts.router.find(path)) is not None:
+    if (route := engine.components.router.find(path)) is not None:
         # Without this check, a longer path would bypass a `deny` on the mount's own tune path.
         own_path = f"{request.relative.removesuffix(f'{path}tune')}{route.mount.path}tune"
         if not await engine.system.is_allowed_at(request, own_path):
             raise PolicyDenied
-        mount = engine.parts.mounts.get(route.mount.path)
+        mount = engine.components.mounts.get(route.mount.path)
     if mount is None:
         raise BadRequest(f'cannot fetch sysview for path "{path}"')
     return mount
@@ -85,16 +85,16 @@ async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Requ
 async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response:
     """Read the effective settings of a mount."""
     mount = await _find_tunable_mount(prefix, engine, request)
-    return Response(data=describe_tune(engine.parts, mount), flat=True)
+    return Response(data=describe_tune(engine.components, mount), flat=True)
 
 
 async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
     """Change the settings that the request names. Nothing is written if they are unchanged."""
     mount = await _find_tunable_mount(prefix, engine, request)
-    tuned = build_tuned_entry(engine.parts, mount, request.fields)
+    tuned = build_tuned_entry(engine.components, mount, request.fields)
     if tuned != mount:
-        await engine.moves.tune(mount, tuned)
-    return list_ineffective_setting_warnings(engine.parts, tuned, request.fields)
+        await engine.mount_manager.tune(mount, tuned)
+    return list_ineffective_setting_warnings(engine.components, tuned, request.fields)
 
 
 def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
@@ -111,7 +111,7 @@ def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
 
 async def remount(engine: "SystemEngine", request: Request) -> Response:
     """Move a mount to another path. Its data is preserved and its leases are revoked."""
-    parts = engine.parts
+    components = engine.components
     given_from, given_to = request.get("from", ""), request.get("to", "")
     if not given_from or not given_to:
         raise BadRequest("both 'from' and 'to' path must be specified as a string")
@@ -123,14 +123,14 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
             or path == "auth/token/"
         ):
             raise BadRequest(f'cannot remount "{path}"' if word == "from" else f'cannot remount to "{path}"')
-    mount = parts.mounts.get(source)
+    mount = components.mounts.get(source)
     if mount is None:
         raise BadRequest(f'no matching mount at "{source}"{_explain_remount_in_child(engine, source, target)}')
     if source.startswith("auth/") != target.startswith("auth/"):
         raise BadRequest("cannot remount between auth methods and secrets engines")
-    parts.mounts.check_free(target)
+    components.mounts.check_free(target)
     migration = random_uuid()
-    await engine.moves.move(mount, target, migration)
+    await engine.mount_manager.move(mount, target, migration)
     response = Response(data={"migration_id": migration})
     response.warn(
         "Mount move has been queued. Progress will be reported in Vault's server log, "
@@ -141,14 +141,14 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
 
 def _explain_remount_in_child(engine: "SystemEngine", source: str, target: str) -> str:
     """Return advice if the source is in a descendant, whose own policies, lock and limits have to decide the move."""
-    namespace_id, relative = engine.parts.descendants.locate(source)
+    namespace_id, relative = engine.components.descendants.locate(source)
     if relative in {source, ""}:
         return ""
     prefix = source.removesuffix(relative)
-    target_id, relative_target = engine.parts.descendants.locate(target)
+    target_id, relative_target = engine.components.descendants.locate(target)
     if target_id != namespace_id:
         return f': the path is in the namespace "{prefix}", and a mount cannot move to another namespace'
-    option = f"-namespace={engine.parts.namespace.path}{prefix}".removesuffix("/")
+    option = f"-namespace={engine.components.namespace.path}{prefix}".removesuffix("/")
     return f': the path is in a child namespace; use {option}, and move "{relative}" to "{relative_target}"'
 
 
@@ -160,7 +160,7 @@ def _normalize_remount_path(path: str) -> str:
 
 async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the status of a mount migration."""
-    status = engine.moves.get_move_status(request.get("migration_id"))
+    status = engine.mount_manager.get_move_status(request.get("migration_id"))
     return None if status is None else Response(data=status)
 
 

@@ -101,9 +101,9 @@ def describe_mount(mount: Mount) -> dict[str, Any]:
     return entry
 
 
-def describe_tune(parts: Components, mount: Mount) -> dict[str, Any]:
+def describe_tune(components: Components, mount: Mount) -> dict[str, Any]:
     """Describe a mount as its `tune` path returns it, with the effective lease TTLs."""
-    limits = parts.mounts.get_mount_ttl_limits(mount)
+    limits = components.mounts.get_mount_ttl_limits(mount)
     settings = {
         **_describe_config(mount),
         **describe_lockout(mount.config.user_lockout),
@@ -133,7 +133,7 @@ def _describe_config(mount: Mount) -> dict[str, Any]:
     return settings
 
 
-def build_tuned_entry(parts: Components, mount: Mount, fields: dict[str, Any]) -> Mount:
+def build_tuned_entry(components: Components, mount: Mount, fields: dict[str, Any]) -> Mount:
     """Return the entry with the fields of a tune request applied. Raises BadRequest."""
     changes: dict[str, Any] = {name: fields[name] for name in ("description", "plugin_version") if name in fields}
     if fields.get("options"):
@@ -141,12 +141,12 @@ def build_tuned_entry(parts: Components, mount: Mount, fields: dict[str, Any]) -
         if (mount.options or {}).get("version") == "2" and options["version"] != "2":
             raise BadRequest("cannot downgrade mount from version 2")
         changes["options"] = {name: value for name, value in options.items() if value}
-    tuned = msgspec.structs.replace(mount, config=_merge_config(parts, mount, fields), **changes)
-    parts.plugins.check_mountable(tuned)
+    tuned = msgspec.structs.replace(mount, config=_merge_config(components, mount, fields), **changes)
+    components.plugins.check_mountable(tuned)
     return tuned
 
 
-def _merge_config(parts: Components, mount: Mount, fields: dict[str, Any]) -> MountConfig:
+def _merge_config(components: Components, mount: Mount, fields: dict[str, Any]) -> MountConfig:
     """Apply settings to the mount's configuration. Clients send an empty TTL or token type to leave it unchanged."""
     if fields.get("listing_visibility", "") not in VISIBILITIES:
         raise BadRequest("invalid value for 'listing_visibility'")
@@ -161,7 +161,7 @@ def _merge_config(parts: Components, mount: Mount, fields: dict[str, Any]) -> Mo
     if lockout := fields.get("user_lockout_config"):
         changes["user_lockout"] = _merge_lockout(mount.config.user_lockout, lockout)
     config = msgspec.structs.replace(mount.config, **changes)
-    if config.default_lease_ttl > (config.max_lease_ttl or parts.mounts.limits_usual.max):
+    if config.default_lease_ttl > (config.max_lease_ttl or components.mounts.limits_usual.max):
         raise BadRequest("given default lease TTL greater than given max lease TTL")
     return config
 
@@ -196,7 +196,7 @@ def _parse_lease_ttl(kind: str, text: str) -> float:
     return seconds
 
 
-def build_mount_entry(parts: Components, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
+def build_mount_entry(components: Components, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
     """Build the entry for an enable request. Raises BadRequest with Vault's messages, in Vault's order."""
     config = coerce_fields(_CONFIG_FIELDS, fields.get("config") or {})
     if is_auth and "token_type" in fields:
@@ -229,11 +229,11 @@ def build_mount_entry(parts: Components, path: str, fields: dict[str, Any], *, i
         seal_wrap=bool(fields.get("seal_wrap")),
         external_entropy_access=bool(fields.get("external_entropy_access")),
         plugin_version=fields.get("plugin_version") or config.get("plugin_version") or "",
-        created=parts.now(),
+        created=components.now(),
     )
-    mount = msgspec.structs.replace(mount, config=_merge_config(parts, mount, config))
-    parts.mounts.check_free(full)
-    parts.plugins.check_mountable(mount)
+    mount = msgspec.structs.replace(mount, config=_merge_config(components, mount, config))
+    components.mounts.check_free(full)
+    components.plugins.check_mountable(mount)
     return mount
 
 
@@ -241,7 +241,7 @@ def _parse_options(options: dict[str, Any]) -> dict[str, str]:
     return {str(name): str(value) for name, value in options.items()}
 
 
-def list_ineffective_setting_warnings(parts: Components, mount: Mount, fields: dict[str, Any]) -> Response | None:
+def list_ineffective_setting_warnings(components: Components, mount: Mount, fields: dict[str, Any]) -> Response | None:
     """Return warnings for the settings of an enable or tune request that this mount ignores.
 
     The pipeline warns about top-level `Ignored` fields, but does not inspect nested maps.
@@ -256,7 +256,7 @@ def list_ineffective_setting_warnings(parts: Components, mount: Mount, fields: d
     if settings.get("plugin_version") and mount.plugin_version != RUNNING_VERSION:
         warnings.append(f"plugin_version has no effect: Every mount runs the installed version, {RUNNING_VERSION}.")
     if lockout := settings.get("user_lockout_config"):
-        if parts.plugins.find_type(mount.type, is_auth=mount.is_auth).alias_of_login is None:
+        if components.plugins.find_type(mount.type, is_auth=mount.is_auth).alias_of_login is None:
             warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} lock no user out.")
         elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
             warnings.append(f"user_lockout_config has unrecognized keys. Valid keys: {', '.join(_LOCKOUT_FIELDS)}.")

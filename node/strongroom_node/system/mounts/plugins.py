@@ -17,7 +17,7 @@ KINDS = ("auth", "database", "secret")
 
 async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
     """Return the plugin catalog, by type and as a detailed list."""
-    data: dict[str, Any] = {kind: engine.parts.plugins.list_names(kind) for kind in KINDS}
+    data: dict[str, Any] = {kind: engine.components.plugins.list_names(kind) for kind in KINDS}
     data["detailed"] = [
         {"builtin": True, "deprecation_status": "supported", "name": name, "type": kind, "version": RUNNING_VERSION}
         for kind in KINDS
@@ -28,7 +28,7 @@ async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
 
 async def list_plugins(engine: "SystemEngine", request: Request) -> Response | None:
     """List the plugins of one type."""
-    return listing(engine.parts.plugins.list_names(_parse_plugin_type(request)))
+    return listing(engine.components.plugins.list_names(_parse_plugin_type(request)))
 
 
 def _parse_plugin_type(request: Request) -> str:
@@ -41,7 +41,7 @@ def _parse_plugin_type(request: Request) -> str:
 async def read_plugin(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a plugin's catalog entry."""
     name = request.get("name")
-    if name not in engine.parts.plugins.list_names(_parse_plugin_type(request)):
+    if name not in engine.components.plugins.list_names(_parse_plugin_type(request)):
         return None
     return Response(
         data={
@@ -65,19 +65,19 @@ async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
     """Validate the request, then drop the router's cached engines so that they are recreated."""
     if not request.get("plugin") and not request.get("mounts"):
         raise BadRequest("plugin or mounts must be provided")
-    mount_table = engine.parts.mounts.all()
+    mount_table = engine.components.mounts.all()
     for path in request.get("mounts") or ():
         if f"{path.strip('/')}/" not in mount_table:
             raise BadRequest(f'cannot fetch mount entry on "{path}"')
-    engine.parts.router.close_engines()
+    engine.components.router.close_engines()
     return Response(data={"reload_id": request.id})
 
 
 async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
     """Recreate the engines of one plugin, and warn if there is no such plugin."""
     response = Response(data={"reload_id": request.id})
-    if request.get("name") in engine.parts.plugins.list_names(_parse_plugin_type(request)):
-        engine.parts.router.close_engines()
+    if request.get("name") in engine.components.plugins.list_names(_parse_plugin_type(request)):
+        engine.components.router.close_engines()
     else:
         response.warn("no plugins were reloaded")
     return response

@@ -20,19 +20,19 @@ class DocumentCache:
         self._documents: dict[tuple[str, bool, tuple[str, ...]], tuple[int, bytes]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def load(self, parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
+    async def load(self, components: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
         """Return the document for these mounts.
 
         A tenant builds one document at a time. Concurrent requests would each take a slice of every loop iteration, and
         the memory of a document.
         """
-        key = parts.namespace.id, generic_mount_paths, mount_paths
-        tenant = parts.namespace.tenant
+        key = components.namespace.id, generic_mount_paths, mount_paths
+        tenant = components.namespace.tenant
         async with self._locks.setdefault(tenant, asyncio.Lock()):
-            generation = parts.mounts.generation
+            generation = components.mounts.generation
             cached = self._documents.get(key)
             if cached is not None and cached[0] == generation:
                 return cached[1]
-            document = await encode_document(parts, mount_paths, generic_mount_paths=generic_mount_paths)
+            document = await encode_document(components, mount_paths, generic_mount_paths=generic_mount_paths)
             self.budget.put(self._documents, key, (generation, document), len(document), tenant)
             return document

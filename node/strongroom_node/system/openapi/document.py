@@ -37,15 +37,17 @@ _ERRORS = {
 }
 
 
-async def list_visible_mounts(parts: Components, request: Request) -> tuple[str, ...]:
+async def list_visible_mounts(components: Components, request: Request) -> tuple[str, ...]:
     """Return the paths of the mounts that the token may see. `sys/` and `auth/token/` are always visible."""
     acl = (
-        await parts.acl_resolver.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
+        await components.acl_resolver.load_acl(request.auth, request.identity_policies)
+        if request.auth is not None
+        else None
     )
     return tuple(
         [
             path
-            async for path, mount in pace(sorted(parts.mounts.all().items()))
+            async for path, mount in pace(sorted(components.mounts.all().items()))
             if mount.config.listing_visibility == "unauth"
             or path in {"sys/", "auth/token/"}
             or (acl is not None and acl.has_mount_access(path))
@@ -53,15 +55,15 @@ async def list_visible_mounts(parts: Components, request: Request) -> tuple[str,
     )
 
 
-async def encode_document(parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
+async def encode_document(components: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
     """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled in between."""
     written, described, pacer = _DocumentBuilder(), set[str](), Pacer()
     for mount_path in mount_paths:
-        mount = parts.mounts.all().get(mount_path)
+        mount = components.mounts.all().get(mount_path)
         if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described):
             continue  # with generic paths, another mount of its type has the same ones
         described.add(get_mount_parameter(mount))
-        declared = parts.router.get_route(mount).table.paths
+        declared = components.router.get_route(mount).table.paths
         for path in (*direct.PATHS, *declared) if mount_path == "sys/" else declared:
             _add_path(written, mount, path, generic=generic_mount_paths)
             await pacer.add_work()
@@ -230,8 +232,10 @@ def _describe_operation(
         "parameters": [_describe_parameter(name, field, "query") for name, field in query.items()],
         "responses": {"200": {"description": "OK"}, "204": {"description": "Success, with an empty body."}, **_ERRORS},
     }
-    if path.answer and operation is (Operation.UPDATE if path.read is None else Operation.READ):
-        answer_name = written.add_body_schema(name, "Response", {n: _build_schema(f) for n, f in path.answer.items()})
+    if path.response_fields and operation is (Operation.UPDATE if path.read is None else Operation.READ):
+        answer_name = written.add_body_schema(
+            name, "Response", {n: _build_schema(f) for n, f in path.response_fields.items()}
+        )
         content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{answer_name}"}}}
         description["responses"]["200"] = {"description": "The `data` of the response.", "content": content}
     if path.unauthenticated:

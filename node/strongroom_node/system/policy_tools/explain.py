@@ -97,28 +97,28 @@ class Target:
 
 async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     """Explain a request of the caller or, with sudo, of another token, entity or list of policies."""
-    parts = engine.parts
-    caller_acl = await authorize_self_service(parts, request)
+    components = engine.components
+    caller_acl = await authorize_self_service(components, request)
     decision = caller_acl.check(Operation.UPDATE, request.path, request.data)
     has_sudo = decision.allowed and decision.sudo
     if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
         raise deny_request(request)
-    query, entry = parse_query(request), _look_up_token(parts, request)
-    proposed = parse_proposed_policies(parts, request, caller_acl)
-    namespace_id, path = parts.descendants.locate(query.path)
-    with parts.descendants.keep_open(namespace_id) as opened:
+    query, entry = parse_query(request), _look_up_token(components, request)
+    proposed = parse_proposed_policies(components, request, caller_acl)
+    namespace_id, path = components.descendants.locate(query.path)
+    with components.descendants.keep_open(namespace_id) as opened:
         opened.descendants.require_unlocked()
         viewer = None if has_sudo else (await load_caller(opened, request)).acl
         target = route_query(opened, replace(query, path=path), viewer)
         subject = _resolve_subject(opened, entry, _parse_address(request))
     if proposed:
-        subject = _add_policies(subject, parts.namespace, proposed)
+        subject = _add_policies(subject, components.namespace, proposed)
     size = sum(len(stored.text) for layer in subject.layers for stored in layer.policies.values())
     try:
         if size > INLINE_CHARACTERS_MAX:
-            data = await engine.system.run_blocking(_compile_and_explain, subject, target, parts.now())
+            data = await engine.system.run_blocking(_compile_and_explain, subject, target, components.now())
         else:
-            data = _compile_and_explain(subject, target, parts.now())
+            data = _compile_and_explain(subject, target, components.now())
     except PolicyInvalid as error:
         raise BadRequest(str(error)) from None
     if has_api_prefix(target):
@@ -128,7 +128,7 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
         data["hints"].append(_NO_MOUNT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT)
     unknown = [name for layer in subject.layers for name in layer.missing if name not in layer.policies]
     data["hints"] += [f'The policy "{name}" does not exist, and grants nothing.' for name in unknown]
-    path = subject.namespace.path.removeprefix(parts.namespace.path) + target.query.path
+    path = subject.namespace.path.removeprefix(components.namespace.path) + target.query.path
     return Response(data={"path": path, "operation": request.get("operation"), **data})
 
 
@@ -145,10 +145,10 @@ def parse_query(request: Request) -> Query:
     return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
 
 
-def route_query(parts: Components, query: Query, viewer: ACL | None = None) -> Target:
+def route_query(components: Components, query: Query, viewer: ACL | None = None) -> Target:
     """Route a query as the pipeline would. A mount that `viewer` may not see is treated as absent."""
     operations, path = query.operations, query.path
-    route = _find_route(parts, path, viewer)
+    route = _find_route(components, path, viewer)
     if route is None:
         return Target(query)
     if route.mount.config.trim_request_trailing_slashes:
@@ -166,9 +166,9 @@ def route_query(parts: Components, query: Query, viewer: ACL | None = None) -> T
     return Target(query, route, declaration)
 
 
-def _find_route(parts: Components, path: str, viewer: ACL | None) -> Route | None:
+def _find_route(components: Components, path: str, viewer: ACL | None) -> Route | None:
     try:
-        route = parts.router.find(path)
+        route = components.router.find(path)
     except NotFound:  # the mount's plugin is not installed
         return None
     if route is None or viewer is None or route.type.built_in_mount_only or viewer.has_mount_access(route.mount.path):
@@ -177,39 +177,39 @@ def _find_route(parts: Components, path: str, viewer: ACL | None) -> Route | Non
     return route if match is not None and match[0].unauthenticated else None
 
 
-def _look_up_token(parts: Components, request: Request) -> TokenEntry | None:
+def _look_up_token(components: Components, request: Request) -> TokenEntry | None:
     """Return the token whose request is explained, or None if it is invalid."""
     has_token, has_accessor = request.has("token"), request.has("accessor")
     is_hypothetical = request.has("policies") or request.has("entity_id")
     if has_token + has_accessor + is_hypothetical > 1:
         raise BadRequest("give only one of token, accessor, and policies or entity_id")
     if has_token:
-        return parts.tokens.lookup(request.get("token", ""))
+        return components.tokens.lookup(request.get("token", ""))
     if has_accessor:
-        return parts.tokens.lookup_accessor(request.get("accessor", ""))
+        return components.tokens.lookup_accessor(request.get("accessor", ""))
     if not is_hypothetical:
         return request.auth
     entity_id = request.get("entity_id", "")
-    if entity_id and parts.identity.get_entity(entity_id) is None:
+    if entity_id and components.identity.get_entity(entity_id) is None:
         raise BadRequest("no entity has this entity_id")
     names = tuple(name.lower() for name in request.get("policies", ()))
-    return TokenEntry(key="", policies=names, entity_id=entity_id, namespace=parts.namespace.token_home)
+    return TokenEntry(key="", policies=names, entity_id=entity_id, namespace=components.namespace.token_home)
 
 
-def _resolve_subject(parts: Components, entry: TokenEntry | None, address: str) -> _Subject:
-    reject = partial(_Subject, parts.namespace, [_Layer(parts.namespace)])
+def _resolve_subject(components: Components, entry: TokenEntry | None, address: str) -> _Subject:
+    reject = partial(_Subject, components.namespace, [_Layer(components.namespace)])
     if entry is None:
         return reject(Reason.INVALID_TOKEN)
     if address and entry.bound_cidrs and not is_address_allowed(address, entry.bound_cidrs):
         return reject(Reason.ADDRESS_NOT_ALLOWED)
-    if (identity_policies := parts.acl_resolver.get_identity_policies(entry)) is None:
+    if (identity_policies := components.acl_resolver.get_identity_policies(entry)) is None:
         return reject(Reason.ENTITY_DISABLED)
     layers = []
-    for namespace, store, names, identity in parts.acl_resolver.list_policy_sources(entry, identity_policies):
+    for namespace, store, names, identity in components.acl_resolver.list_policy_sources(entry, identity_policies):
         policies = {stored.name: stored for stored in store.load_policies(names)}
         missing = tuple(name for name in dict.fromkeys(names) if name not in policies)
         layers.append(_Layer(namespace, policies, identity, missing))
-    return _Subject(parts.namespace, layers)
+    return _Subject(components.namespace, layers)
 
 
 def _add_policies(subject: _Subject, namespace: Namespace, proposed: dict[str, StoredPolicy]) -> _Subject:
@@ -228,7 +228,7 @@ def _parse_address(request: Request) -> str:
         raise BadRequest("remote_address must be an IP address") from None
 
 
-def parse_proposed_policies(parts: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
+def parse_proposed_policies(components: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
     """Return the policies to preview. The caller must be allowed to write each of them."""
     proposed = {}
     for given_name, text in request.get("proposed_policies", {}).items():
@@ -236,7 +236,7 @@ def parse_proposed_policies(parts: Components, request: Request, caller_acl: ACL
         if not isinstance(text, str) or not name or name in IMMUTABLE:
             raise BadRequest("proposed_policies must map the names of writable policies to their texts")
         path = f"sys/policies/acl/{name}"
-        query = Query(_WRITE, path, {"policy": text}, spelling=parts.router.find_spelling(path))
+        query = Query(_WRITE, path, {"policy": text}, spelling=components.router.find_spelling(path))
         if not is_allowed(caller_acl, query, Operation.UPDATE):
             raise deny_request(request)
         proposed[name] = StoredPolicy(name, decode_text(text))
@@ -365,7 +365,7 @@ PATHS: Final = (
         where=Where.ANY,
         in_namespaces=True,
         body_bytes_max=BODY_BYTES_MAX,
-        answer={
+        response_fields={
             "path": Text("The path as policies see it."),
             "operation": Text("The operation that was explained."),
             "allowed": Bool("Whether the request is allowed."),

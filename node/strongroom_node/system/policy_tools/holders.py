@@ -47,12 +47,12 @@ async def is_policy_held(engine: "SystemEngine", request: Request, name: str) ->
     async with aclosing(iter_holders(engine, request, (name,), with_globs=False)) as holders:
         if await anext(holders, None) is not None:
             return True
-    deadline = engine.parts.now() + TOKEN_SCAN_SECONDS_MAX
-    async with aclosing(_iter_records(engine.parts.tokens.view.within("id/"))) as records:
+    deadline = engine.components.now() + TOKEN_SCAN_SECONDS_MAX
+    async with aclosing(_iter_records(engine.components.tokens.view.within("id/"))) as records:
         async for record in records:
             if name.encode() in record and name in (entry := decode_entry(record)).policies and not entry.revoked:
                 return True
-            if engine.parts.now() >= deadline:
+            if engine.components.now() >= deadline:
                 break
     return False
 
@@ -68,7 +68,7 @@ async def iter_holders(
         if not wanted.isdisjoint(names):
             is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
             yield Holder("auth", path, names, None if is_group else (mount.path, name.lower()))
-    identity = engine.parts.identity
+    identity = engine.components.identity
     async for record in _iter_records(identity.view.within(keys.GROUP)):
         group = decode_group(record)
         if not wanted.isdisjoint(group.policies or ()):

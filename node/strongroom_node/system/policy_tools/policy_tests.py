@@ -26,7 +26,7 @@ async def run_tests(engine: "SystemEngine", request: Request) -> Response:
     if not all(isinstance(text, str) for text in files.values()):
         raise BadRequest("files must map file names to their texts")
     try:
-        return Response(data=await engine.system.run_long(_run_within_budget, files, engine.parts.now()))
+        return Response(data=await engine.system.run_long(_run_within_budget, files, engine.components.now()))
     except TestsInvalid as error:
         raise BadRequest(str(error)) from None
 
@@ -52,7 +52,7 @@ PATHS: Final = (
         where=Where.ANY,
         in_namespaces=True,
         body_bytes_max=BODY_BYTES_MAX,
-        answer={
+        response_fields={
             "tests": Int("The number of tests."),
             "assertions": Int("The number of requests that were checked."),
             "failures": AnyValue("Failures, with file, line, test, expected, request and summary."),

@@ -110,19 +110,21 @@ class _PolicyCompiler:
 
     async def compile(self, caller: Caller) -> _Subject:
         """Compile a caller's token policies with the current policies of its entity."""
-        parts = self._engine.parts
+        components = self._engine.components
         names = _list_policy_names(self._engine, caller)
-        identity = parts.identity.get_template_context(caller.entity_id) if caller.entity_id else None
+        identity = components.identity.get_template_context(caller.entity_id) if caller.entity_id else None
         policy_set = self._policy_sets.get(names)
         if policy_set is None:
-            stored = {policy.name: policy for policy in parts.policies.load_policies(names)}
+            stored = {policy.name: policy for policy in components.policies.load_policies(names)}
             stored |= {name: self._proposed[name] for name in names if name in self._proposed}
             if len(self._policy_sets) >= POLICY_SETS_MAX:
                 self._policy_sets.clear()
             policy_set = self._policy_sets[names] = PolicySet(await parse_policies(self._engine, list(stored.values())))
-            acl = await run_by_size(self._engine, policy_set.policies, policy_set.compile_acl, identity, parts.now())
+            acl = await run_by_size(
+                self._engine, policy_set.policies, policy_set.compile_acl, identity, components.now()
+            )
         else:
-            acl = policy_set.compile_acl(identity, parts.now())
+            acl = policy_set.compile_acl(identity, components.now())
         return _Subject(policy_set.policies, identity, acl)
 
 
@@ -145,16 +147,16 @@ async def parse_policies(engine: "SystemEngine", stored: list[StoredPolicy]) -> 
 
 
 def _list_policy_names(engine: "SystemEngine", caller: Caller) -> tuple[str, ...]:
-    return (*caller.policies, *(engine.parts.identity.get_policies(caller.entity_id) if caller.entity_id else ()))
+    return (*caller.policies, *(engine.components.identity.get_policies(caller.entity_id) if caller.entity_id else ()))
 
 
 def _is_entity_rejected(engine: "SystemEngine", caller: Caller) -> bool:
-    return bool(caller.entity_id) and not engine.parts.identity.is_active(caller.entity_id)
+    return bool(caller.entity_id) and not engine.components.identity.is_active(caller.entity_id)
 
 
 def _route_counter(engine: "SystemEngine", key: CounterKey) -> Target:
     path = key.path if key.kind is PathKind.EXACT else key.path + _ANY_NAME
-    return route_query(engine.parts, Query((_OPERATIONS[key.operation],), path))
+    return route_query(engine.components, Query((_OPERATIONS[key.operation],), path))
 
 
 # --- sys/policies/try
@@ -211,7 +213,7 @@ class _Trial:
 
     def _is_split_by_changes(self, prefix: str) -> bool:
         """Return whether a changed rule matches only some paths with a prefix. "" means outside of all mounts."""
-        mount_paths = () if prefix else tuple(self._engine.parts.mounts.all())
+        mount_paths = () if prefix else tuple(self._engine.components.mounts.all())
         return any(
             distinguishes_below(pattern, prefix) and not pattern.startswith(mount_paths)
             for pattern in self._changed_patterns
@@ -232,11 +234,11 @@ class _Trial:
 async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     """Report the recorded requests whose decision would change under the proposed policies."""
     query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
-    proposed = parse_proposed_policies(engine.parts, request, query.acl)
+    proposed = parse_proposed_policies(engine.components, request, query.acl)
     if not proposed:
         raise BadRequest("proposed_policies must have at least one policy")
     after = await parse_policies(engine, list(proposed.values()))
-    before = await parse_policies(engine, engine.parts.policies.load_policies(tuple(proposed)))
+    before = await parse_policies(engine, engine.components.policies.load_policies(tuple(proposed)))
     are_given = request.has("requests")
     if are_given and request.has("since"):
         raise BadRequest("give either requests or since")
@@ -276,11 +278,11 @@ def _parse_given_requests(engine: "SystemEngine", value: Any) -> dict[CounterKey
     for row in rows:
         if row.operation not in _OPERATIONS:
             raise BadRequest(f"the operation of each request must be one of {', '.join(_OPERATIONS)}")
-        if row.entity_id and engine.parts.identity.get_entity(row.entity_id) is not None:
+        if row.entity_id and engine.components.identity.get_entity(row.entity_id) is not None:
             caller = Caller(row.entity_id, label=row.caller, policies=row.policies)
         else:
             caller = Caller(label=row.caller, policies=row.policies + row.identity_policies)
-        time = 0 if row.last_time is None else min(max(int(row.last_time.timestamp()), 0), int(engine.parts.now()))
+        time = 0 if row.last_time is None else min(max(int(row.last_time.timestamp()), 0), int(engine.components.now()))
         key = CounterKey(caller, row.operation, row.path, PathKind.EXACT, row.allowed)
         table.add([(key, Total(row.requests, time, time))])
     return table.totals
@@ -296,7 +298,7 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
         return Explanation(Reason.ENTITY_DISABLED)
     target, (policies, identity, acl) = _route_counter(engine, key), await compiler.compile(key.caller)
     explanation = await run_by_size(
-        engine, policies, explain, policies, target.query, identity, engine.parts.now(), acl
+        engine, policies, explain, policies, target.query, identity, engine.components.now(), acl
     )
     is_exempt = target.declaration is not None and not target.declaration.needs_policy
     if is_exempt and not (key.path in DENIABLE_PATHS and explanation.reason is Reason.EXPLICIT_DENY):
@@ -364,7 +366,7 @@ PATHS: Final = (
         in_namespaces=True,
         unrecorded=frozenset({"requests"}),
         body_bytes_max=2 * BODY_BYTES_MAX,
-        answer={
+        response_fields={
             **PERIOD_ANSWER,
             "totals": Map("The numbers of callers and requests, and of the hidden, denied, allowed and unknown ones."),
             "changes": AnyValue("Changes, with effect, caller, operation, path, requests, last_time and summary."),
@@ -384,7 +386,7 @@ PATHS: Final = (
         sudo=True,
         where=Where.ACTIVE,
         in_namespaces=True,
-        answer={
+        response_fields={
             **PERIOD_ANSWER,
             "totals": Map("The numbers of denied requests, and of those to paths that the token may not see."),
             "denials": AnyValue("Denials, with caller, operation, path, requests, summary and suggested_rule."),

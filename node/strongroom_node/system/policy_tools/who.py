@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 async def find_holders(engine: "SystemEngine", request: Request) -> Response:
     """Report the policies that allow a request, their holders, and the callers that sent it."""
     usage, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
-    target = route_query(engine.parts, parse_query(request))
+    target = route_query(engine.components, parse_query(request))
     query = target.query
     if target.route is not None:
         query = replace(query, path=target.route.canonicalize_path(query.path))
@@ -65,7 +65,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
         totals["holders" if is_visible else "hidden_holders"] += 1
         if is_visible and len(holders) < limit:
             held = [policies[name] for name in dict.fromkeys(holder.policy_names) if name in policies]
-            identity = engine.parts.identity.get_template_context(holder.entity_id) if holder.entity_id else None
+            identity = engine.components.identity.get_template_context(holder.entity_id) if holder.entity_id else None
             usage_key = None if callers is None else holder.usage_key
             total = None if usage_key is None else by_usage_key.get(usage_key, Total(0, 0, 0))
             holders.append(
@@ -91,7 +91,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
 def _decide(
     engine: "SystemEngine", policies: list[Policy], query: Query, identity: IdentityContext | None = None
 ) -> Access | None:
-    return decide_access(policies, query, identity, engine.parts.now())
+    return decide_access(policies, query, identity, engine.components.now())
 
 
 def _describe_total(total: Total | None) -> dict[str, Any]:
@@ -99,7 +99,7 @@ def _describe_total(total: Total | None) -> dict[str, Any]:
 
 
 def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, query: Query) -> dict[str, Any]:
-    now = engine.parts.now()
+    now = engine.components.now()
     explanation = explain([policy], query, None, now, compile_policies([policy], now))
     rules = explanation.unrendered_rules if access is Access.TEMPLATED else explanation.rules
     return {"name": policy.name, "access": access.value, "line": rules[0][2].line, "path": rules[0][2].path}
@@ -108,9 +108,9 @@ def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, que
 async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[str, Policy]:
     """Return the policies that have a rule for the path, reduced to those rules. No ACL is cached, or evicted."""
     policies = {}
-    for name in engine.parts.policies.list_names():
+    for name in engine.components.policies.list_names():
         await engine.scans.wait_for_turn()
-        stored = engine.parts.policies.load_policies((name,))
+        stored = engine.components.policies.load_policies((name,))
         for policy in await parse_policies(engine, stored):
             reduced = await run_by_size(engine, stored, reduce_policy, policy, query)
             if reduced.rules:
@@ -123,7 +123,7 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
 
 async def _load_callers(usage: UsageQuery, query: Query, seconds: float) -> dict[Owner, Total] | None:
     """Return the permitted requests by owner, or None if they are not known or may not be shown."""
-    if not usage.engine.parts.usage.process.is_enabled:
+    if not usage.engine.components.usage.process.is_enabled:
         usage.warnings.append("Requests are not counted, because the server has disable_usage_tracking = true.")
         return None
     await usage.start(seconds)
@@ -157,13 +157,13 @@ def _add_total(totals: dict[Any, Total], key: Any, total: Total) -> None:
 
 async def _index_callers(usage: UsageQuery, callers: Mapping[Owner, Total]) -> dict[tuple[str, str], Total]:
     """Add up the requests of each holder: by entity, by group, and by auth mount with a role or login name."""
-    parts, totals = usage.engine.parts, dict[tuple[str, str], Total]()
+    components, totals = usage.engine.components, dict[tuple[str, str], Total]()
     async for owner, total in iter_in_slices(usage.engine, callers.items()):
         usage_keys = {(owner.auth_mount, ""), (owner.auth_mount, owner.role.lower())}
-        if (entity := parts.identity.get_entity(owner.entity_id) if owner.entity_id else None) is not None:
-            direct, inherited = parts.identity.list_group_ids(entity.id)
+        if (entity := components.identity.get_entity(owner.entity_id) if owner.entity_id else None) is not None:
+            direct, inherited = components.identity.list_group_ids(entity.id)
             usage_keys |= {("entity", entity.id), *(("group", group_id) for group_id in direct + inherited)}
-            mount = parts.mounts.get(owner.auth_mount)
+            mount = components.mounts.get(owner.auth_mount)
             if not owner.role and mount is not None and (alias := entity.get_alias(mount.accessor)) is not None:
                 usage_keys.add((owner.auth_mount, alias.name.lower()))
         for usage_key in usage_keys:
@@ -186,7 +186,7 @@ PATHS: Final = (
         where=Where.ACTIVE,
         in_namespaces=True,
         body_bytes_max=64 << 10,
-        answer={
+        response_fields={
             **PERIOD_ANSWER,
             "path": Text("The path as policies see it."),
             "policies": AnyValue("The policies that allow the request, with name, access, line and path."),

@@ -54,13 +54,13 @@ async def authorize_step(engine: "SystemEngine", request: Request, family: Cerem
     """Return whether a token authorizes a step. Raises PermissionDenied if none does, and the ceremony needs one."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
-    resolver, is_authorized = engine.parts.acl_resolver, False
+    resolver, is_authorized = engine.components.acl_resolver, False
     if request.auth is not None:
         acl = await resolver.load_acl(request.auth, request.identity_policies)
         is_authorized = acl.check(request.operation, request.path, request.data, 0.0, False).allowed
     elif engine.core.replication.gate.find_operation_entry(request) is not None:
         is_authorized = True
-    if not engine.core.keeper.access.needs_token(family):
+    if not engine.core.seal_manager.access.needs_token(family):
         return is_authorized
     request.is_allowed = is_authorized
     if request.auth is not None and request.auth.num_uses:  # the pipeline counts no use on an unauthenticated path
@@ -80,7 +80,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         response = await endpoints.handle_ceremony_request(
-            engine.core.keeper, method, endpoint, body, is_entitled=await authorize_step(engine, request, family)
+            engine.core.seal_manager, method, endpoint, body, is_entitled=await authorize_step(engine, request, family)
         )
         return None if response is None else Response(data=response, flat=True)
 

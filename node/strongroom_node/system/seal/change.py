@@ -20,17 +20,17 @@ if TYPE_CHECKING:
 
 async def read_status(engine: "SystemEngine", _request: Request) -> Response:
     """Return the staged seal and the progress of the change."""
-    return Response(data=engine.core.keeper.seal_change.get_status())
+    return Response(data=engine.core.seal_manager.seal_change.get_status())
 
 
 async def start_change(engine: "SystemEngine", request: Request) -> Response:
     """Check the staged seal on every node, and start collecting keys."""
-    return Response(data=await engine.core.keeper.seal_change.start(request.get("skip_nodes", [])))
+    return Response(data=await engine.core.seal_manager.seal_change.start(request.get("skip_nodes", [])))
 
 
 async def cancel_change(engine: "SystemEngine", _request: Request) -> None:
     """Cancel the change and discard the submitted keys."""
-    await engine.core.keeper.seal_change.cancel()
+    await engine.core.seal_manager.seal_change.cancel()
 
 
 async def submit_key(engine: "SystemEngine", request: Request) -> Response:
@@ -39,7 +39,7 @@ async def submit_key(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("'key' must be specified in request body as JSON")
     with translate_errors():
         share = decode_share(request.get("key"))
-    status, warnings = await engine.core.keeper.seal_change.submit_share(share, request.get("nonce", ""))
+    status, warnings = await engine.core.seal_manager.seal_change.submit_share(share, request.get("nonce", ""))
     return Response(data=status, warnings=warnings)
 
 

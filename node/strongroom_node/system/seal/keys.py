@@ -21,23 +21,23 @@ _ENCODED_CHARACTERS_MAX: Final = 4096
 
 async def read_key_status(engine: "SystemEngine", _request: Request) -> Response:
     """Return the active key's term, install time and encryption count."""
-    return Response(data=rotation.get_key_status(engine.core.parts.barrier), flat=True)
+    return Response(data=rotation.get_key_status(engine.core.components.barrier), flat=True)
 
 
 async def rotate_key(engine: "SystemEngine", _request: Request) -> None:
     """Add a new key term to the keyring. Data encrypted under earlier terms remains readable."""
-    await rotation.rotate_key(engine.core.parts.barrier)
+    await rotation.rotate_key(engine.core.components.barrier)
 
 
 async def read_rotation_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the configuration of automatic key rotation."""
-    return Response(data=rotation.get_rotation_config(engine.core.parts.barrier))
+    return Response(data=rotation.get_rotation_config(engine.core.components.barrier))
 
 
 async def write_rotation_config(engine: "SystemEngine", request: Request) -> None:
     """Configure automatic key rotation."""
     await rotation.configure_rotation(
-        engine.core.parts.barrier,
+        engine.core.components.barrier,
         enabled=request.get("enabled"),
         interval=request.get("interval"),
         max_operations=request.get("max_operations"),
@@ -46,22 +46,22 @@ async def write_rotation_config(engine: "SystemEngine", request: Request) -> Non
 
 async def read_unseal_key_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted unseal keys that the last rekey backed up."""
-    return Response(data=engine.core.keeper.rekey.read_backup(), flat=True)
+    return Response(data=engine.core.seal_manager.rekey.read_backup(), flat=True)
 
 
 async def delete_unseal_key_backup(engine: "SystemEngine", _request: Request) -> None:
     """Delete the backup of the unseal keys."""
-    await engine.core.keeper.rekey.delete_backup()
+    await engine.core.seal_manager.rekey.delete_backup()
 
 
 async def read_recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted recovery keys that the last rekey backed up."""
-    return Response(data=engine.core.keeper.rekey_recovery.read_backup(), flat=True)
+    return Response(data=engine.core.seal_manager.rekey_recovery.read_backup(), flat=True)
 
 
 async def delete_recovery_backup(engine: "SystemEngine", _request: Request) -> None:
     """Delete the backup of the recovery keys."""
-    await engine.core.keeper.rekey_recovery.delete_backup()
+    await engine.core.seal_manager.rekey_recovery.delete_backup()
 
 
 async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
@@ -82,7 +82,7 @@ async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
 
 async def seal_node(engine: "SystemEngine", _request: Request) -> None:
     """Seal the node: discard its keys and stop serving requests until it is unsealed."""
-    await engine.core.keeper.seal()
+    await engine.core.seal_manager.seal()
 
 
 async def step_down(engine: "SystemEngine", _request: Request) -> None:

@@ -74,9 +74,9 @@ def _describe_status(association: Association) -> dict[str, str]:
     return status | ({"error": association.error} if association.error else {})
 
 
-def _describe_association(parts: Components, association: Association) -> dict[str, dict[str, str]]:
+def _describe_association(components: Components, association: Association) -> dict[str, dict[str, str]]:
     """Describe an association as Vault does: one entry for the secret, or one for each of its keys."""
-    mount = parts.mounts.get_by_accessor(association.accessor)
+    mount = components.mounts.get_by_accessor(association.accessor)
     shared = {
         "accessor": association.accessor,
         "mount": (mount.path if mount else association.mount_path).removesuffix("/"),
@@ -98,23 +98,23 @@ def _build_response(key: str, entries: dict[str, dict[str, str]], warnings: Iter
 
 async def read_associations(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Return all associations of a destination."""
-    store, key = engine.parts.sync, f"{kind.name}/{request.get('name')}"
+    store, key = engine.components.sync, f"{kind.name}/{request.get('name')}"
     require_destination(store, key)
     entries: dict[str, dict[str, str]] = {}
     async for secret_id in _iter_keys(store, f"associations/{key}"):
         if (association := store.get_association(key, secret_id)) is not None:
-            entries |= _describe_association(engine.parts, association)
+            entries |= _describe_association(engine.components, association)
     return _build_response(key, entries)
 
 
-async def _resolve_readable_secret(parts: Components, request: Request) -> KVLocation:
+async def _resolve_readable_secret(components: Components, request: Request) -> KVLocation:
     """Resolve the request's secret. The policy check comes first, so that other errors reveal nothing."""
     mount_path, path = _parse_secret(request)
-    caller = await load_caller(parts, request)
+    caller = await load_caller(components, request)
     if not caller.is_allowed(Operation.READ, f"{mount_path}data/{path}"):
         raise caller.deny(f"the token may not read the secret {path} in the mount {mount_path}")
-    mount = parts.mounts.get(mount_path)
-    engine = parts.router.get_route(mount).engine if mount is not None and is_kv_mount(mount) else None
+    mount = components.mounts.get(mount_path)
+    engine = components.router.get_route(mount).engine if mount is not None and is_kv_mount(mount) else None
     if not isinstance(engine, KVEngine) or not is_versioned_mount(engine.mount):
         raise BadRequest(f"{mount_path} is not a KV v2 mount")
     if not engine.is_upgraded:
@@ -137,8 +137,8 @@ def _require_capacity(store: SyncStore, key: str) -> None:
 
 async def set_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Associate a secret that the caller may read, or send it again under the destination's current template."""
-    parts, store, key = engine.parts, engine.parts.sync, f"{kind.name}/{request.get('name')}"
-    location = await _resolve_readable_secret(parts, request)
+    components, store, key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
+    location = await _resolve_readable_secret(components, request)
     require_upgraded_cluster(store)
     destination, mount = require_destination(store, key), location.engine.mount
     secret_id = build_secret_id(mount.accessor, location.name)
@@ -158,10 +158,12 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
     )
     body, _ = read_current_version(location.engine, location.name)
     copies = (
-        await engine.system.run_blocking(plan_copies, destination, association, parts.namespace, body) if body else {}
+        await engine.system.run_blocking(plan_copies, destination, association, components.namespace, body)
+        if body
+        else {}
     )
     with store.view.transaction() as tx:
-        parts.mounts.require_live(mount, location.path)
+        components.mounts.require_live(mount, location.path)
         require_not_purged(require_destination(store, key, tx))
         association = store.get_association(key, secret_id, tx) or association
         for name in copies:
@@ -171,16 +173,16 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
         store.enqueue(tx, key, secret_id, is_forced=True)
         report_changes(tx.at(location.engine.view), location.name)
     await tx.commit()
-    return await _await_delivery(parts, key, secret_id, association)
+    return await _await_delivery(components, key, secret_id, association)
 
 
 async def remove_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Delete an association and its remote secrets. It is not an error if there is none."""
-    parts, store, key = engine.parts, engine.parts.sync, f"{kind.name}/{request.get('name')}"
+    components, store, key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
     mount_path, path = _parse_secret(request)
     require_destination(store, key)
-    trashed = (entry.mount for entry in parts.mounts.trash.list_entries())
-    for mount in (parts.mounts.get(mount_path), *(mount for mount in trashed if mount.path == mount_path)):
+    trashed = (entry.mount for entry in components.mounts.trash.list_entries())
+    for mount in (components.mounts.get(mount_path), *(mount for mount in trashed if mount.path == mount_path)):
         if mount is None:
             continue
         secret_id = build_secret_id(mount.accessor, path)
@@ -190,29 +192,29 @@ async def remove_association(kind: DestinationType, engine: "SystemEngine", requ
             store.put_association(tx, key, secret_id, replace(association, is_removed=True))
             store.enqueue(tx, key, secret_id)
         await tx.commit()
-        return await _await_delivery(parts, key, secret_id, association)
+        return await _await_delivery(components, key, secret_id, association)
     return _build_response(key, {})
 
 
-async def _await_delivery(parts: Components, key: str, secret_id: str, before: Association) -> Response:
+async def _await_delivery(components: Components, key: str, secret_id: str, before: Association) -> Response:
     """Wait briefly for the task, because Vault's clients expect the outcome in the response."""
 
     def get_current() -> Association:
-        removed = replace(before, status=SyncStatus.UNSYNCED, error="", updated=parts.now())
-        return parts.sync.get_association(key, secret_id) or removed
+        removed = replace(before, status=SyncStatus.UNSYNCED, error="", updated=components.now())
+        return components.sync.get_association(key, secret_id) or removed
 
-    await wait_for_task(parts.sync, lambda: get_current().status is not SyncStatus.PENDING)
+    await wait_for_task(components.sync, lambda: get_current().status is not SyncStatus.PENDING)
     association = get_current()
     warnings = [association.error] if association.error else []
-    if association.status is SyncStatus.PENDING and parts.sync.get_config().disabled:
+    if association.status is SyncStatus.PENDING and components.sync.get_config().disabled:
         warnings.append('sync is disabled in sys/sync/config; the change stays queued until "sync resume"')
-    return _build_response(key, _describe_association(parts, association), warnings)
+    return _build_response(key, _describe_association(components, association), warnings)
 
 
 async def list_secrets(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the secrets that have an association."""
-    store, total = engine.parts.sync, 0
-    mount_paths = {mount.accessor: mount.path for mount in engine.parts.mounts.all().values()}
+    store, total = engine.components.sync, 0
+    mount_paths = {mount.accessor: mount.path for mount in engine.components.mounts.all().values()}
     key_info: dict[str, Any] = {}
     async for secret_id in _iter_keys(store, "secrets"):
         secret, mount_path = store.get_secret(secret_id), mount_paths.get(secret_id.partition("/")[0])
@@ -225,8 +227,8 @@ async def list_secrets(engine: "SystemEngine", _request: Request) -> Response | 
 
 async def read_secret_destinations(engine: "SystemEngine", request: Request) -> Response:
     """Return the status of one secret at each of its destinations."""
-    store, (mount_path, path) = engine.parts.sync, _parse_secret(request)
-    if (mount := engine.parts.mounts.get(mount_path)) is None:
+    store, (mount_path, path) = engine.components.sync, _parse_secret(request)
+    if (mount := engine.components.mounts.get(mount_path)) is None:
         raise NotFound
     secret_id, entries = build_secret_id(mount.accessor, path), {}
     secret = store.get_secret(secret_id)
@@ -244,14 +246,14 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             base,
             fields={"name": NAME_FIELD},
             read=partial(read_associations, kind),
-            answer=_RESPONSE,
+            response_fields=_RESPONSE,
             help="Read the status of a destination's secrets.",
         ),
         Path(
             f"{base}/set",
             fields=fields,
             update=partial(set_association, kind),
-            answer=_RESPONSE,
+            response_fields=_RESPONSE,
             where=Where.ACTIVE,
             help="Sync a secret to a destination.",
             description="The caller also needs `read` on the secret's data.",
@@ -260,7 +262,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             f"{base}/remove",
             fields=fields,
             update=partial(remove_association, kind),
-            answer=_RESPONSE,
+            response_fields=_RESPONSE,
             where=Where.ACTIVE,
             help="Stop syncing a secret, and delete it from the destination.",
         ),
@@ -274,7 +276,7 @@ PATHS: Final = allow_in_namespaces(
         "sync/associations/destinations",
         fields={name: Text(field.description, query=True) for name, field in _SECRET_FIELDS.items()},
         read=read_secret_destinations,
-        answer=_DESTINATIONS_RESPONSE,
+        response_fields=_DESTINATIONS_RESPONSE,
         help="Read the destinations of a secret whose mount path may contain slashes.",
     ),
     Path(
@@ -282,7 +284,7 @@ PATHS: Final = allow_in_namespaces(
         opaque=True,
         fields=_SECRET_FIELDS,
         read=read_secret_destinations,
-        answer=_DESTINATIONS_RESPONSE,
+        response_fields=_DESTINATIONS_RESPONSE,
         help="Read the destinations of a secret.",
     ),
 )

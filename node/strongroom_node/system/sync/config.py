@@ -33,7 +33,7 @@ def require_upgraded_cluster(store: SyncStore) -> None:
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the settings."""
-    return Response(data=asdict(engine.parts.sync.get_config()))
+    return Response(data=asdict(engine.components.sync.get_config()))
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> Response:
@@ -41,12 +41,12 @@ async def write_config(engine: "SystemEngine", request: Request) -> Response:
     changes = {name: request.fields[name] for name in _FIELDS if name in request.fields}
     if changes.get("queue_capacity", 1) < 1:
         raise BadRequest("queue_capacity must be at least 1")
-    return Response(data=asdict(await _change_config(engine.parts.sync, changes)))
+    return Response(data=asdict(await _change_config(engine.components.sync, changes)))
 
 
 async def reset_config(engine: "SystemEngine", _request: Request) -> None:
     """Restore the default settings."""
-    await _change_config(engine.parts.sync, asdict(SyncConfig()))
+    await _change_config(engine.components.sync, asdict(SyncConfig()))
 
 
 async def _change_config(store: SyncStore, changes: dict[str, object]) -> SyncConfig:
@@ -75,11 +75,17 @@ PATHS: Final = (
         setting=True,
         help="Pause or resume secret sync.",
     ),
-    Path("activation-flags", read=read_flags, answer=_FLAGS, in_namespaces=True, help="List the activated features."),
+    Path(
+        "activation-flags",
+        read=read_flags,
+        response_fields=_FLAGS,
+        in_namespaces=True,
+        help="List the activated features.",
+    ),
     Path(
         "activation-flags/secrets-sync/activate",
         update=read_flags,
-        answer=_FLAGS,
+        response_fields=_FLAGS,
         in_namespaces=True,
         help="Confirm that secret sync is activated, which it always is.",
     ),

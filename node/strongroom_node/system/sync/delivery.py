@@ -94,8 +94,8 @@ class Delivery:
 
     def __init__(self, session: DestinationSession, secret_id: str) -> None:
         self._session = session
-        self._parts = session.engine.parts
-        self._store = self._parts.sync
+        self._components = session.engine.components
+        self._store = self._components.sync
         self._destination = session.destination
         self._key = session.destination.key
         self._secret_id = secret_id
@@ -121,26 +121,28 @@ class Delivery:
             await self._store_success(association, SyncStatus.SYNCED if copies else SyncStatus.UNSYNCED)
 
     async def _plan(self, association: Association) -> dict[str, SecretCopy]:
-        parts = self._parts
+        components = self._components
         self._is_removed = association.is_removed or bool(self._destination.purged_at)
         if self._is_removed:
             return {}
-        mount = parts.mounts.get_by_accessor(association.accessor)
+        mount = components.mounts.get_by_accessor(association.accessor)
         if mount is None:
-            trashed = (entry for entry in parts.mounts.trash.list_entries() if entry.expires > parts.now())
+            trashed = (entry for entry in components.mounts.trash.list_entries() if entry.expires > components.now())
             self._next_change = next(
                 (one.expires for one in trashed if one.mount.accessor == association.accessor), 0.0
             )
             self._is_removed = not self._next_change
             return {}
-        engine = parts.router.get_route(mount).engine
+        engine = components.router.get_route(mount).engine
         if mount.tainted or not isinstance(engine, KVEngine):
             raise Unavailable("the mount is being disabled or moved")
         body, self._next_change = read_current_version(engine, association.path)
         if body is None:
             return {}
         try:
-            return await parts.engine_work.run(plan_copies, self._destination, association, parts.namespace, body)
+            return await components.engine_work.run(
+                plan_copies, self._destination, association, components.namespace, body
+            )
         except BadRequest:
             self._is_retried = False  # only a change can help, and that queues the association again
             raise
@@ -174,7 +176,7 @@ class Delivery:
             association = store.get_association(key, self._secret_id, tx)
             if association is None:
                 return [], []
-            is_resend = 0 < association.resend_at <= self._parts.now() + 0.001
+            is_resend = 0 < association.resend_at <= self._components.now() + 0.001
             for name in copies:
                 remote = store.claim_name(tx, key, name, self._secret_id)
                 if remote.digest != digests[name] or association.is_forced or is_resend:
@@ -220,7 +222,7 @@ class Delivery:
         await tx.commit()
 
     async def _store_success(self, planned: Association, status: SyncStatus) -> None:
-        store, now = self._store, self._parts.now()
+        store, now = self._store, self._components.now()
         with store.view.transaction() as tx:
             association = store.get_association(self._key, self._secret_id, tx)
             if association is None:
@@ -239,11 +241,11 @@ class Delivery:
         await tx.commit()
         self._count(status)
         if planned.status is SyncStatus.PENDING:
-            delay = self._parts.metrics.summary("secrets_sync.delay", destination_type=self._destination.type)
+            delay = self._components.metrics.summary("secrets_sync.delay", destination_type=self._destination.type)
             delay.observe(max(0.0, now - planned.updated) * 1000)
 
     async def _store_failure(self, planned: Association, error: Exception) -> None:
-        store, now = self._store, self._parts.now()
+        store, now = self._store, self._components.now()
         status, backoff, message = classify_error(error)
         with store.view.transaction() as tx:
             association = store.get_association(self._key, self._secret_id, tx)
@@ -267,4 +269,4 @@ class Delivery:
 
     def _count(self, status: SyncStatus) -> None:
         labels = {"destination_type": self._destination.type, "status": status.value}
-        self._parts.metrics.counter("secrets_sync.deliveries", **labels).add()
+        self._components.metrics.counter("secrets_sync.deliveries", **labels).add()

@@ -87,7 +87,7 @@ def _describe(destination: Destination) -> dict[str, Any]:
 
 async def list_all(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the types that have destinations, with their names."""
-    keys, names = engine.parts.sync.list_destinations(), dict[str, list[str]]()
+    keys, names = engine.components.sync.list_destinations(), dict[str, list[str]]()
     for key in keys:
         kind, _, name = key.partition("/")
         names.setdefault(f"{kind}/", []).append(name)
@@ -100,18 +100,18 @@ async def list_all(engine: "SystemEngine", _request: Request) -> Response | None
 
 async def list_type(kind: DestinationType, engine: "SystemEngine", _request: Request) -> Response | None:
     """List the destinations of one type."""
-    names = engine.parts.sync.view.list_page(f"destinations/{kind.name}")
+    names = engine.components.sync.view.list_page(f"destinations/{kind.name}")
     return Response(data={"keys": names, "total_destinations": len(names)}) if names else listing([])
 
 
 def destination_exists(kind: DestinationType, engine: "SystemEngine", request: Request) -> bool:
     """Return whether a write is an update."""
-    return engine.parts.sync.get_destination(f"{kind.name}/{request.get('name')}") is not None
+    return engine.components.sync.get_destination(f"{kind.name}/{request.get('name')}") is not None
 
 
 async def read_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Return a destination without its credentials."""
-    destination = engine.parts.sync.get_destination(f"{kind.name}/{request.get('name')}")
+    destination = engine.components.sync.get_destination(f"{kind.name}/{request.get('name')}")
     if destination is None:
         raise NotFound
     return Response(data=_describe(destination))
@@ -153,16 +153,16 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, ke
 
     That includes those that are being removed: a removal may first repeat a creation, which sends the value.
     """
-    parts = engine.parts
-    caller = await load_caller(parts, request)
-    trashed = {entry.mount.accessor: entry.mount for entry in parts.mounts.trash.list_entries()}
+    components = engine.components
+    caller = await load_caller(components, request)
+    trashed = {entry.mount.accessor: entry.mount for entry in components.mounts.trash.list_entries()}
     after = ""
-    while secret_ids := parts.sync.list_associations(key, after, SLICE_RECORDS):
+    while secret_ids := components.sync.list_associations(key, after, SLICE_RECORDS):
         async for secret_id in pace(secret_ids):
-            association = parts.sync.get_association(key, secret_id)
+            association = components.sync.get_association(key, secret_id)
             if association is None:
                 continue
-            mount = parts.mounts.get_by_accessor(association.accessor) or trashed.get(association.accessor)
+            mount = components.mounts.get_by_accessor(association.accessor) or trashed.get(association.accessor)
             mount_path = association.mount_path if mount is None else mount.path
             if not caller.is_allowed(Operation.READ, f"{mount_path}data/{association.path}"):
                 raise caller.deny(
@@ -175,7 +175,7 @@ async def write_destination(
     kind: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
 ) -> Response:
     """Create or change a destination. Its associations are queued, so that new credentials and tags take effect."""
-    store, name = engine.parts.sync, request.get("name")
+    store, name = engine.components.sync, request.get("name")
     if not _NAME.fullmatch(name):
         raise BadRequest('a destination\'s name consists of letters, digits and "_", with "-" and "." inside')
     require_upgraded_cluster(store)
@@ -210,7 +210,7 @@ def _strip_progress(destination: Destination) -> Destination:
 
 async def delete_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response | None:
     """Delete a destination. Its task first removes the associations; the response describes it if that takes long."""
-    store, key = engine.parts.sync, f"{kind.name}/{request.get('name')}"
+    store, key = engine.components.sync, f"{kind.name}/{request.get('name')}"
     is_abandoned = bool(request.get("force_delete", False))
     with store.view.transaction() as tx:
         destination = store.get_destination(key, tx)
@@ -220,7 +220,7 @@ async def delete_destination(kind: DestinationType, engine: "SystemEngine", requ
             _require_no_associations(store, tx, key)
         if store.list_associations(key, limit=1, tx=tx):
             is_abandoned = is_abandoned or destination.is_abandoned
-            store.start_sweep(tx, replace(destination, purged_at=engine.parts.now(), is_abandoned=is_abandoned))
+            store.start_sweep(tx, replace(destination, purged_at=engine.components.now(), is_abandoned=is_abandoned))
         else:
             store.delete_destination(tx, key)
     await tx.commit()
@@ -255,7 +255,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, Path]:
             patch=partial(write_destination, kind, is_patch=True),
             delete=partial(delete_destination, kind),
             exists=partial(destination_exists, kind),
-            answer=_RESPONSE,
+            response_fields=_RESPONSE,
             help=f"Manage a destination that syncs secrets to {kind.title}.",
         ),
     )

@@ -29,7 +29,7 @@ def compute_owner(engine: "SystemEngine", key: str) -> str:
 
 async def process_queue(engine: "SystemEngine", key: str) -> float | None:
     """Deliver a destination's due secrets. Return when the next one is due, or None if the queue is empty."""
-    store, now = engine.parts.sync, engine.parts.now
+    store, now = engine.components.sync, engine.components.now
     while (destination := store.get_destination(key)) is not None:
         if destination.sweep_after is not None:
             with store.view.transaction() as tx:
@@ -73,7 +73,7 @@ async def _requeue_entries_from_future(store: SyncStore, key: str, now: float) -
 
 
 async def _finish_purge(engine: "SystemEngine", key: str) -> None:
-    store = engine.parts.sync
+    store = engine.components.sync
     with store.view.transaction() as tx:
         destination = store.get_destination(key, tx)
         if destination is None or not destination.purged_at or store.list_associations(key, limit=1, tx=tx):

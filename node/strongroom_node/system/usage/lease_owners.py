@@ -67,10 +67,10 @@ class _LeaseScan:
     def __init__(self, engine: "SystemEngine", request: Request, acl: ACL, *, is_revocation: bool = False) -> None:
         """Start after the request's cursor. Raises BadRequest."""
         self._hidden_count = self._scanned_count = 0
-        self._engine, self._acl, self._paths = engine, acl, PathFilter(engine.parts, acl)
+        self._engine, self._acl, self._paths = engine, acl, PathFilter(engine.components, acl)
         self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
         self._owner_id: str = request.fields.get("owner", "")
-        self._key = engine.parts.tokens.derive_key(KEY_PURPOSE)
+        self._key = engine.components.tokens.derive_key(KEY_PURPOSE)
         self._binding = msgspec.json.encode([request.token, "leases", self._owner_id])
         cursor = request.get("after", "")
         self._after = decrypt_cursor(self._key, self._binding, cursor).name if cursor else ""
@@ -81,15 +81,15 @@ class _LeaseScan:
 
         Return the response fields of the scan. The cursor is encrypted, because it may name a hidden lease.
         """
-        parts = self._engine.parts
-        leases, deadline = parts.scope.view("lease/id/"), parts.now() + DEADLINE_SECONDS
+        components = self._engine.components
+        leases, deadline = components.scope.view("lease/id/"), components.now() + DEADLINE_SECONDS
         is_first = not self._after
         while True:
             lease_ids = leases.walk("", self._after, SLICE_LEASES)
             await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), IDLE_FACTOR)
             if len(lease_ids) < SLICE_LEASES and not self._is_full:
                 return {"hidden": self._hidden_count, "next": ""}
-            if self._is_full or parts.now() >= deadline:
+            if self._is_full or components.now() >= deadline:
                 cursor = encrypt_cursor(self._key, self._binding, Position(name=self._after))
                 page = {"hidden": self._hidden_count, "next": cursor, "scanned": self._scanned_count}
                 # Counting takes a pass over the keys, which a short page must not cost.
@@ -100,7 +100,7 @@ class _LeaseScan:
     def _visit_leases(
         self, leases: StorageView, lease_ids: list[str], visit: Callable[[OwnedLease], bool]
     ) -> Iterator[None]:
-        tokens, mount_paths = self._engine.parts.tokens.view, self._engine.parts.mounts.all()
+        tokens, mount_paths = self._engine.components.tokens.view, self._engine.components.mounts.all()
         for lease_id in lease_ids:
             yield
             lease = read_owned_lease(leases, tokens, lease_id, mount_paths)
@@ -124,14 +124,14 @@ class _LeaseScan:
 
 
 async def _start_scan(engine: "SystemEngine", request: Request, *, is_revocation: bool = False) -> _LeaseScan:
-    caller = await load_caller(engine.parts, request)
+    caller = await load_caller(engine.components, request)
     return _LeaseScan(engine, request, caller.acl, is_revocation=is_revocation)
 
 
 async def list_owners(engine: "SystemEngine", request: Request) -> Response:
     """Count the leases by owner, and list the owners with the most leases first."""
     totals: defaultdict[Owner, OwnerTotals] = defaultdict(OwnerTotals)
-    now = engine.parts.now()
+    now = engine.components.now()
     # The pipeline truncates a list to the policy's page limit, and the cursor must not skip the rest.
     owners_max = min(OWNERS_MAX, request.page_limit or OWNERS_MAX)
 
@@ -149,15 +149,15 @@ async def list_owners(engine: "SystemEngine", request: Request) -> Response:
     for start in range(0, len(ordered), SLICE_LEASES):
         async with engine.scans.run_slice():
             for owner in ordered[start : start + SLICE_LEASES]:
-                key_info[owner.id] = describe_owner(engine.parts, owner) | _describe_totals(totals[owner])
+                key_info[owner.id] = describe_owner(engine.components, owner) | _describe_totals(totals[owner])
     return Response(data={"keys": list(key_info), "key_info": key_info, **page})
 
 
-def describe_owner(parts: Components, owner: Owner) -> dict[str, Any]:
+def describe_owner(components: Components, owner: Owner) -> dict[str, Any]:
     """Return the name of an owner, and what it is derived from."""
-    entity = parts.identity.get_entity(owner.entity_id) if owner.entity_id else None
+    entity = components.identity.get_entity(owner.entity_id) if owner.entity_id else None
     aliases = [] if entity is None else entity.aliases
-    mount = parts.mounts.get(owner.auth_mount)
+    mount = components.mounts.get(owner.auth_mount)
     login_name = next((alias.name for alias in aliases if mount and alias.mount_accessor == mount.accessor), "")
     entity_name = "" if entity is None else entity.name
     # An AppRole alias is named after its role ID, which is half of a credential: prefer the role.
@@ -226,7 +226,7 @@ async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Respo
     secrets = [lease.id for lease in leases if not lease.is_token]
     lease_ids = tokens + secrets  # tokens first, so that they cannot create further secrets
     for start in range(0, len(lease_ids), REVOKE_BATCH_LEASES):
-        await engine.parts.leases.schedule_revocation(*lease_ids[start : start + REVOKE_BATCH_LEASES])
+        await engine.components.leases.schedule_revocation(*lease_ids[start : start + REVOKE_BATCH_LEASES])
     return Response(data={"tokens": len(tokens), "secrets": len(secrets), **page}, warnings=warnings)
 
 
@@ -258,7 +258,7 @@ PATHS: Final = allow_in_namespaces(
         },
         read=list_owner_leases,
         sudo=True,
-        answer={
+        response_fields={
             "leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."),
             "hidden": _HIDDEN,
             "next": _NEXT,
@@ -276,7 +276,7 @@ PATHS: Final = allow_in_namespaces(
         update=revoke_owner_leases,
         sudo=True,
         where=Where.ACTIVE,
-        answer={
+        response_fields={
             "tokens": Int("The number of tokens that were revoked, without their children."),
             "secrets": Int("The number of secrets that were queued for revocation."),
             "hidden": _HIDDEN,

@@ -29,9 +29,9 @@ class PathFilter:
     KV secrets follow the rules of `sys/search`. A path that contains no name needs only some access to its mount.
     """
 
-    def __init__(self, parts: Components, acl: ACL) -> None:
+    def __init__(self, components: Components, acl: ACL) -> None:
         """Set up the filter for one request."""
-        self._parts, self._acl = parts, acl
+        self._components, self._acl = components, acl
         self._cache: dict[str, _PathAccess] = {}
 
     def is_visible(self, path: str) -> bool:
@@ -66,7 +66,7 @@ class PathFilter:
 
     def _find_route(self, path: str) -> Route | None:
         try:
-            return self._parts.router.find(path)
+            return self._components.router.find(path)
         except NotFound:  # the mount's plugin is not installed
             return None
 

@@ -42,7 +42,7 @@ async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:
     """Return the ACL of the request's token."""
     if request.auth is None:
         raise PermissionDenied
-    return await engine.parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+    return await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
 
 
 async def iter_in_slices(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
@@ -61,7 +61,7 @@ class UsageQuery:
     def __init__(self, engine: "SystemEngine", acl: ACL) -> None:
         """Set up a query for a caller with this ACL."""
         self.engine, self.acl = engine, acl
-        self.paths = PathFilter(engine.parts, acl)
+        self.paths = PathFilter(engine.components, acl)
         self.warnings: list[str] = []
         self.since = 0.0
         self.began = 0
@@ -69,14 +69,14 @@ class UsageQuery:
 
     async def start(self, seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
         """Flush the counters of all nodes, and select the last `seconds`. Raises BadRequest."""
-        usage = self.engine.parts.usage
+        usage = self.engine.components.usage
         if not usage.process.is_enabled or usage.process.flush_cluster is None:
             raise BadRequest("requests are not counted, because the server has disable_usage_tracking = true")
         if not 0 < seconds <= seconds_max:
             raise BadRequest(f"the period must be positive and at most {seconds_max // 86_400:.0f} days")
         coverage = await usage.process.flush_cluster()
         self.began = coverage.began and max(coverage.began, usage.get_erase_time())
-        self.since = self.engine.parts.now() - seconds
+        self.since = self.engine.components.now() - seconds
         if not self.began:
             self.warnings.append("Counting has not begun on all nodes, so requests may be missing.")
         elif self.began > self.since:
@@ -89,7 +89,7 @@ class UsageQuery:
 
     async def load(self, select: Callable[[CounterKey], bool]) -> dict[CounterKey, Total]:
         """Merge the selected counters of the period. They include those that the caller may not see."""
-        counters = self.engine.parts.usage.counters
+        counters = self.engine.components.usage.counters
         return (await counters.load(self.since, lambda chunk: (one for one in chunk if select(one[0])))).totals
 
     def is_visible(self, key: CounterKey) -> bool:
@@ -98,7 +98,7 @@ class UsageQuery:
 
     def describe_caller(self, caller: Caller) -> dict[str, Any]:
         """Name a caller as `sys/leases/owners` does."""
-        description = describe_owner(self.engine.parts, caller.owner)
+        description = describe_owner(self.engine.components, caller.owner)
         if caller == ANONYMOUS:
             description["name"] = "unauthenticated"
         return {"id": caller.owner.id, **description}

@@ -49,10 +49,10 @@ STALE_DAYS_MAX: Final = 3650
 
 async def _visit_leases(engine: "SystemEngine", visit: Callable[[OwnedLease], None]) -> bool:
     """Call `visit` for each lease until the deadline, and return whether all were visited."""
-    deadline = engine.parts.now() + LEASE_SCAN_SECONDS_MAX
-    async with aclosing(engine.parts.usage.iter_leases(IDLE_FACTOR)) as leases:
+    deadline = engine.components.now() + LEASE_SCAN_SECONDS_MAX
+    async with aclosing(engine.components.usage.iter_leases(IDLE_FACTOR)) as leases:
         async for lease in leases:
-            if engine.parts.now() > deadline:
+            if engine.components.now() > deadline:
                 return False
             visit(lease)
     return True
@@ -94,7 +94,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
     """List the callers with the most requests, logins and live leases."""
     query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
     await query.start(request.get("since"))
-    activities: defaultdict[Owner, _Activity] = await engine.parts.usage.counters.reduce(
+    activities: defaultdict[Owner, _Activity] = await engine.components.usage.counters.reduce(
         query.since, lambda: defaultdict(_Activity), _add_activities
     )
 
@@ -127,10 +127,10 @@ def _weigh_activity(activity: _Activity) -> int:
 
 async def report_growth(engine: "SystemEngine", request: Request) -> Response:
     """Compare the numbers of tokens, leases, secrets and entities with an earlier census."""
-    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.parts.usage
+    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.components.usage
     limit = parse_limit(request)
     await query.start(request.get("since"))
-    baseline, warnings, end = usage.censuses.find(query.since), [], engine.parts.now()
+    baseline, warnings, end = usage.censuses.find(query.since), [], engine.components.now()
     if baseline is None or baseline.time > query.since:
         warnings.append("No census is as old as the requested period; a shorter one is shown.")
     start = query.since if baseline is None else baseline.time
@@ -167,7 +167,10 @@ def _describe_main_owner(engine: "SystemEngine", issued: Tally[Owner]) -> dict[s
     if not issued:
         return {"owner": None, "owner_share": None}
     [(owner, count)] = issued.most_common(1)
-    return {"owner": {"id": owner.id, **describe_owner(engine.parts, owner)}, "owner_share": count / issued.total()}
+    return {
+        "owner": {"id": owner.id, **describe_owner(engine.components, owner)},
+        "owner_share": count / issued.total(),
+    }
 
 
 # --- stale secrets
@@ -175,7 +178,7 @@ def _describe_main_owner(engine: "SystemEngine", issued: Tally[Owner]) -> dict[s
 
 async def report_stale(engine: "SystemEngine", request: Request) -> Response:
     """Return one page of the visible KV secrets that were neither read nor written for a number of days."""
-    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.parts.usage
+    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.components.usage
     await query.start(request.get("days") * DAY, STALE_DAYS_MAX * DAY)
     cutoff = query.since // DAY * DAY  # only the day of a read is stored
 
@@ -210,7 +213,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
 
 async def erase_counters(engine: "SystemEngine", _request: Request) -> None:
     """Delete the stored usage data."""
-    usage = engine.parts.usage
+    usage = engine.components.usage
     if usage.process.is_enabled and usage.process.flush_cluster is not None:
         await usage.process.flush_cluster()
     await usage.erase()
@@ -226,7 +229,7 @@ PATHS: Final = (
         sudo=True,
         where=Where.ACTIVE,
         in_namespaces=True,
-        answer={
+        response_fields={
             **PERIOD_ANSWER,
             "callers": AnyValue("Callers, with requests, denied, logins, tokens_created, live_tokens, live_secrets."),
             "total_callers": Int("The number of callers, including those beyond the limit."),
@@ -240,7 +243,7 @@ PATHS: Final = (
         sudo=True,
         where=Where.ACTIVE,
         in_namespaces=True,
-        answer={
+        response_fields={
             "from": Text("Time of the census that sizes are compared with; null if there is none yet."),
             "to": Text("Time of the sizes."),
             "groups": AnyValue("Groups, with kind, path, size, change, owner and owner_share."),
@@ -259,7 +262,7 @@ PATHS: Final = (
         sudo=True,
         where=Where.ACTIVE,
         in_namespaces=True,
-        answer={
+        response_fields={
             **PERIOD_ANSWER,
             "counting_began": Text("Since when all reads are known; null if not all nodes count yet."),
             "results": AnyValue("Secrets, with path, updated_time and last_read."),

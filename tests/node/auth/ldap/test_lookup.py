@@ -180,8 +180,10 @@ async def test_case_makes_no_other_entity(node):
     async def entity(name):
         return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.entity_id
 
-    mount, known = node.core.parts.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
-    before = await node.core.parts.identity.ensure_entity(mount, "ΝΙΚΟΣ", known, is_typed=True)  # as it was kept once
+    mount, known = node.core.components.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
+    before = await node.core.components.identity.ensure_entity(
+        mount, "ΝΙΚΟΣ", known, is_typed=True
+    )  # as it was kept once
     assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "νικοσ")} == {before}
     assert await entity("νικός") != before
 
@@ -205,7 +207,7 @@ async def test_either_small_sigma_finds_the_record(node):
     assert set(await policies("ΝΙΚΟΣ.ΠΑΠΠΑΣ")) == {"default", "deny", "friend", "other"}, "both count"
     for left in (["νικος.παππας"], []):
         await node.request("delete", "auth/ldap/users/νικοσ.παππας")
-        assert node.core.parts.router.find("auth/ldap/").engine.view.list_page("user/") == [
+        assert node.core.components.router.find("auth/ldap/").engine.view.list_page("user/") == [
             *map(encode_key_segment, left)
         ]
 

@@ -58,8 +58,8 @@ async def test_case_makes_no_other_entity(monkeypatch):
         async def entity(name):
             return (await node.request("update", f"auth/radius/login/{name}", "", password="p")).auth.entity_id
 
-        mount = node.core.parts.mounts.get("auth/radius/")
-        before = await node.core.parts.identity.ensure_entity(mount, "ΝΙΚΟΣ", is_typed=True)  # as it was kept once
+        mount = node.core.components.mounts.get("auth/radius/")
+        before = await node.core.components.identity.ensure_entity(mount, "ΝΙΚΟΣ", is_typed=True)  # as it was kept once
         assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "Νικος", "νικοσ")} == {before}
         for names in (("Ann", "ann", "ANN"), ("STRAẞE", "straße")):
             assert len({await entity(name) for name in names}) == 1

@@ -54,11 +54,11 @@ async def sealed(service):
     await first.store.start()
     made = await first.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
     await first.write(b"kept")
-    await first.keeper.stop()
+    await first.seal_manager.stop()
     harness = CeremonyHarness(seal=service.seal(), store=first.store)
     harness.keys = made["recovery_keys"]
     yield harness
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     await harness.store.close()
 
 
@@ -69,24 +69,24 @@ async def until(is_so):
 
 
 async def test_it_opens_at_the_start(sealed):
-    await sealed.keeper.start()
+    await sealed.seal_manager.start()
     assert sealed.read() == b"kept"
     assert "seal_unavailable" not in await sealed.status()
-    assert sealed.keeper.seal_unreachable_seconds == 0
+    assert sealed.seal_manager.seal_unreachable_seconds == 0
 
 
 async def test_a_seal_that_is_away_is_asked_again_ever_more_slowly(sealed, service):
     service.failure = AWAY
     waits = Waits(sealed)
     with capture_logs() as logs:
-        await sealed.keeper.start(waits)
+        await sealed.seal_manager.start(waits)
         await waits.begun()
         for _ in range(6):
             await waits.go_on()
         assert waits.seconds == [1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
         service.failure = None
         waits.end()
-        await until(lambda: not sealed.keeper.is_sealed)
+        await until(lambda: not sealed.seal_manager.is_sealed)
     assert sealed.read() == b"kept"
     told = [entry for entry in logs if entry["event"] == "seal unavailable"]
     assert [entry["retry_seconds"] for entry in told] == [1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
@@ -98,19 +98,19 @@ async def test_a_seal_that_is_away_is_asked_again_ever_more_slowly(sealed, servi
 async def test_the_status_tells_why_and_when(sealed, service):
     service.failure = AWAY
     waits = Waits(sealed)
-    await sealed.keeper.start(waits)
+    await sealed.seal_manager.start(waits)
     await waits.begun()
     assert (await sealed.status())["seal_unavailable"] == {"reason": "connection refused", "retry_seconds": 1}
     service.failure = SealRefused("permission denied")
     await waits.go_on()
     sealed.time += 0.5
     assert (await sealed.status())["seal_unavailable"] == {"reason": "permission denied", "retry_seconds": 2}
-    assert sealed.keeper.seal_unreachable_seconds == 1.5
+    assert sealed.seal_manager.seal_unreachable_seconds == 1.5
     sealed.time += 60
     assert (await sealed.status())["seal_unavailable"]["retry_seconds"] == 0
     service.failure = None
     waits.end()
-    await until(lambda: not sealed.keeper.is_sealed)
+    await until(lambda: not sealed.seal_manager.is_sealed)
     assert "seal_unavailable" not in await sealed.status()
 
 
@@ -123,17 +123,17 @@ async def test_a_seal_that_does_not_answer_does_not_hold_the_start(sealed, servi
 
     service.decrypt = hang
     waits = Waits(sealed)
-    await sealed.keeper.start(waits)
+    await sealed.seal_manager.start(waits)
     assert (await sealed.status())["seal_unavailable"] == {"reason": "no response yet", "retry_seconds": 1}
     service.decrypt = decrypt
     waits.end()
-    await until(lambda: not sealed.keeper.is_sealed)
+    await until(lambda: not sealed.seal_manager.is_sealed)
 
 
 async def test_a_hanging_seal_does_not_hold_operators_or_the_end(sealed, service):
     service.failure = AWAY
     waits = Waits(sealed)
-    await sealed.keeper.start(waits)
+    await sealed.seal_manager.start(waits)
     service.failure = None
     decrypt, entered = service.decrypt, asyncio.Event()
 
@@ -147,7 +147,7 @@ async def test_a_hanging_seal_does_not_hold_operators_or_the_end(sealed, service
     service.decrypt = decrypt
     assert (await sealed.unseal(*sealed.keys))["sealed"] is False  # the attempt under way holds no lock
     async with asyncio.timeout(60):
-        await sealed.keeper.stop()
+        await sealed.seal_manager.stop()
 
 
 @pytest.mark.integration
@@ -160,27 +160,27 @@ async def test_an_opening_under_way_is_over_when_the_end_begins(sealed, monkeypa
         entered.set()
         await ready.wait()
 
-    sealed.keeper._on_unsealed = get_ready
-    await sealed.keeper.start(Waits(sealed))
+    sealed.seal_manager._on_unsealed = get_ready
+    await sealed.seal_manager.start(Waits(sealed))
     await entered.wait()
-    ending = asyncio.ensure_future(sealed.keeper.stop_auto_unseal())
+    ending = asyncio.ensure_future(sealed.seal_manager.stop_auto_unseal())
     for _ in range(10):
         await asyncio.sleep(0)
     assert not ending.done()
     ready.set()
     await ending
-    assert not sealed.keeper.is_sealed
+    assert not sealed.seal_manager.is_sealed
 
 
 async def test_what_can_never_work_ends_the_start(sealed, opened):
     stranger = CeremonyHarness(seal=FakeKMS("stranger").seal(), store=sealed.store)
     with pytest.raises(UnwrapFailed, match='seal "fakekms" does not open this store: '):
-        await stranger.keeper.start()
-    await stranger.keeper.stop()
+        await stranger.seal_manager.start()
+    await stranger.seal_manager.stop()
     other_kind = CeremonyHarness("static", STATIC, sealed.store)
     with pytest.raises(SealConfigInvalid, match='sealed with "fakekms"'):
-        await other_kind.keeper.start()
-    await other_kind.keeper.stop()
+        await other_kind.seal_manager.start()
+    await other_kind.seal_manager.stop()
 
 
 async def test_a_root_key_of_another_keyring_ends_the_start(sealed, service):
@@ -190,15 +190,15 @@ async def test_a_root_key_of_another_keyring_ends_the_start(sealed, service):
     blob = foreign.store.barrier.get_plain(ROOT_KEY_PATH)
     await sealed.store.barrier.put_plain({ROOT_KEY_PATH: blob})
     with pytest.raises(UnwrapFailed, match="does not open this store: the stored root key does not open the keyring"):
-        await sealed.keeper.start()
-    await foreign.keeper.stop()
+        await sealed.seal_manager.start()
+    await foreign.seal_manager.stop()
 
 
 async def test_what_turns_out_wrong_later_is_shown_and_tried_again(sealed, service):
     """Nobody is there any more to end the start; and the service may change its mind, as with a restored key."""
     service.failure = AWAY
     waits = Waits(sealed)
-    await sealed.keeper.start(waits)
+    await sealed.seal_manager.start(waits)
     await waits.begun()
     service.failure = UnwrapFailed("ciphertext is disallowed by policy")
     with capture_logs() as logs:
@@ -207,17 +207,17 @@ async def test_what_turns_out_wrong_later_is_shown_and_tried_again(sealed, servi
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [("error", "seal does not open the barrier")]
     service.failure = None
     waits.end()
-    await until(lambda: not sealed.keeper.is_sealed)
+    await until(lambda: not sealed.seal_manager.is_sealed)
 
 
 async def test_what_an_operator_sealed_stays_sealed(sealed, service):
     service.failure = AWAY
     waits = Waits(sealed)
-    await sealed.keeper.start(waits)
+    await sealed.seal_manager.start(waits)
     await waits.begun()
     service.failure = None
     await sealed.unseal(*sealed.keys)
-    await sealed.keeper.seal()
+    await sealed.seal_manager.seal()
     waits.end()
     await until(lambda: not any(task.get_name() == "opening" for task in asyncio.all_tasks()))
     status = await sealed.status()
@@ -228,7 +228,7 @@ async def test_what_an_operator_sealed_stays_sealed(sealed, service):
 async def test_an_attempt_that_answers_late_does_not_open_what_an_operator_sealed(sealed, service):
     service.failure = AWAY
     waits = Waits(sealed)
-    await sealed.keeper.start(waits)
+    await sealed.seal_manager.start(waits)
     await waits.begun()
     service.failure = None
     decrypt, entered, answer = service.decrypt, asyncio.Event(), asyncio.Event()
@@ -243,14 +243,14 @@ async def test_an_attempt_that_answers_late_does_not_open_what_an_operator_seale
     await entered.wait()
     service.decrypt = decrypt
     await sealed.unseal(*sealed.keys)
-    await sealed.keeper.seal()
+    await sealed.seal_manager.seal()
     answer.set()
     await until(lambda: not any(task.get_name() == "opening" for task in asyncio.all_tasks()))
-    assert sealed.keeper.is_sealed
+    assert sealed.seal_manager.is_sealed
 
 
 async def test_an_open_node_does_not_notice_that_its_seal_goes_away(sealed, service):
-    await sealed.keeper.start()
+    await sealed.seal_manager.start()
     service.failure = AWAY
     await sealed.write(b"more")
     assert sealed.read() == b"more"
@@ -260,39 +260,39 @@ async def test_an_open_node_does_not_notice_that_its_seal_goes_away(sealed, serv
 async def test_a_core_that_does_not_get_ready_is_tried_again(sealed, service):
     service.failure = AWAY
     waits = Waits(sealed)
-    await sealed.keeper.start(waits)
+    await sealed.seal_manager.start(waits)
     await waits.begun()
     service.failure = None
     sealed.fail_next = SealUnavailable("something else of the store")
     await waits.go_on()
-    assert sealed.keeper.is_sealed
+    assert sealed.seal_manager.is_sealed
     waits.end()
-    await until(lambda: not sealed.keeper.is_sealed)
+    await until(lambda: not sealed.seal_manager.is_sealed)
 
 
 async def test_a_store_that_is_initialized_later_can_be_opened_then(service, sealed):
     """As on a node that joins a cluster."""
     empty = CeremonyHarness(seal=service.seal())
     await empty.store.start()
-    await empty.keeper.start()
-    assert empty.keeper.is_sealed
+    await empty.seal_manager.start()
+    assert empty.seal_manager.is_sealed
     for path in ("core/seal-config", "core/hsm/barrier-unseal-keys"):
         await empty.store.barrier.put_plain({path: sealed.store.barrier.get_plain(path)})
     empty.store.backend.get, original = (
         lambda key: sealed.store.backend.get(key) if key == b"core/keyring" else original(key),
         empty.store.backend.get,
     )
-    await empty.keeper.opening.start()
-    assert not empty.keeper.is_sealed
-    await empty.keeper.stop()
+    await empty.seal_manager.opening.start()
+    assert not empty.seal_manager.is_sealed
+    await empty.seal_manager.stop()
     await empty.store.close()
 
 
 async def test_seals_work_runs_as_long_as_the_node(sealed, service):
     old = FakeKMS("old")
     harness = CeremonyHarness(seal=service.seal(), store=sealed.store, old=old.seal("other"))
-    await harness.keeper.start()
+    await harness.seal_manager.start()
     await until(lambda: (service.runs, old.runs) == (1, 1))
-    await harness.keeper.seal()
-    await harness.keeper.stop()
+    await harness.seal_manager.seal()
+    await harness.seal_manager.stop()
     assert not [task for task in asyncio.all_tasks() if task.get_name() in ("seal", "seal watch", "opening")]

@@ -80,11 +80,11 @@ async def test_any_body_ends_in_an_answer_or_a_clean_refusal(opened, data):
     method = data.draw(st.sampled_from(["GET", "POST", "PUT", "DELETE"]))
     body = data.draw(JSON | st.dictionaries(NAMES, JSON | st.integers(0, 300), max_size=5))
     try:
-        result = await endpoints.handle_ceremony_request(opened.keeper, method, path, body)
+        result = await endpoints.handle_ceremony_request(opened.seal_manager, method, path, body)
     except RequestError:
         result = None
     assert result is None or isinstance(result, dict)
-    assert not opened.keeper.is_sealed
+    assert not opened.seal_manager.is_sealed
 
 
 @pytest.mark.parametrize(
@@ -93,8 +93,8 @@ async def test_any_body_ends_in_an_answer_or_a_clean_refusal(opened, data):
 async def test_a_stranger_does_not_end_what_begins_at_the_same_moment(opened, path, wish):
     """Both ask before either has its turn."""
     _, refusal = await asyncio.gather(
-        endpoints.handle_ceremony_request(opened.keeper, "PUT", f"sys/{path}", wish, is_entitled=True),
-        endpoints.handle_ceremony_request(opened.keeper, "DELETE", f"sys/{path}"),
+        endpoints.handle_ceremony_request(opened.seal_manager, "PUT", f"sys/{path}", wish, is_entitled=True),
+        endpoints.handle_ceremony_request(opened.seal_manager, "DELETE", f"sys/{path}"),
         return_exceptions=True,
     )
     assert isinstance(refusal, PermissionDenied)

@@ -111,7 +111,7 @@ async def test_keys_are_handed_out_even_if_no_root_token_could_be_made(harness, 
     logged = "".join(capsys.readouterr())
     assert "disk full" in logged
     assert "Traceback" not in logged, "a traceback may be rendered with local variables, and one of them is a key"
-    assert harness.keeper.is_sealed
+    assert harness.seal_manager.is_sealed
     assert (await harness.unseal(made["keys"][0]))["sealed"] is False
 
 
@@ -172,7 +172,7 @@ async def test_key_shares_become_recovery_shares_with_auto_unseal(static_harness
 async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_harness, person):
     response = await static_harness.init(1, 1, pgp_keys=[person.key])
     share = person.read(base64.b64decode(response["recovery_keys_base64"][0])).decode()
-    await static_harness.keeper.key_store.check_recovery_key(bytes.fromhex(share))
+    await static_harness.seal_manager.key_store.check_recovery_key(bytes.fromhex(share))
 
 
 async def test_a_failed_init_without_recovery_keys_says_to_start_over(static_harness):

@@ -53,21 +53,21 @@ class Place:
             made = await harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
             self.keys = made["recovery_keys"]
         await harness.write(b"kept")
-        await harness.keeper.stop()
+        await harness.seal_manager.stop()
         return self
 
     async def opens(self, name, old="", *, migrate=False):
         """Whether a node with this configuration opens: by itself, or with the people's shares."""
         harness = self.harness(name, old)
         try:
-            await harness.keeper.start()
-            if harness.keeper.is_sealed:
+            await harness.seal_manager.start()
+            if harness.seal_manager.is_sealed:
                 if (await harness.status())["migration"] and not migrate:
                     return False
                 await harness.unseal(*self.keys[1:], migrate=migrate)
             return harness.read() == b"kept"
         finally:
-            await harness.keeper.stop()
+            await harness.seal_manager.stop()
 
     async def close(self):
         await self.store.close()
@@ -86,9 +86,9 @@ async def place(request):
 @pytest.fixture
 async def harness(place):
     made = place.migrating()
-    await made.keeper.start()
+    await made.seal_manager.start()
     yield made
-    await made.keeper.stop()
+    await made.seal_manager.stop()
 
 
 async def test_the_old_shares_move_the_store(place, harness):
@@ -109,7 +109,7 @@ async def test_the_old_shares_move_the_store(place, harness):
 
 async def test_afterwards_only_the_new_seal_counts(place, harness):
     await harness.unseal(*place.keys[:2], migrate=True)
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.target)
     assert await place.opens(place.target, place.source)  # the disabled stanza may stay for a while
     if place.target == "shamir":
@@ -139,11 +139,11 @@ async def test_afterwards_the_ceremonies_work(place, harness):
             "complete"
         ]
         place.services[place.target].rotate()
-        await harness.keeper.watch.check_health()
+        await harness.seal_manager.watch.check_health()
         place.services[place.target].versions[0] = None  # all is under the new version
-    await harness.keeper.seal()
+    await harness.seal_manager.seal()
     assert (await harness.unseal(*place.keys[1:]))["sealed"] is False
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.target)
 
 
@@ -155,7 +155,7 @@ async def test_without_the_word_nothing_is_taken(place, harness):
     with pytest.raises(BadRequest, match=PENDING):
         await harness.unseal(place.keys[1])
     assert (await harness.status())["progress"] == 1
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.source)
 
 
@@ -164,7 +164,7 @@ async def test_wrong_shares_move_nothing(place, harness):
         await harness.unseal(place.keys[0], forged_beside(place.keys[0]), migrate=True)
     status = await harness.status()
     assert (status["migration"], status["sealed"], status["progress"]) == (True, True, 0)
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.source)
 
 
@@ -172,7 +172,7 @@ async def test_where_nothing_is_to_be_moved_the_word_is_refused(place):
     harness = place.harness(place.source)
     with pytest.raises(BadRequest, match="can't perform a seal migration, no migration seal found"):
         await harness.unseal(place.keys[0], migrate=True)
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
 
 
 @pytest.mark.parametrize("failure", [SealUnavailable("connection refused"), SealRefused("permission denied")])
@@ -196,7 +196,7 @@ async def test_a_seal_that_fails_moves_nothing(place, harness, failure):
         with pytest.raises(Unavailable, match=str(failure)):
             await harness.unseal(*place.keys[:2], migrate=True)
         target.decrypt = decrypt
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.source)
 
 
@@ -207,9 +207,9 @@ async def test_a_log_that_fails_moves_nothing(place, harness, monkeypatch):
     monkeypatch.setattr(place.store.group, "admit", refuse)
     with pytest.raises(LogFailed):
         await harness.unseal(*place.keys[:2], migrate=True)
-    assert harness.keeper.is_sealed
+    assert harness.seal_manager.is_sealed
     monkeypatch.undo()
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.source)
 
 
@@ -217,7 +217,7 @@ async def test_a_core_that_cannot_start_finds_the_store_moved(place, harness):
     harness.fail_next = RuntimeError("broken mount table")
     with pytest.raises(RuntimeError):
         await harness.unseal(*place.keys[:2], migrate=True)
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.target)
 
 
@@ -241,10 +241,10 @@ async def test_a_crash_at_any_moment_leaves_a_store_that_opens(move, tmp_path):
 
     submit, place.store.group.submit = place.store.group.submit, submitted
     harness = place.migrating()
-    await harness.keeper.start()
+    await harness.seal_manager.start()
     await harness.unseal(*place.keys[:2], migrate=True)
     del place.store.group.submit
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     await place.close()
     assert len(crashes) == 3
     found = []
@@ -269,10 +269,10 @@ async def test_any_chain_of_moves_keeps_shares_and_secrets(names):
         if place.source == place.target:
             continue
         harness = place.migrating()
-        await harness.keeper.start()
+        await harness.seal_manager.start()
         await harness.unseal(*place.keys[1:], migrate=True)
         assert harness.read() == b"kept"
-        await harness.keeper.stop()
+        await harness.seal_manager.stop()
         assert await place.opens(name)
     await place.close()
 
@@ -285,12 +285,12 @@ async def test_without_recovery_keys_nobody_can_authorize():
     await place.store.start()
     first = place.harness("kms")
     await first.request("PUT", "init", {})
-    await first.keeper.stop()
+    await first.seal_manager.stop()
     harness = place.migrating()
-    await harness.keeper.start()
+    await harness.seal_manager.start()
     with pytest.raises(BadRequest, match="no recovery key found"):
         await harness.unseal("11" * 32, migrate=True)
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     await place.close()
 
 
@@ -301,12 +301,12 @@ async def test_a_node_that_may_not_write_opens_and_moves_the_store_when_it_may(p
     monkeypatch.setattr(place.store.group, "admit", refuse)
     status = await harness.unseal(*place.keys[:2], migrate=True)
     assert (status["sealed"], status["migration"]) == (False, True)
-    await harness.keeper.maintain_seal()
+    await harness.seal_manager.maintain_seal()
     assert (await harness.status())["migration"] is True
     monkeypatch.undo()
-    await harness.keeper.maintain_seal()  # as when it becomes active
+    await harness.seal_manager.maintain_seal()  # as when it becomes active
     assert (await harness.status())["migration"] is False
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.target)
 
 
@@ -318,29 +318,29 @@ async def test_what_a_standby_prepared_is_dropped_if_another_node_was_faster(pla
     await harness.unseal(*place.keys[:2], migrate=True)
     monkeypatch.undo()
     faster = place.migrating()
-    await faster.keeper.start()
+    await faster.seal_manager.start()
     place.store.barrier.seal()
     await faster.unseal(*place.keys[:2], migrate=True)
     index = place.store.applied_index
-    await harness.keeper.maintain_seal()
+    await harness.seal_manager.maintain_seal()
     assert place.store.applied_index == index
-    await faster.keeper.stop()
-    await harness.keeper.stop()
+    await faster.seal_manager.stop()
+    await harness.seal_manager.stop()
     assert await place.opens(place.target)
 
 
 async def test_another_node_finds_the_store_moved(place, harness):
     """It has the new configuration and was sealed all the time."""
     await harness.unseal(*place.keys[:2], migrate=True)
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     other = place.migrating()
-    await other.keeper.start()
+    await other.seal_manager.start()
     status = await other.status()
     assert (status["migration"], status["sealed"]) == (False, place.target == "shamir")
     if place.target == "shamir":  # the word does no harm where the move is done
         assert (await other.unseal(*place.keys[:2], migrate=True))["sealed"] is False
     assert other.read() == b"kept"
-    await other.keeper.stop()
+    await other.seal_manager.stop()
 
 
 async def test_a_waiting_node_looks_whether_another_has_moved_the_store(place):
@@ -352,13 +352,13 @@ async def test_a_waiting_node_looks_whether_another_has_moved_the_store(place):
         if len(looked) == 3:
             other = place.migrating()
             await other.unseal(*place.keys[:2], migrate=True)
-            await other.keeper.stop()
+            await other.seal_manager.stop()
 
-    await waiting.keeper.start(pause)
-    await waiting.keeper.opening._background.join()
+    await waiting.seal_manager.start(pause)
+    await waiting.seal_manager.opening._background.join()
     assert looked == [10.0, 10.0, 10.0]
-    assert waiting.keeper.is_sealed is (place.target == "shamir")
-    await waiting.keeper.stop()
+    assert waiting.seal_manager.is_sealed is (place.target == "shamir")
+    await waiting.seal_manager.stop()
 
 
 async def test_a_new_store_is_made_under_the_seal_that_is_not_disabled():
@@ -369,9 +369,9 @@ async def test_a_new_store_is_made_under_the_seal_that_is_not_disabled():
     made = await harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
     place.keys = made["recovery_keys"]
     await harness.write(b"kept")
-    await harness.keeper.seal()
+    await harness.seal_manager.seal()
     assert (await harness.unseal(*place.keys[:2]))["sealed"] is False
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     assert await place.opens("second")
     await place.close()
 
@@ -380,7 +380,7 @@ async def test_an_answer_about_a_key_that_was_replaced_meanwhile_counts_for_noth
     """Within one kind: the new seal does not open the old key, and says so when that is not the stored one any more."""
     place = await Place("kms", "second").found()
     harness = place.migrating()
-    await harness.keeper.start(lambda _seconds: asyncio.Event().wait())
+    await harness.seal_manager.start(lambda _seconds: asyncio.Event().wait())
     assert (await harness.status())["migration"] is True
     second = place.services["second"]
     decrypt, entered, answer = second.decrypt, asyncio.Event(), asyncio.Event()
@@ -392,18 +392,18 @@ async def test_an_answer_about_a_key_that_was_replaced_meanwhile_counts_for_noth
 
     second.decrypt = late
     async with asyncio.TaskGroup() as group:
-        asking = group.create_task(harness.keeper.key_store.resolve_active_seal())
+        asking = group.create_task(harness.seal_manager.key_store.resolve_active_seal())
         await entered.wait()
         second.decrypt = decrypt
         await harness.unseal(*place.keys[:2], migrate=True)
         answer.set()
     assert asking.result() is harness.seal
     assert (await harness.status())["migration"] is False
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     await place.close()
 
 
 async def test_nothing_secret_is_kept_or_printed(place, harness):
     await harness.unseal(place.keys[0], migrate=True)
-    text = repr(vars(harness.keeper)) + repr(vars(harness.keeper._migration))
+    text = repr(vars(harness.seal_manager)) + repr(vars(harness.seal_manager._migration))
     assert not any(key[:16] in text for key in place.keys)

@@ -56,7 +56,7 @@ async def test_new_shares_replace_the_old_ones(opened):
     assert (done["complete"], len(done["keys"]), done["pgp_fingerprints"]) == (True, 3, None)
     assert await opened.request("GET", "rekey/init") == {**IDLE, "required": 2}
     assert opened.read() == b"kept"
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     with pytest.raises(BadRequest):
         await opened.unseal(*opened.keys[:2])
     assert (await opened.unseal(*done["keys"][1:]))["sealed"] is False
@@ -67,7 +67,7 @@ async def test_a_rekey_to_one_share_and_back(opened):
     one = await give(opened, (await begin(opened, 1, 1))["nonce"], *opened.keys[:3])
     assert len(bytes.fromhex(one["keys"][0])) == 32
     two = await give(opened, (await begin(opened, 2, 2))["nonce"], one["keys"][0])
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     assert (await opened.unseal(*two["keys"]))["sealed"] is False
 
 
@@ -135,7 +135,7 @@ async def test_wrong_shares_begin_again_from_nothing(opened):
         assert (await opened.request("GET", "rekey/init"))["progress"] == 0
     with pytest.raises(BadRequest, match="already been provided during this generation operation"):
         await give(opened, nonce, opened.keys[0], opened.keys[0])
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     assert (await opened.unseal(*opened.keys[:3]))["sealed"] is False
 
 
@@ -193,7 +193,7 @@ async def test_verification_keeps_the_old_shares_until_the_new_ones_came_back(op
     assert (await opened.request("GET", "seal-status"))["t"] == 2
     with pytest.raises(BadRequest, match="no rekey configuration found"):
         await opened.request("GET", "rekey/verify")
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     assert (await opened.unseal(*done["keys"]))["sealed"] is False
 
 
@@ -203,7 +203,7 @@ async def test_a_rekey_cancelled_before_verification_changes_nothing(opened):
     await opened.request("DELETE", "rekey/init")
     with pytest.raises(BadRequest, match="no rekey in progress"):
         await give(opened, done["verification_nonce"], done["keys"][0], step="rekey/verify")
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     assert (await opened.unseal(*opened.keys[:3]))["sealed"] is False
 
 
@@ -213,21 +213,21 @@ async def test_shares_for_people_and_their_backup(opened, person):
     assert started["backup"] is True
     done = await give(opened, started["nonce"], *opened.keys[:3])
     assert done["pgp_fingerprints"] == [person.fingerprint] * 2
-    backup = opened.keeper.rekey.read_backup()
+    backup = opened.seal_manager.rekey.read_backup()
     assert backup == {
         "nonce": started["nonce"],
         "keys": {person.fingerprint: done["keys"]},
         "keys_base64": {person.fingerprint: done["keys_base64"]},
     }
     shares = [person.read(base64.b64decode(key)).decode() for key in done["keys_base64"]]
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     with pytest.raises(Sealed):
-        opened.keeper.rekey.read_backup()
+        opened.seal_manager.rekey.read_backup()
     assert (await opened.unseal(*shares))["sealed"] is False
-    await opened.keeper.rekey.delete_backup()
-    await opened.keeper.rekey.delete_backup()
+    await opened.seal_manager.rekey.delete_backup()
+    await opened.seal_manager.rekey.delete_backup()
     with pytest.raises(BadRequest, match="no backed-up keys found"):
-        opened.keeper.rekey.read_backup()
+        opened.seal_manager.rekey.read_backup()
 
 
 async def test_ceremonies_answer_only_while_unsealed(harness):
@@ -260,7 +260,7 @@ async def test_the_recovery_key_is_replaced_and_the_seal_stays(opened_static):
         await give(harness, nonce, *harness.keys[:2], step=f"{path}/update")
     last = await give(harness, nonce, *done["keys"], step=f"{path}/update")
     await give(harness, last["verification_nonce"], last["keys"][0], step=f"{path}/verify")
-    await harness.keeper.seal()
+    await harness.seal_manager.seal()
     assert (await harness.unseal(last["keys"][0]))["sealed"] is False
 
 
@@ -279,7 +279,7 @@ async def test_recovery_shares_replace_the_root_key_and_get_nothing(opened_stati
     assert (done["complete"], done["keys"]) == (True, [])
     assert harness.store.barrier.keys.root_key() != before
     harness.store.barrier.seal()
-    await harness.keeper.start()
+    await harness.seal_manager.start()
     assert harness.read() == b"kept"
 
 
@@ -322,7 +322,7 @@ async def test_a_client_that_goes_away_does_not_leave_half_a_rekey(opened, monke
     release.set()
     await opened.request("DELETE", "rekey/init")  # waits until the step is over
     await opened.store.barrier.keyring.rotate()
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     assert (await opened.unseal(*done["keys"]))["sealed"] is False
     assert opened.read() == b"kept"
 
@@ -339,5 +339,5 @@ async def test_a_rekey_whose_commit_is_refused_changes_nothing(opened, monkeypat
         await give(opened, nonce, *opened.keys[:3])
     monkeypatch.undo()
     assert (await opened.request("GET", "rekey/init"))["progress"] == 0
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     assert (await opened.unseal(*opened.keys[:3]))["sealed"] is False

@@ -41,7 +41,7 @@ async def node(old_kms):
     await node.write(b"secret")
     old_kms.failure = GONE
     yield node
-    await node.keeper.stop()
+    await node.seal_manager.stop()
     await node.store.close()
 
 
@@ -51,26 +51,26 @@ def read_records(node):
 
 
 async def submit(node, *keys):
-    change = node.keeper.seal_change
+    change = node.seal_manager.seal_change
     nonce = change.get_status()["nonce"]
     return [await change.submit_share(bytes.fromhex(key), nonce) for key in keys][-1]
 
 
 async def change_seal(node, seal, keys=None, skip_nodes=()):
-    node.keeper.stage_seal(seal)
-    await node.keeper.seal_change.start(skip_nodes)
+    node.seal_manager.stage_seal(seal)
+    await node.seal_manager.seal_change.start(skip_nodes)
     return await submit(node, *(keys or node.keys[:2]))
 
 
 async def restart(node, seal):
     """Start a node with only `seal` over the same store, and return the secret that it reads."""
-    await node.keeper.stop()
+    await node.seal_manager.stop()
     restarted = CeremonyHarness(seal=seal, store=node.store)
-    await restarted.keeper.start()
+    await restarted.seal_manager.start()
     if not seal.stores_keys:
         await restarted.unseal(*node.keys[1:])
     secret = restarted.read()
-    await restarted.keeper.stop()
+    await restarted.seal_manager.stop()
     return secret
 
 
@@ -87,16 +87,16 @@ async def standby(node, old_kms):
         if header["kind"] in standby.drops:
             raise ForwardRejected("connection refused")
         request = ForwardedRequest("active", header, payload, timeout_seconds)
-        return await handle_peer_request(request, standby.keeper.key_store, standby.keeper.staged, catch_up)
+        return await handle_peer_request(request, standby.seal_manager.key_store, standby.seal_manager.staged, catch_up)
 
     node.peers["standby"] = Peer("", channel)
     yield standby
-    await standby.keeper.stop()
+    await standby.seal_manager.stop()
 
 
 @pytest.mark.parametrize("new_seal", NEW_SEALS.values(), ids=NEW_SEALS)
 async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_seal):
-    standby.keeper.stage_seal(new_seal())
+    standby.seal_manager.stage_seal(new_seal())
     index = node.store.applied_index
     status, warnings = await change_seal(node, new_seal())
     assert (status["complete"], status["progress"], warnings) == (True, 2, [])
@@ -104,14 +104,14 @@ async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_s
     for each in (node, standby):
         seal_status = await each.status()
         assert (seal_status["type"], seal_status["migration"], seal_status["t"]) == (new_seal().kind, False, 2)
-        assert each.keeper.staged.seal is None
+        assert each.seal_manager.staged.seal is None
     assert await restart(node, new_seal()) == b"secret"
 
 
 async def test_a_change_to_shamir_cancels_a_rekey_that_would_leave_one_unseal_key(node):
-    await node.keeper.rekey.start(RekeyBody(secret_shares=3, secret_threshold=2))
+    await node.seal_manager.rekey.start(RekeyBody(secret_shares=3, secret_threshold=2))
     await change_seal(node, create_seal())
-    assert not node.keeper.rekey.get_status()["started"]
+    assert not node.seal_manager.rekey.get_status()["started"]
 
 
 async def test_a_shamir_cluster_moves_to_auto_unseal(opened):
@@ -130,8 +130,8 @@ async def test_a_rekey_after_the_change_uses_the_new_seal(node):
 
 async def test_wrong_keys_change_nothing_and_never_reach_the_new_seal(node):
     before, new_kms = read_records(node), FakeKMS("another")
-    node.keeper.stage_seal(new_kms.seal())
-    await node.keeper.seal_change.start()
+    node.seal_manager.stage_seal(new_kms.seal())
+    await node.seal_manager.seal_change.start()
     calls = new_kms.asked
     with pytest.raises(BadRequest, match="recovery key does not match"):
         await submit(node, node.keys[0], forged_beside(node.keys[0]))
@@ -144,21 +144,21 @@ async def test_a_repeated_key_or_a_wrong_nonce_does_not_count(node):
     with pytest.raises(BadRequest, match="already been provided"):
         await submit(node, node.keys[0])
     with pytest.raises(BadRequest, match="incorrect nonce"):
-        await node.keeper.seal_change.submit_share(bytes.fromhex(node.keys[1]), "other")
-    assert node.keeper.seal_change.get_status()["progress"] == 1
+        await node.seal_manager.seal_change.submit_share(bytes.fromhex(node.keys[1]), "other")
+    assert node.seal_manager.seal_change.get_status()["progress"] == 1
 
 
 async def test_a_reload_cancels_the_attempt(node):
     status, _ = await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
-    node.keeper.stage_seal(NEW_SEALS["same-kind"]())
+    node.seal_manager.stage_seal(NEW_SEALS["same-kind"]())
     with pytest.raises(BadRequest, match="no seal change is in progress"):
-        await node.keeper.seal_change.submit_share(bytes.fromhex(node.keys[1]), status["nonce"])
+        await node.seal_manager.seal_change.submit_share(bytes.fromhex(node.keys[1]), status["nonce"])
 
 
 async def test_a_change_needs_a_staged_seal_and_recovery_keys(static_harness):
     await static_harness.request("PUT", "init", {})
     with pytest.raises(BadRequest, match="no new seal is staged"):
-        await static_harness.keeper.seal_change.start()
+        await static_harness.seal_manager.seal_change.start()
     with pytest.raises(BadRequest, match="without recovery keys"):
         await change_seal(static_harness, FakeKMS().seal(), ["00"])
 
@@ -206,9 +206,9 @@ async def test_a_root_key_that_is_replaced_meanwhile_is_not_overwritten(node):
     ],
 )
 async def test_a_standby_that_could_not_restart_blocks_the_change(node, standby, staged, reason):
-    standby.keeper.stage_seal(NEW_SEALS["static"]())
+    standby.seal_manager.stage_seal(NEW_SEALS["static"]())
     await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
-    standby.keeper.stage_seal(staged)
+    standby.seal_manager.stage_seal(staged)
     before = read_records(node)
     with pytest.raises(BadRequest, match=reason):
         await submit(node, node.keys[1])
@@ -227,12 +227,12 @@ async def test_an_unreachable_standby_must_be_skipped_by_name(node, standby):
 
 async def test_a_standby_that_misses_the_notification_is_named_and_adopts_later(node, standby):
     standby.drops = {ADOPT}
-    standby.keeper.stage_seal(NEW_SEALS["static"]())
-    await standby.keeper.staged.adopt_if_current()
+    standby.seal_manager.stage_seal(NEW_SEALS["static"]())
+    await standby.seal_manager.staged.adopt_if_current()
     _, (warning,) = await change_seal(node, NEW_SEALS["static"]())
     assert "have not confirmed" in warning
     assert (await standby.status())["type"] == "fakekms"
-    await standby.keeper.staged.adopt_if_current()
+    await standby.seal_manager.staged.adopt_if_current()
     assert (await standby.status())["type"] == "static"
 
 
@@ -247,18 +247,18 @@ async def test_a_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, o
 
 async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(node):
     before, seal = read_records(node), FakeKMS().seal()
-    node.keeper.stage_seal(seal)
-    await node.keeper.staged.adopt_if_current()
-    assert node.keeper.key_store.seal is seal
-    await node.keeper.watch.check_health()
-    assert (node.keeper.seal_unreachable_seconds, read_records(node)) == (0, before)
+    node.seal_manager.stage_seal(seal)
+    await node.seal_manager.staged.adopt_if_current()
+    assert node.seal_manager.key_store.seal is seal
+    await node.seal_manager.watch.check_health()
+    assert (node.seal_manager.seal_unreachable_seconds, read_records(node)) == (0, before)
 
 
 async def test_a_reload_alone_never_rewraps_the_keys(opened_static):
     rotated = {"current_key_id": "k2", "current_key": "22" * 32, "previous_key_id": "k1", "previous_key": "11" * 32}
-    opened_static.keeper.stage_seal(create_seal("static", rotated))
-    await opened_static.keeper.staged.adopt_if_current()
-    assert opened_static.keeper.key_store.seal is opened_static.seal
+    opened_static.seal_manager.stage_seal(create_seal("static", rotated))
+    await opened_static.seal_manager.staged.adopt_if_current()
+    assert opened_static.seal_manager.key_store.seal is opened_static.seal
 
 
 async def test_a_root_token_is_generated_without_the_kms(node):
@@ -274,10 +274,10 @@ async def test_the_verifier_stays_current(node, old_kms, event):
     old_kms.failure = None
     if event == "upgrade":
         await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
-        await node.keeper.maintain_seal()
+        await node.seal_manager.maintain_seal()
     elif event == "kms-rotation":
         old_kms.rotate()
-        await node.keeper.watch.check_health()
+        await node.seal_manager.watch.check_health()
     else:
         path = "rekey" if event == "root-rekey" else "rekey-recovery-key"
         nonce = (await node.request("PUT", f"{path}/init", {"secret_shares": 3, "secret_threshold": 2}))["nonce"]
@@ -289,10 +289,10 @@ async def test_the_verifier_stays_current(node, old_kms, event):
 
 async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_verifier_later(node, old_kms):
     await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
-    await node.keeper.maintain_seal_when_elected()
+    await node.seal_manager.maintain_seal_when_elected()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is None
     old_kms.failure = None
-    await node.keeper.watch.check_health()
+    await node.seal_manager.watch.check_health()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is not None
 
 
@@ -301,12 +301,12 @@ async def test_a_planted_verifier_is_not_trusted(node):
     planted = build_verifier(b"g" * 32, barrier.get_plain(RECOVERY_KEY_PATH), planted_key)
     await barrier.put_plain({RECOVERY_VERIFIER_PATH: barrier.get_plain(RECOVERY_VERIFIER_PATH)[:32] + planted[32:]})
     with pytest.raises(UnwrapFailed, match="does not match"):
-        await node.keeper.key_store.authenticate_offline(planted_key)
+        await node.seal_manager.key_store.authenticate_offline(planted_key)
 
 
 async def test_keys_that_an_older_version_has_retired_do_not_pass(node, old_kms):
     old_kms.failure = None
-    key_store = node.keeper.key_store
+    key_store = node.seal_manager.key_store
     records = await key_store.build_recovery_records(key_store.seal, b"n" * 32, key_store.read_share_plan(), b"")
     await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
     old_kms.failure = GONE

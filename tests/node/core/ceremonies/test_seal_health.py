@@ -28,7 +28,7 @@ async def harness(service):
     keys = await made.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
     made.keys = keys["recovery_keys"]
     yield made
-    await made.keeper.stop()
+    await made.seal_manager.stop()
     await made.store.close()
 
 
@@ -39,7 +39,7 @@ def key_ids(harness):
 
 
 async def test_absence_is_told_once_and_counted(service, harness):
-    watch = harness.keeper.watch
+    watch = harness.seal_manager.watch
     assert await watch.check_health() == HEALTHY_INTERVAL_SECONDS
     service.failure = SealUnavailable("connection refused")
     with capture_logs() as logs:
@@ -47,10 +47,10 @@ async def test_absence_is_told_once_and_counted(service, harness):
         harness.time += 60
         assert await watch.check_health() == UNHEALTHY_INTERVAL_SECONDS
         harness.time += 30
-        assert harness.keeper.seal_unreachable_seconds == 90
+        assert harness.seal_manager.seal_unreachable_seconds == 90
         service.failure = None
         assert await watch.check_health() == HEALTHY_INTERVAL_SECONDS
-    assert harness.keeper.seal_unreachable_seconds == 0
+    assert harness.seal_manager.seal_unreachable_seconds == 0
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [
         ("warning", "seal is not healthy"),
         ("info", "seal is healthy again"),
@@ -63,29 +63,29 @@ async def test_keys_under_a_rotated_key_are_wrapped_anew_in_one_commit(service, 
     assert key_ids(harness) == {"key:v1"}
     service.rotate()
     before = harness.store.applied_index
-    assert await harness.keeper.watch.check_health() == HEALTHY_INTERVAL_SECONDS
+    assert await harness.seal_manager.watch.check_health() == HEALTHY_INTERVAL_SECONDS
     assert key_ids(harness) == {"key:v2"}
     assert harness.store.applied_index == before + 1
-    await harness.keeper.watch.check_health()
+    await harness.seal_manager.watch.check_health()
     assert harness.store.applied_index == before + 1
     service.versions[0] = service.versions[1]  # the old version is gone
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     again = CeremonyHarness(seal=service.seal(), store=harness.store)
-    await again.keeper.start()
-    assert not again.keeper.is_sealed
-    await again.keeper.seal()
+    await again.seal_manager.start()
+    assert not again.seal_manager.is_sealed
+    await again.seal_manager.seal()
     assert (await again.unseal(*harness.keys))["sealed"] is False
-    await again.keeper.stop()
+    await again.seal_manager.stop()
 
 
 async def test_a_start_after_a_rotation_wraps_anew_too(service, harness):
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
     service.rotate()
     again = CeremonyHarness(seal=service.seal(), store=harness.store)
-    await again.keeper.start()
-    await again.keeper.watch.check_health()
+    await again.seal_manager.start()
+    await again.seal_manager.watch.check_health()
     assert key_ids(harness) == {"key:v2"}
-    await again.keeper.stop()
+    await again.seal_manager.stop()
 
 
 async def test_a_standby_leaves_it_to_the_active_node(service, harness, monkeypatch):
@@ -94,10 +94,10 @@ async def test_a_standby_leaves_it_to_the_active_node(service, harness, monkeypa
 
     service.rotate()
     monkeypatch.setattr(harness.store.group, "admit", refuse)
-    assert await harness.keeper.watch.check_health() == HEALTHY_INTERVAL_SECONDS
+    assert await harness.seal_manager.watch.check_health() == HEALTHY_INTERVAL_SECONDS
     assert key_ids(harness) == {"key:v1"}
     monkeypatch.undo()
-    await harness.keeper.maintain_seal()  # as when it becomes active
+    await harness.seal_manager.maintain_seal()  # as when it becomes active
     assert key_ids(harness) == {"key:v2"}
 
 
@@ -112,6 +112,6 @@ async def test_what_cannot_be_done_now_is_tried_again_soon(service):
 
 async def test_a_sealed_node_is_not_tended(service, harness):
     service.rotate()
-    await harness.keeper.seal()
-    await harness.keeper.watch.check_health()
+    await harness.seal_manager.seal()
+    await harness.seal_manager.watch.check_health()
     assert key_ids(harness) == {"key:v1"}

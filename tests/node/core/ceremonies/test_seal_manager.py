@@ -43,7 +43,7 @@ async def test_the_status_has_exactly_vaults_fields(harness):
 
 async def test_any_three_of_five_open_and_what_was_written_is_there(opened):
     await opened.write(b"kept")
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
     assert opened.events[-1] == "sealing"
     first = await opened.unseal(opened.keys[4])
     assert (first["progress"], len(first["nonce"])) == (1, 36)
@@ -97,7 +97,7 @@ async def test_shares_of_two_clusters_do_not_mix(harness):
         await harness.unseal(keys[0], keys[1], foreign[2])
     with pytest.raises(BadRequest, match=r"message authentication failed|duplicate part"):
         await harness.unseal(*foreign[:3])
-    assert harness.keeper.is_sealed
+    assert harness.seal_manager.is_sealed
     assert (await harness.unseal(*keys[:3]))["sealed"] is False
 
 
@@ -148,15 +148,15 @@ async def test_a_core_that_cannot_start_leaves_the_barrier_closed(harness):
     harness.fail_next = RuntimeError("broken mount table")
     with pytest.raises(RuntimeError):
         await harness.unseal(keys[0])
-    assert harness.keeper.is_sealed
+    assert harness.seal_manager.is_sealed
     assert (await harness.unseal(keys[0]))["sealed"] is False
 
 
 async def test_sealing_forgets_half_done_ceremonies(opened):
     await opened.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
     await opened.request("PUT", "generate-root/attempt", {})
-    await opened.keeper.seal()
-    await opened.keeper.seal()
+    await opened.seal_manager.seal()
+    await opened.seal_manager.seal()
     assert opened.events.count("sealing") == 2  # one of them within init
     await opened.unseal(*opened.keys[:3])
     assert (await opened.request("GET", "rekey/init"))["started"] is False
@@ -165,13 +165,13 @@ async def test_sealing_forgets_half_done_ceremonies(opened):
 
 async def test_stop_closes_without_asking_the_core(opened):
     before = list(opened.events)
-    await opened.keeper.stop()
-    assert opened.keeper.is_sealed
+    await opened.seal_manager.stop()
+    assert opened.seal_manager.is_sealed
     assert opened.events == before
 
 
 async def test_nothing_secret_is_printed(opened):
-    for thing in (opened.keeper, opened.seal, opened.keeper.rekey, opened.keeper.generate_root):
+    for thing in (opened.seal_manager, opened.seal, opened.seal_manager.rekey, opened.seal_manager.generate_root):
         assert not any(key[:16] in repr(thing) for key in opened.keys)
 
 
@@ -182,42 +182,42 @@ async def test_a_node_with_a_static_seal_opens_at_its_start(opened_static):
     await opened_static.write(b"kept")
     opened_static.store.barrier.seal()
     again = CeremonyHarness("static", STATIC, opened_static.store)
-    await again.keeper.start()
-    assert not again.keeper.is_sealed
+    await again.seal_manager.start()
+    assert not again.seal_manager.is_sealed
     assert again.read() == b"kept"
     assert again.events == ["unsealed"]
 
 
 async def test_start_before_init_or_with_shares_waits_for_operators(harness, static_harness):
-    await static_harness.keeper.start()
-    await harness.keeper.start()
+    await static_harness.seal_manager.start()
+    await harness.seal_manager.start()
     await harness.init()
-    await harness.keeper.start()
-    assert harness.keeper.is_sealed
-    assert static_harness.keeper.is_sealed
+    await harness.seal_manager.start()
+    assert harness.seal_manager.is_sealed
+    assert static_harness.seal_manager.is_sealed
 
 
 async def test_recovery_keys_reopen_what_an_operator_sealed_and_only_with_the_seal(opened_static):
-    await opened_static.keeper.seal()
+    await opened_static.seal_manager.seal()
     with pytest.raises(BadRequest, match="recovery key does not match"):
         await opened_static.unseal(opened_static.keys[0], forged_beside(opened_static.keys[0]))
-    assert opened_static.keeper.is_sealed
+    assert opened_static.seal_manager.is_sealed
     assert (await opened_static.unseal(*opened_static.keys[:2]))["sealed"] is False
     opened_static.store.barrier.seal()
     stranger = CeremonyHarness("static", {**STATIC, "current_key": "22" * 32}, opened_static.store)
     with pytest.raises(BadRequest):
         await stranger.unseal(*opened_static.keys[:2])
     with pytest.raises(UnwrapFailed):
-        await stranger.keeper.start()
-    assert stranger.keeper.is_sealed
+        await stranger.seal_manager.start()
+    assert stranger.seal_manager.is_sealed
 
 
 async def test_without_recovery_keys_no_share_opens(static_harness):
     await static_harness.request("PUT", "init", {})
-    await static_harness.keeper.seal()
+    await static_harness.seal_manager.seal()
     with pytest.raises(BadRequest, match="no recovery key found"):
         await static_harness.unseal("11" * 32)
-    assert static_harness.keeper.is_sealed
+    assert static_harness.seal_manager.is_sealed
 
 
 async def test_the_previous_key_opens_and_the_current_one_takes_over(opened_static):
@@ -225,18 +225,18 @@ async def test_the_previous_key_opens_and_the_current_one_takes_over(opened_stat
     store.barrier.seal()
     rotated = {"current_key_id": "k2", "current_key": "22" * 32}
     both = CeremonyHarness("static", {**rotated, "previous_key_id": "k1", "previous_key": "11" * 32}, store)
-    await both.keeper.start()
-    assert not both.keeper.is_sealed
-    await both.keeper.watch.check_health()
+    await both.seal_manager.start()
+    assert not both.seal_manager.is_sealed
+    await both.seal_manager.watch.check_health()
     store.barrier.seal()
     only_new = CeremonyHarness("static", rotated, store)
-    await only_new.keeper.start()
-    assert not only_new.keeper.is_sealed
-    await only_new.keeper.seal()
+    await only_new.seal_manager.start()
+    assert not only_new.seal_manager.is_sealed
+    await only_new.seal_manager.seal()
     assert (await only_new.unseal(*opened_static.keys[:2]))["sealed"] is False
     store.barrier.seal()
     with pytest.raises(UnwrapFailed, match="neither current nor previous"):
-        await CeremonyHarness("static", STATIC, store).keeper.start()
+        await CeremonyHarness("static", STATIC, store).seal_manager.start()
 
 
 async def test_wrapped_keys_cannot_change_places(opened_static):
@@ -245,8 +245,8 @@ async def test_wrapped_keys_cannot_change_places(opened_static):
     await barrier.put_plain({ROOT_KEY_PATH: recovery, RECOVERY_KEY_PATH: root})
     barrier.seal()
     with pytest.raises(UnwrapFailed, match="for another use"):
-        await opened_static.keeper.start()
-    assert opened_static.keeper.is_sealed
+        await opened_static.seal_manager.start()
+    assert opened_static.seal_manager.is_sealed
 
 
 async def test_another_kind_of_seal_is_refused_by_name(opened_static):
@@ -257,13 +257,13 @@ async def test_another_kind_of_seal_is_refused_by_name(opened_static):
         CeremonyHarness(seal=FakeKMS().seal(), store=opened_static.store),
     ):
         with pytest.raises(SealConfigInvalid, match=message):
-            harness.keeper.key_store.check_seal_type()
+            harness.seal_manager.key_store.check_seal_type()
         with pytest.raises(SealConfigInvalid, match=message):
-            await harness.keeper.start()
+            await harness.seal_manager.start()
         with pytest.raises(Internal, match=message):
             await harness.unseal(*opened_static.keys)
         assert (await harness.status())["migration"] is False
-        await harness.keeper.stop()
+        await harness.seal_manager.stop()
 
 
 async def test_a_service_that_wraps_and_does_not_unwrap_gets_no_keys():
@@ -278,11 +278,11 @@ async def test_a_service_that_wraps_and_does_not_unwrap_gets_no_keys():
     decrypt, service.decrypt = service.decrypt, refuse
     with pytest.raises(Unavailable, match="the seal rejected the request: kms:Decrypt is not allowed"):
         await harness.request("PUT", "init", {})
-    assert not harness.keeper.is_initialized
+    assert not harness.seal_manager.is_initialized
     service.decrypt = decrypt
     assert (await harness.request("PUT", "init", {}))["root_token"]
-    assert not harness.keeper.is_sealed
-    await harness.keeper.stop()
+    assert not harness.seal_manager.is_sealed
+    await harness.seal_manager.stop()
 
 
 async def test_ceremonies_tell_that_the_seal_is_away():
@@ -296,12 +296,12 @@ async def test_ceremonies_tell_that_the_seal_is_away():
         with pytest.raises(Unavailable, match="the seal is unreachable: connection refused"):
             await harness.request("PUT", f"{path}/update", {"key": keys[0], "nonce": nonce})
     await harness.write(b"an open node does not need it")
-    await harness.keeper.seal()
+    await harness.seal_manager.seal()
     with pytest.raises(Unavailable, match="the seal is unreachable"):
         await harness.unseal(*keys)
     service.failure = None
     assert (await harness.unseal(*keys))["sealed"] is False
-    await harness.keeper.stop()
+    await harness.seal_manager.stop()
 
 
 async def test_duplicate_share_is_reported(harness):

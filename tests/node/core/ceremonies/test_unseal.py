@@ -23,7 +23,7 @@ class Invitation:
     refusal: Exception | None = None
 
     def __post_init__(self):
-        self.seal_kind, self.plan, self.wrapped_join_key = self.member.keeper.key_store.build_join_record()
+        self.seal_kind, self.plan, self.wrapped_join_key = self.member.seal_manager.key_store.build_join_record()
 
     async def enter(self, join_key):
         assert len(join_key.reveal()) == 32
@@ -102,25 +102,25 @@ class Unreachable(Invitation):
 
 async def test_who_waits_for_the_data_of_a_cluster_is_answered_and_can_stop_the_node(opened, newcomer, monkeypatch):
     monkeypatch.setattr(seal_manager, "JOIN_TIMEOUT_SECONDS", 0.05)
-    await newcomer.keeper.accept_invitation(Unreachable(opened, newcomer))
+    await newcomer.seal_manager.accept_invitation(Unreachable(opened, newcomer))
     status = await newcomer.unseal(*opened.keys[:3])
     assert (status["sealed"], status["progress"]) == (True, 0)
     async with asyncio.timeout(30):
-        await newcomer.keeper.stop_auto_unseal()
+        await newcomer.seal_manager.stop_auto_unseal()
 
 
 async def test_a_share_that_comes_before_the_invitation_waits_for_it(opened, newcomer):
-    newcomer.keeper.asks_to_join = True
+    newcomer.seal_manager.asks_to_join = True
     given = asyncio.create_task(newcomer.unseal(opened.keys[0]))
     await asyncio.sleep(0)
-    await newcomer.keeper.accept_invitation(Invitation(opened, newcomer))
+    await newcomer.seal_manager.accept_invitation(Invitation(opened, newcomer))
     assert (await given)["progress"] == 1
 
 
 async def test_who_waits_for_an_invitation_in_vain_is_told_so(opened, newcomer, monkeypatch):
     monkeypatch.setattr(seal_manager, "INVITATION_TIMEOUT_SECONDS", 0.01)
     await newcomer.store.start()
-    newcomer.keeper.asks_to_join = True
+    newcomer.seal_manager.asks_to_join = True
     with pytest.raises(BadRequest, match="not initialized, and no member of a cluster has invited this node yet"):
         await newcomer.unseal(opened.keys[0])
     keys = (await newcomer.init())["keys"]  # as the first node of a cluster, whose configuration names the others

@@ -32,7 +32,7 @@ async def _connect(engine, _request):
 async def holding(node):
     """A mount whose engine holds one connection; the engine's class, which counts what is open."""
     kind = type("Holding", (Holding,), {})
-    node.core.parts.plugins.register(EngineType("holding", "", make=kind, paths=(Path("use", read=_connect),)))
+    node.core.components.plugins.register(EngineType("holding", "", create=kind, paths=(Path("use", read=_connect),)))
     await node.request("update", "sys/mounts/held", type="holding")
     await node.request("read", "held/use")
     assert kind.opened == 1
@@ -55,7 +55,7 @@ async def test_an_engine_is_closed_when_its_mount_is_tuned(node, holding):
 async def test_an_engine_is_closed_when_its_mount_is_moved(node, holding):
     await node.request("update", "sys/remount", **{"from": "held", "to": "moved"})
     async with asyncio.timeout(60):
-        while "moved/" not in node.core.parts.mounts.all():
+        while "moved/" not in node.core.components.mounts.all():
             await asyncio.sleep(0)
     await _settle()
     assert holding.opened == 0
@@ -69,7 +69,7 @@ async def test_an_engine_is_closed_when_its_mount_is_disabled(node, holding):
 
 
 async def test_an_engine_is_closed_before_the_node_is_sealed(node, holding):
-    await node.core.keeper.seal()
+    await node.core.seal_manager.seal()
     assert holding.opened == 0
 
 
@@ -82,11 +82,11 @@ async def test_an_engine_is_closed_when_the_node_is_active_no_more(node, holding
 
 
 async def test_no_engine_is_made_while_the_others_are_closed(node, holding):
-    closing = asyncio.create_task(node.core.parts.router.close())
+    closing = asyncio.create_task(node.core.components.router.close())
     await asyncio.sleep(0)
     assert isinstance(await node.expect_error("read", "held/use"), Sealed)
     await closing
-    node.core.parts.router.reopen()
+    node.core.components.router.reopen()
     await node.request("read", "held/use")
     assert holding.opened == 1
 

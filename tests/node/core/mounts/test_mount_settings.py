@@ -25,7 +25,7 @@ async def test_a_generic_mount_keeps_its_type_and_stores_secrets(node):
     assert (entry["type"], entry["options"]) == ("generic", {})
     await node.request("update", "old/a", value="1")
     assert (await node.request("read", "old/a")).data.keys() == {"value"}
-    assert node.core.parts.mounts.get("old/").type == "kv"  # nodes of earlier releases know no other
+    assert node.core.components.mounts.get("old/").type == "kv"  # nodes of earlier releases know no other
 
 
 async def test_a_generic_mount_has_no_versions(node):

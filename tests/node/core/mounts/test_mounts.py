@@ -134,7 +134,7 @@ async def test_the_paths_of_secrets_engines_do_not_reach_auth_methods(node):
     token = await node.token("m")
     for path in ("auth/up", "auth/token", "/auth/token"):
         assert isinstance(await node.expect_error("delete", f"sys/mounts/{path}", token), errors.BadRequest)
-    assert {"auth/up/", "auth/token/"} <= node.core.parts.mounts.all().keys()
+    assert {"auth/up/", "auth/token/"} <= node.core.components.mounts.all().keys()
 
 
 async def test_of_two_mounts_on_one_path_at_once_one_is_refused(node):
@@ -145,7 +145,7 @@ async def test_of_two_mounts_on_one_path_at_once_one_is_refused(node):
         return_exceptions=True,
     )
     assert [type(result) for result in made] == [type(None), errors.BadRequest, errors.BadRequest]
-    assert len(node.core.parts.barrier.view("core/mounts/").walk()) == 5
+    assert len(node.core.components.barrier.view("core/mounts/").walk()) == 5
 
 
 async def test_a_mount_that_is_being_disabled_cannot_be_tuned_back_to_life(node):
@@ -156,7 +156,7 @@ async def test_a_mount_that_is_being_disabled_cannot_be_tuned_back_to_life(node)
         return_exceptions=True,
     )
     assert ended is None
-    assert "one/" not in node.core.parts.mounts.all()
+    assert "one/" not in node.core.components.mounts.all()
 
 
 async def test_of_two_changes_of_one_mount_at_once_none_is_lost(node):
@@ -177,8 +177,8 @@ async def test_a_move_does_not_land_on_a_mount_that_was_made_meanwhile(node):
         node.request("update", "sys/remount", **{"from": "one", "to": "two"}),
         return_exceptions=True,
     )
-    assert {"one/", "two/"} <= node.core.parts.mounts.all().keys()
-    assert not node.core.parts.mounts.all()["one/"].tainted
+    assert {"one/", "two/"} <= node.core.components.mounts.all().keys()
+    assert not node.core.components.mounts.all()["one/"].tainted
 
 
 @pytest.mark.integration
@@ -194,13 +194,13 @@ async def test_a_method_that_goes_takes_its_lockouts_along(node):
 
 async def test_a_mount_left_half_removed_is_named_at_the_next_unseal_and_can_be_removed(node):
     await node.request("update", "sys/mounts/one", type="kv")
-    before = node.core.parts.mounts.all()["one/"]
-    await node.core.parts.mounts.replace(before, msgspec.structs.replace(before, tainted=True))
-    await node.core.keeper.seal()
+    before = node.core.components.mounts.all()["one/"]
+    await node.core.components.mounts.replace(before, msgspec.structs.replace(before, tainted=True))
+    await node.core.seal_manager.seal()
     with capture_logs() as logged:
-        await node.core.keeper.unseal(UnsealBody(key=node.share))
+        await node.core.seal_manager.unseal(UnsealBody(key=node.share))
     warned = [line for line in logged if line["log_level"] == "warning"]
     assert [(line["path"], line["advice"]) for line in warned] == [("one/", "disable or move it again")]
     assert isinstance(await node.expect_error("read", "one/k"), errors.NotFound)
     await node.request("delete", "sys/mounts/one")
-    assert "one/" not in node.core.parts.mounts.all()
+    assert "one/" not in node.core.components.mounts.all()

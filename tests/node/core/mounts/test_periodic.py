@@ -39,7 +39,7 @@ class PeriodicHarness:
             if work is not None:
                 await work()
 
-        kind = EngineType(mount.type, "", make=None, periodic=None if mount.type == "idle" else run)
+        kind = EngineType(mount.type, "", create=None, periodic=None if mount.type == "idle" else run)
         return Route(mount=mount, type=kind, engine=None, table=PathTable(()))
 
     async def run_hooks(self):
@@ -100,7 +100,7 @@ async def test_a_mount_may_be_removed_while_another_works():
 
 async def test_the_rounds_are_made_while_the_node_is_unsealed(node):
     assert "periodic" in node.core.duties
-    await node.core.keeper.seal()
+    await node.core.seal_manager.seal()
     assert not await node.core.duties.join()
 
 
@@ -116,7 +116,7 @@ async def test_a_mount_that_is_disabled_during_a_round_answers_no_more(node):
         return Response(data={})
 
     paths = (Path("x", read=answer),)
-    node.core.parts.plugins.register(EngineType("due", "", make=Engine, paths=paths, periodic=disable_the_other))
+    node.core.components.plugins.register(EngineType("due", "", create=Engine, paths=paths, periodic=disable_the_other))
     for name in others.values():
         await node.request("update", f"sys/mounts/{name}", type="due")
     await node.core.periodic.run_hooks()

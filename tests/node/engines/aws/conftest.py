@@ -54,7 +54,7 @@ async def node(aws, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)
     monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client.RETRY_DELAY_SECONDS", 0.001)
     async with running_node() as made:
-        made.core.parts.plugins.register(ENGINE)
+        made.core.components.plugins.register(ENGINE)
         await made.request("update", "sys/mounts/aws", type="aws")
         await made.request("update", "aws/config/root", access_key="AKIAIOSFODNN7EXAMPLE", secret_key="wJalr/K7M")
         yield made

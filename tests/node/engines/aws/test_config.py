@@ -31,7 +31,7 @@ async def test_omitted_fields_keep_their_values(node):
     settings = {"region": "eu-west-1", "iam_endpoint": "127.0.0.1:1", "username_template": "{{ random 40 }}"}
     await node.request("update", "aws/config/root", **settings, **KEYS)
     await node.request("update", "aws/config/root", max_retries=2)
-    root = node.core.parts.router.find("aws/").engine.get_root_config()
+    root = node.core.components.router.find("aws/").engine.get_root_config()
     assert root == RootConfig(max_retries=2, **settings, **KEYS)
 
 

@@ -94,7 +94,7 @@ async def test_another_period_counts_from_the_last_rotation(node, aws):
     aws.begin()
     await write(node, rotation_period="30m")
     assert not aws.calls
-    system = node.core.parts.router.find("aws/").engine.system
+    system = node.core.components.router.find("aws/").engine.system
     assert system.task("rotate", "app").at == node.time + 1200
 
 
@@ -171,5 +171,5 @@ async def test_key_that_is_dated_in_the_future_is_rotated(node):
     await write(node)
     first = await read(node)
     node.time -= 86400
-    await static_roles._rotate_key_if_due(node.core.parts.router.find("aws/").engine, "app")
+    await static_roles._rotate_key_if_due(node.core.components.router.find("aws/").engine, "app")
     assert (await read(node))["access_key"] != first["access_key"]

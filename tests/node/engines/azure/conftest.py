@@ -59,7 +59,7 @@ class Mount:
         """Let all intents, second passes and retries run, and compare Azure and the store with their initial state."""
         await advance(self.node, *[310] * 8)
         assert self.describe_cloud() == self.initial_state
-        assert not self.node.core.parts.router.find("azure/").engine.view.list_page("application/")
+        assert not self.node.core.components.router.find("azure/").engine.view.list_page("application/")
         assert isinstance(await self.node.expect_error("list", "sys/leases/lookup/azure/creds/app"), NotFound)
 
 

@@ -161,7 +161,7 @@ async def test_disabling_the_mount_deletes_persistent_applications_or_names_them
 
 async def test_a_restored_mount_needs_its_persistent_roles_written_again(mount):
     await mount.write_role(["Reader"], persist_app=True)
-    await ENGINE.tear_down(mount.node.core.parts.router.find("azure/").engine)
+    await ENGINE.tear_down(mount.node.core.components.router.find("azure/").engine)
     with pytest.raises(BadRequest, match="write the role again"):
         await mount.issue()
     await mount.write_role()

@@ -41,7 +41,7 @@ async def test_what_the_database_refuses_leaves_nothing(node, ask):
     refusal = await node.expect_error("read", "database/creds/half")
     assert 'failed to execute query: ERROR: role "nobody_here" does not exist (SQLSTATE 42704)' in str(refusal)
     assert ask(USERS) == []
-    assert node.core.parts.expiration._index.view.list_page("due") == []
+    assert node.core.components.expiration._index.view.list_page("due") == []
 
 
 async def test_what_statements_commit_by_themselves_is_removed_after_a_failure(node, ask, creation_waits):
@@ -50,7 +50,7 @@ async def test_what_statements_commit_by_themselves_is_removed_after_a_failure(n
     await node.request("update", "database/roles/half", db_name="pg", creation_statements=half)
     assert 'role "nobody_here" does not exist' in str(await node.expect_error("read", "database/creds/half"))
     node.time += 61
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     assert (ask(USERS), creation_waits) == ([], [25])
 
 
@@ -114,7 +114,7 @@ async def test_no_user_of_another_lease_is_removed(node, ask, postgres):
     first = await node.request("read", "database/creds/readonly")
     assert "already exists" in str(await node.expect_error("read", "database/creds/readonly"))
     node.time += 61
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     assert ask(USERS) == [("v-always-the-same",)]
     await revoke(node, first)
     assert ask(USERS) == []
@@ -254,7 +254,7 @@ async def test_a_removal_that_runs_again_leaves_the_next_user_of_that_name(node,
     first = await node.request("read", "database/creds/readonly")
     await revoke(node, first)
     second = await node.request("read", "database/creds/readonly")
-    engine = node.core.parts.router.find("database/").engine
+    engine = node.core.components.router.find("database/").engine
     again = Request(operation=Operation.REVOKE, path="database/creds/readonly", secret_data=first.secret.internal)
     await USER.revoke(engine, again)
     again.secret_data = {**first.secret.internal, "mark": "strongroom of the first lease"}  # one that was not settled
@@ -266,7 +266,7 @@ async def test_a_removal_that_runs_again_leaves_the_next_user_of_that_name(node,
 
 async def test_the_next_password_is_hashed_before_it_is_needed(node, ask):
     """A role or connection with a policy of its own gets no such password."""
-    engine = node.core.parts.router.find("database/").engine
+    engine = node.core.components.router.find("database/").engine
     made = []
     for _ in range(3):
         made.append(await node.request("read", "database/creds/readonly"))

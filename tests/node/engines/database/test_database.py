@@ -42,12 +42,12 @@ async def test_what_is_stored_late_is_dropped_when_the_database_gives_no_turn(no
         raise Unavailable("busy")
 
     made = await node.request("read", "database/creds/readonly")
-    leases = node.core.parts.expiration._index.view.count("id")
+    leases = node.core.components.expiration._index.view.count("id")
     with monkeypatch.context() as patched:
         patched.setattr(LeaseIntent, "begin", store)
         patched.setattr(PostgreSQLSession, "begin", refuse)
         assert "busy" in str(await node.expect_error("read", "database/creds/readonly"))
-    assert node.core.parts.expiration._index.view.count("id") == leases
+    assert node.core.components.expiration._index.view.count("id") == leases
     await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
 
 

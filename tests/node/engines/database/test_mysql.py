@@ -78,7 +78,7 @@ async def test_a_user_that_was_made_in_part_and_cannot_be_removed_is_not_forgott
     rows(mariadb, "GRANT CREATE USER ON *.* TO maker@'%'")
     await node.request("update", "database/reset/my")
     node.time += 61
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     assert (made_users(mariadb), creation_waits) == ([], [40])
     rows(mariadb, "DROP USER maker@'%'")
 

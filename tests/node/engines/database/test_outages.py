@@ -56,10 +56,10 @@ async def test_leases_wait_until_the_database_is_back(node, relay, ask):
         await node.request("read", "database/creds/readonly")
     await relay.close()
     node.time += 7200
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     await relay.open()
     node.time += 120
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     assert ask(USERS) == []
     assert await leases(node) == []
 
@@ -95,7 +95,7 @@ async def test_a_silent_database_holds_up_nobody(node, relay, monkeypatch, ask):
     assert await leases(node) == []
     relay.passes.set()
     node.time += 61
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     assert ask(USERS) == []
 
 
@@ -119,7 +119,7 @@ async def test_a_node_that_stood_still_makes_no_user(node, ask, monkeypatch):
         assert isinstance(await node.expect_error("read", "database/creds/readonly"), SystemUnreachable)
     assert ask(USERS) == []
     node.time += 61
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     await node.request("read", "database/creds/readonly")
     await node.request("update", "sys/leases/revoke-prefix/database", sync=True)
 

@@ -152,7 +152,7 @@ async def test_a_revocation_is_retried_until_the_acl_file_is_saved(node, redis):
     assert (len(redis.users), len(redis.saved_users)) == (0, 1)
     redis.save_error = ""
     node.time += 70
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
     assert not redis.saved_users
     await node.expect_error("update", "sys/leases/lookup", lease_id=lease_id)
 

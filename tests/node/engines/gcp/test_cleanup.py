@@ -32,7 +32,7 @@ SCENARIOS = {
 
 
 def get_engine(node):
-    return node.core.parts.router.find("gcp/").engine
+    return node.core.components.router.find("gcp/").engine
 
 
 async def assert_nothing_is_left(node, gcp, record, foreign_accounts):

@@ -82,7 +82,7 @@ def read_claims(response):
 
 async def advance(node, seconds):
     node.time += seconds
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
 
 
 @contextmanager

@@ -38,7 +38,7 @@ async def node(tree, monkeypatch):
 async def advance(node, seconds):
     """Move the clock, and run the revocations and tasks that are due."""
     node.time += seconds
-    await node.core.parts.expiration.revoke_all_due()
+    await node.core.components.expiration.revoke_all_due()
 
 
 @contextmanager

@@ -20,7 +20,7 @@ async def node(rabbitmq, monkeypatch):
         credentials, "IN_FLIGHT_SECONDS_MAX", 0.01
     )  # a removal waits so long for questions that are under way
     async with running_node() as made:
-        made.core.parts.plugins.register(ENGINE)
+        made.core.components.plugins.register(ENGINE)
         await made.request("update", "sys/mounts/rabbitmq", type="rabbitmq")
         await made.request("update", "rabbitmq/config/connection", **rabbitmq.connection)
         yield made

@@ -230,7 +230,7 @@ async def test_failures_are_counted_and_a_success_ends_them(node, monkeypatch):
     told = await status(node)
     assert (told["consecutive_errors"], told["last_snapshot_error"]) == (0, "")
     assert told["last_snapshot_end"]
-    metrics = node.core.parts.metrics
+    metrics = node.core.components.metrics
     families = {family.name: family for family in metrics.collect_families()}
     assert families["vault.autosnapshots.save.errors"].points[0].value == 2
     assert families["vault.autosnapshots.save.duration"].points[0].count == 1

@@ -114,7 +114,7 @@ async def test_nothing_is_read_from_who_may_not(node, archive):
         with pytest.raises(PermissionDenied):
             await node.request("update", SNAPSHOT, upload=body, token=token)
     assert body.read == 0
-    await node.core.keeper.seal()
+    await node.core.seal_manager.seal()
     with pytest.raises(Sealed):
         await node.request("update", SNAPSHOT, upload=body)
     assert body.read == 0
@@ -235,7 +235,7 @@ async def test_sealing_meanwhile_ends_it(node, archive, when, monkeypatch):
     asking = asyncio.ensure_future(node.request("update", SNAPSHOT, upload=Body(archive, gate=gate, step=1000)))
     while not node.cluster.restorer.is_busy or (when == "unpack" and node.cluster.restorer._running is None):
         await asyncio.sleep(0)
-    await node.core.keeper.seal()
+    await node.core.seal_manager.seal()
     gate.set()
     with pytest.raises(Exception, match=r"sealed|stops"):
         await asking
@@ -267,7 +267,7 @@ async def test_members_are_not_changed_while_a_snapshot_is_restored(node, archiv
 
 
 async def test_what_is_of_this_cluster_stays(node, archive):
-    view = node.core.parts.barrier.view("core/raft/")
+    view = node.core.components.barrier.view("core/raft/")
     authorities = view.get("authorities")
     await node.cluster.roster.set_non_voter("n7", non_voter=True)
     await node.request("update", SNAPSHOT, upload=Body(archive))
@@ -333,7 +333,7 @@ async def restore_by_force(node, archive, token) -> None:
     """Take over the snapshot of another cluster, whose token that is, and wait until the node has opened itself."""
     await node.request("update", SNAPSHOT + "-force", upload=Body(archive))
     async with asyncio.timeout(60):
-        while node.core.parts.barrier.is_sealed or not node.core.activity.is_on_duty:
+        while node.core.components.barrier.is_sealed or not node.core.activity.is_on_duty:
             await asyncio.sleep(0.005)
     node.token = token
 
@@ -360,7 +360,7 @@ async def test_a_node_that_opens_itself_serves_what_was_restored_by_force(tmp_pa
 
 def indexes(node) -> set[int]:
     """Those of all records."""
-    barrier = node.core.parts.barrier
+    barrier = node.core.components.barrier
     return {barrier.whole.index_of(path) for path in barrier.whole.walk()}
 
 

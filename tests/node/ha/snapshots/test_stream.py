@@ -121,7 +121,7 @@ async def test_a_store_that_is_replaced_breaks_it_off(node):
 async def test_sealing_breaks_it_off(node):
     stream = await pieces(node)
     await anext(stream)
-    await node.core.keeper.seal()
+    await node.core.seal_manager.seal()
     assert moments(node) == 0
     with pytest.raises(Unavailable, match="aborted"):
         await anext(stream)
@@ -129,7 +129,7 @@ async def test_sealing_breaks_it_off(node):
         await node.request("read", SNAPSHOT)
     await node.unseal()
     late = await pieces(node)
-    await node.core.keeper.seal()
+    await node.core.seal_manager.seal()
     with pytest.raises(BarrierSealed):
         await anext(late)
     assert moments(node) == 0
@@ -153,6 +153,6 @@ async def test_no_key_is_in_it_in_the_clear(node):
     archive = await whole(await pieces(node))
     with tarfile.open(fileobj=io.BytesIO(archive)) as opened:
         content = b"".join(opened.extractfile(member).read() for member in opened)
-    root_key = node.core.parts.barrier.keys.root_key()
+    root_key = node.core.components.barrier.keys.root_key()
     for secret in (root_key, root_key.hex().encode(), node.token.encode(), node.share.encode()):
         assert secret not in content

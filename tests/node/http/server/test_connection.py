@@ -401,7 +401,7 @@ async def test_the_real_core():
         assert (await client.get("/")).headers
         for path in ("//", "/v1//secret/data/k", "/v1/" + "a/" * 100, "/v1/secret/data/" + "k" * 600):
             assert (await client.get(path, token)).status in {400, 404}
-        await real.core.keeper.seal()
+        await real.core.seal_manager.seal()
         answer = await client.get("/v1/secret/data/k", token)
         assert (answer.status, answer.errors) == (503, ["Vault is sealed"])
         assert (await client.get("/v1/sys/health")).status == 503

@@ -48,7 +48,7 @@ async def test_logins_whose_callers_have_gone_hold_up_nobody(monkeypatch, tmp_pa
     async with running_node() as real, edge(real.core, **settings) as node:
         await ann(real)
         monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", is_right)
-        work = real.core.parts.login_work
+        work = real.core.components.login_work
         clients = [await node.connect(**given) for _ in range(40)]
         try:
             for client in clients:

@@ -147,7 +147,7 @@ async def test_leader():
     async with edge() as node:
         client = await node.connect()
         assert (await client.get("/v1/sys/leader")).json["ha_enabled"] is False
-        node.core.keeper.is_sealed = True
+        node.core.seal_manager.is_sealed = True
         assert (await client.get("/v1/sys/leader")).errors == ["Vault is sealed"]
         assert await client.is_alive()
 

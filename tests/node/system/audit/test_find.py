@@ -104,7 +104,7 @@ async def test_callers_have_the_names_of_their_lease_owners(tmp_path):
         logins = (("auth/ci/up/login/ann-b", {"password": "pw"}), ("auth/approle/login", {"role_id": "id"}))
         tokens = [(await node.request("update", path, "", **fields)).auth.client_token for path, fields in logins]
         await node.policy("parent", build_policy({"auth/token/create": "update"}))
-        entity_id = node.core.parts.tokens.lookup(tokens[0]).entity_id
+        entity_id = node.core.components.tokens.lookup(tokens[0]).entity_id
         await node.request("update", f"identity/entity/id/{entity_id}", policies=["parent"])
         child = (await node.request("update", "auth/token/create", tokens[0])).auth.client_token
         for token in (*tokens, child, await node.token("app", display_name="job"), "root"):
@@ -155,6 +155,6 @@ async def test_the_entries_of_a_node_that_ignores_namespaces_are_not_used(node, 
     ],
 )
 async def test_a_null_field_of_a_tool_counts_as_omitted(node, path, body):
-    declaration, _ = node.core.parts.router.find(path).match(path.removeprefix("sys/"), Operation.UPDATE)
+    declaration, _ = node.core.components.router.find(path).match(path.removeprefix("sys/"), Operation.UPDATE)
     expected = (await node.request("update", path, "root", body)).data
     assert (await node.request("update", path, "root", dict.fromkeys(declaration.fields) | body)).data == expected

@@ -49,7 +49,7 @@ async def test_a_replacement_keeps_stored_data_and_erases_what_it_drops(node):
     await node.request("update", PATH, history=later, cas=await read_digest(node))
     assert bytes((await node.request("read", "secret/data/app", version=4)).data["data"]) == b'{"k":"b"}'
     assert isinstance(await node.expect_error("read", "secret/data/app", version=3), NotFound)
-    assert len(node.core.parts.router.find("secret/").engine.view.walk(VERSIONS)) == 1
+    assert len(node.core.components.router.find("secret/").engine.view.walk(VERSIONS)) == 1
 
 
 async def test_any_change_since_the_metadata_was_read_rejects_the_write(node):
@@ -187,7 +187,7 @@ async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
 @pytest.mark.parametrize("prefix", ["", "a/"])
 async def test_denying_policy_keys_are_reported_only_while_all_nodes_have_this_version(node, prefix):
     await node.request("update", "sys/namespaces/a")
-    roster = Roster(node.core.parts.barrier, node.now)
+    roster = Roster(node.core.components.barrier, node.now)
     await roster.store_record("first", NodeRecord(version=PRODUCT_VERSION))
     for version, keys in (
         ("1.21.0+strongroom.older", []),

@@ -251,7 +251,7 @@ async def test_a_secret_above_the_transaction_limit_can_only_be_renamed(node, te
 
 
 async def test_nothing_moves_if_the_entries_of_the_secrets_cannot_be_audited(node, team, monkeypatch):
-    audit = node.core.parts.audit
+    audit = node.core.components.audit
     responses = []
 
     async def audit_request(request, **_options):

@@ -30,7 +30,7 @@ async def find_paths(node, token="root", **query):
 
 async def write_v1_secrets(node, names):
     await node.request("update", "sys/mounts/v1", type="kv")
-    with node.core.parts.router.find("v1/").engine.view.transaction() as tx:
+    with node.core.components.router.find("v1/").engine.view.transaction() as tx:
         for name in names:
             tx.put(f"unversioned/{name}", b'{"k":"v"}')
     await tx.commit()
@@ -132,7 +132,7 @@ def is_visible(rules, read_prefixes, list_prefix, name):
 @pytest.mark.integration
 async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch):
     monkeypatch.setattr(search_module, "SLICE_NAMES", 3)  # so that hidden folders are skipped
-    names = sorted("/".join(parts) for depth in (1, 2, 3) for parts in itertools.product("ab", repeat=depth))
+    names = sorted("/".join(components) for depth in (1, 2, 3) for components in itertools.product("ab", repeat=depth))
     await write_v1_secrets(node, names)
     for name in names:
         await node.request("update", f"secret/data/{name}", data={"k": "v"})

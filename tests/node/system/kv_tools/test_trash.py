@@ -25,11 +25,11 @@ async def node():
 
 
 def find_records(node, mount):
-    return [key for key in node.core.parts.barrier.view("").walk() if mount.uuid in key or mount.accessor in key]
+    return [key for key in node.core.components.barrier.view("").walk() if mount.uuid in key or mount.accessor in key]
 
 
 async def disable(node, path="secret"):
-    mount = node.core.parts.mounts.get(path + "/")
+    mount = node.core.components.mounts.get(path + "/")
     await node.request("delete", f"sys/mounts/{path}")
     node.time += 1
     return mount
@@ -125,12 +125,12 @@ async def test_leases_are_revoked_at_once_and_tasks_wait_for_a_restore(node):
         await node.expect_error("update", "sys/leases/lookup", lease_id=issued.secret.lease_id), BadRequest
     )
     with pytest.raises(SystemUnreachable):
-        await node.core.parts.secrets.run_task(mount.accessor, "rotate", "role")
+        await node.core.components.secrets.run_task(mount.accessor, "rotate", "role")
     await node.request("update", f"{TRASH}/pki")
     assert (await node.request("read", f"pki/cert/{issued.data['serial_number']}")).data["revocation_time"] > 0
     await disable(node, "pki")
     await node.request("delete", f"{TRASH}/pki")
-    assert await node.core.parts.secrets.run_task(mount.accessor, "rotate", "role") is None
+    assert await node.core.components.secrets.run_task(mount.accessor, "rotate", "role") is None
 
 
 async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_its_task(node, monkeypatch):
@@ -144,25 +144,25 @@ async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_
     async def rotate(_engine, name):
         rotated.append(name)
 
-    parts, paths, tasks = node.core.parts, (Path("role", update=write_role),), (TaskType("rotate", rotate),)
-    parts.plugins.register(EngineType("rotating", "", make=Engine, paths=paths, tasks=tasks))
+    components, paths, tasks = node.core.components, (Path("role", update=write_role),), (TaskType("rotate", rotate),)
+    components.plugins.register(EngineType("rotating", "", create=Engine, paths=paths, tasks=tasks))
     await node.request("update", "sys/mounts/db", type="rotating")
     await node.request("update", "db/role")
     with monkeypatch.context() as older_node:
-        older_node.setattr(parts.barrier, "all_read", lambda number: number < 3)
+        older_node.setattr(components.barrier, "all_read", lambda number: number < 3)
         mount = await disable(node, "db")
-        older_node.setattr(parts.mounts.trash, "contains", lambda _accessor: False)
+        older_node.setattr(components.mounts.trash, "contains", lambda _accessor: False)
         node.time += 30
-        await parts.expiration.revoke_all_due()
-    assert parts.scope.view("lease/task/").walk() == []
+        await components.expiration.revoke_all_due()
+    assert components.scope.view("lease/task/").walk() == []
     await node.request("update", f"{TRASH}/db")
-    await parts.expiration.revoke_all_due()
-    assert (rotated, parts.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
+    await components.expiration.revoke_all_due()
+    assert (rotated, components.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
 
 
 async def test_a_disabled_auth_method_is_always_final(node):
     await node.request("update", "sys/auth/userpass", type="userpass")
-    mount = node.core.parts.mounts.get("auth/userpass/")
+    mount = node.core.components.mounts.get("auth/userpass/")
     await node.request("delete", "sys/auth/userpass")
     assert find_records(node, mount) == []
 

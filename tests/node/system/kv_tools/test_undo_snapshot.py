@@ -39,7 +39,7 @@ async def undo(node, archive, path="secret/team/", token=None, **query):
         query={"path": path, **query},
         upload=Body(archive),
     )
-    return (await node.core.traffic.handle(request)).data
+    return (await node.core.dispatcher.handle(request)).data
 
 
 async def make_mistakes(node):

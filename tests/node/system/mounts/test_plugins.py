@@ -24,7 +24,7 @@ async def test_the_catalog_lists_the_database_plugins():
 
 async def test_a_plugin_is_reloaded_by_type_and_name():
     async with running_node() as node:
-        router = node.core.parts.router
+        router = node.core.components.router
         engine = router.find("secret/").engine
         assert (await node.request("update", "sys/plugins/reload/secret/none")).warnings == ["no plugins were reloaded"]
         assert router.find("secret/").engine is engine

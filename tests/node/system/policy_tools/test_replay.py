@@ -37,7 +37,7 @@ async def test_try_names_exactly_the_requests_whose_replay_changes(node):
     tokens = {}
     for role, policies in {"a": ["app"], "b": ["app", "other"], "c": ["other"], "d": []}.items():
         tokens[role] = await log_in(node, role, *policies)
-        entity_id = node.core.parts.tokens.lookup(tokens[role]).entity_id
+        entity_id = node.core.components.tokens.lookup(tokens[role]).entity_id
         await node.request("update", f"identity/entity/id/{entity_id}", name=role, policies=["app"] * (role == "d"))
     requests = [
         (operation, f"kv/{folder}/{name}") for operation in ("read", "delete") for folder in "abcd" for name in "xy"
@@ -53,7 +53,7 @@ async def test_try_names_exactly_the_requests_whose_replay_changes(node):
 
     async def replay():
         decisions = {(role, *request): await send(node, *request, tokens[role]) for role, *request in sent}
-        node.core.parts.usage.process.drain()
+        node.core.components.usage.process.drain()
         return decisions
 
     await node.core.usage.flush()

@@ -37,7 +37,7 @@ async def test_roles_groups_and_entities_with_their_requests(node):
     await log_in(node, "backup", "app")
     await send(node, "read", PATH, await log_in(node, "blocked", "app", "block"))
     await node.request("update", "auth/token/roles/ci", allowed_policies=["block"], allowed_policies_glob=["ap*"])
-    entity_id = node.core.parts.tokens.lookup(member).entity_id
+    entity_id = node.core.components.tokens.lookup(member).entity_id
     inner = (await node.request("update", "identity/group", name="inner", member_entity_ids=[entity_id])).data["id"]
     await node.request("update", "identity/group", name="platform", policies=["app"], member_group_ids=[inner])
     for name in ("team", "hr"):

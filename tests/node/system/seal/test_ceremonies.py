@@ -30,7 +30,7 @@ async def node():
 
 async def rekeyed(node, shares, threshold):
     """Shares of a new key in `node.shares`."""
-    rekey = node.core.keeper.rekey
+    rekey = node.core.seal_manager.rekey
     begun = await rekey.start(RekeyBody(secret_shares=shares, secret_threshold=threshold))
     done = await rekey.submit_share(base64.b64decode(node.share), begun["nonce"])
     node.shares = done["keys"]
@@ -142,7 +142,7 @@ async def test_ceremony_that_is_not_listed_as_unauthenticated_needs_a_token_for_
     begin, update, fields = KINDS[kind]
     await node.policy("holder", f'path "{begin.rpartition("/")[0]}/*" {{ capabilities = ["read", "update"] }}')
     holder, weak = await node.token("holder"), await node.token("default")
-    node.core.keeper.access.configure([other_family, "Rekey", "Generate-Root"])
+    node.core.seal_manager.access.configure([other_family, "Rekey", "Generate-Root"])
     nonce = (await node.request("update", begin, holder, **fields)).data["nonce"]
     for token in (STRANGER, "nonsense", weak):
         for operation, path in (("read", begin), ("update", begin), ("delete", begin), ("update", update)):
@@ -159,6 +159,6 @@ async def test_ceremony_that_is_not_listed_as_unauthenticated_needs_a_token_for_
 async def test_mandatory_token_of_a_ceremony_loses_a_use(node):
     await node.policy("holder", 'path "sys/rekey/init" { capabilities = ["read"] }')
     token = await node.token("holder", num_uses=1)
-    node.core.keeper.access.configure([])
+    node.core.seal_manager.access.configure([])
     await node.request("read", "sys/rekey/init", token)
     assert isinstance(await node.expect_error("read", "sys/rekey/init", token), errors.PermissionDenied)

@@ -24,10 +24,10 @@ async def test_the_new_seal_comes_only_from_the_configuration():
     async with running_node() as node:
         error = await node.expect_error("update", "sys/seal-change/init", type="static", **STATIC)
         assert "no new seal is staged" in str(error)
-        node.core.keeper.stage_seal(create_seal("static", STATIC))
+        node.core.seal_manager.stage_seal(create_seal("static", STATIC))
         await node.policy("change", 'path "sys/seal-change/*" { capabilities = ["read", "update", "delete", "sudo"] }')
         token = await node.token("change")
         status = (await node.request("update", "sys/seal-change/init", token)).data
         assert (status["seal_type"], status["new_seal"]) == ("shamir", "StaticSeal 'k1'")
         response = await node.request("update", "sys/seal-change/update", token, key=node.share, nonce=status["nonce"])
-        assert (response.data["complete"], node.core.keeper.get_seal_status()["type"]) == (True, "static")
+        assert (response.data["complete"], node.core.seal_manager.get_seal_status()["type"]) == (True, "static")

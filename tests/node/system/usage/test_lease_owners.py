@@ -82,9 +82,9 @@ async def test_revokes_one_owner_only(node, monkeypatch, keep_tokens):
     path, cursor = "sys/leases/revoke-owner/" + (await list_owners(node))["auth/ci/approle/ role web"]["id"], None
     while cursor != "":
         cursor = (await node.request("update", path, keep_tokens=keep_tokens, after=cursor or "")).data["next"]
-    parts = node.core.parts
-    assert [parts.tokens.lookup(token) is not None for token in tokens["web"]] == [keep_tokens] * 3
-    assert all((lease := parts.leases.get(one)) is None or lease.expire_time <= node.time for one in leases["web"])
+    components = node.core.components
+    assert [components.tokens.lookup(token) is not None for token in tokens["web"]] == [keep_tokens] * 3
+    assert all((lease := components.leases.get(one)) is None or lease.expire_time <= node.time for one in leases["web"])
     assert (await list_owners(node))["auth/ci/approle/ role other"]["leases"] == 6
 
 
@@ -98,7 +98,7 @@ async def test_leases_that_a_deny_covers_are_skipped_and_counted(node):
     assert ([lease["path"] for lease in listed["leases"]], listed["hidden"]) == (["ssh/creds/r"], 1)
     revoked = (await node.request("update", f"sys/leases/revoke-owner/{owner_id}", token)).data
     assert (revoked["tokens"], revoked["secrets"], revoked["hidden"]) == (0, 1, 1)
-    assert node.core.parts.tokens.lookup(login) is not None
+    assert node.core.components.tokens.lookup(login) is not None
 
 
 async def test_a_page_of_only_hidden_leases_has_its_count_and_an_opaque_cursor(node, monkeypatch):
@@ -116,7 +116,7 @@ async def test_callers_own_token_is_spared(node):
     (owner,) = (await list_owners(node)).values()
     response = await node.request("update", f"sys/leases/revoke-owner/{owner['id']}", own)
     assert (response.data["tokens"], len(response.warnings)) == (1, 1)
-    assert [node.core.parts.tokens.lookup(token) is not None for token in (own, other)] == [True, False]
+    assert [node.core.components.tokens.lookup(token) is not None for token in (own, other)] == [True, False]
     assert isinstance(await node.expect_error("update", "sys/leases/revoke-owner/unknown"), BadRequest)
 
 

@@ -130,7 +130,7 @@ async def test_erasing_deletes_all_data_and_restarts_the_history(node):
     await node.request("read", "secret/data/db")
     await pass_time(node, 2 * DAY)
     await node.request("delete", "sys/usage/counters")
-    assert node.core.parts.barrier.view("counters/").walk() == ["erased"]
+    assert node.core.components.barrier.view("counters/").walk() == ["erased"]
     assert (await report(node, "stale")).data["counting_began"].startswith("2023-11-16")
 
 

@@ -224,7 +224,7 @@ async def advance(node, *steps):
     """Advance a node's clock by each number of seconds, and run the revocations and tasks that become due."""
     for seconds in steps:
         node.time += seconds
-        await node.core.parts.expiration.revoke_all_due()
+        await node.core.components.expiration.revoke_all_due()
 
 
 @contextmanager

@@ -35,4 +35,4 @@ async def run_due_work(node, seconds, step_seconds=60):
     end = node.time + seconds
     while node.time < end:
         node.time += step_seconds
-        await node.core.parts.expiration.revoke_all_due()
+        await node.core.components.expiration.revoke_all_due()

@@ -94,7 +94,7 @@ PATHS = (
         read=read,
         update=write,
         delete=delete,
-        answer=responses.MFA_METHOD,
+        response_fields=responses.MFA_METHOD,
         help="Create, read, update or delete a login enforcement.",
     ),
 )

@@ -82,7 +82,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
             read=of(_read_method),
             update=of(_write_method),
             delete=of(_delete_method),
-            answer=responses.MFA_METHOD,
+            response_fields=responses.MFA_METHOD,
             help=f"Read, update or delete an MFA method of type {kind}.",
         ),
     )
@@ -91,5 +91,11 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
 PATHS = (
     *(path for kind in PARSERS for path in _declare_method_paths(kind)),
     Path("mfa/method", list=list_all, help="List all MFA methods."),
-    Path("mfa/method/{method_id}", fields=_ID, read=read, answer=responses.MFA_METHOD, help="Read an MFA method."),
+    Path(
+        "mfa/method/{method_id}",
+        fields=_ID,
+        read=read,
+        response_fields=responses.MFA_METHOD,
+        help="Read an MFA method.",
+    ),
 )

@@ -159,7 +159,7 @@ PATHS = (
         "oidc/token/{name}",
         fields={"name": Text("Name of the role.", of="oidc/role")},
         read=issue_token,
-        answer=responses.IDENTITY_TOKEN,
+        response_fields=responses.IDENTITY_TOKEN,
         side_effects=True,
         help="Generate an identity token.",
     ),

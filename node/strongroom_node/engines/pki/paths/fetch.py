@@ -165,7 +165,7 @@ def _build_paths() -> Iterable[Path]:
             read=handler,
             unauthenticated=True,
             record=record,
-            answer=responses.STORED,
+            response_fields=responses.STORED,
             help=text,
         )
 

@@ -128,26 +128,26 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
 _BUNDLE: Final[dict[str, Field]] = {"pem_bundle": Text("Certificates and private keys in PEM.", secret=True)}
 
 PATHS = (
-    Path("config/ca", fields=_BUNDLE, update=import_bundle, answer=responses.IMPORTED, help="Import a CA."),
+    Path("config/ca", fields=_BUNDLE, update=import_bundle, response_fields=responses.IMPORTED, help="Import a CA."),
     Path(
         "issuers/import/bundle",
         fields=_BUNDLE,
         update=import_bundle,
-        answer=responses.IMPORTED,
+        response_fields=responses.IMPORTED,
         help="Import certificates and keys.",
     ),
     Path(
         "issuers/import/cert",
         fields={"pem_bundle": Text("Certificates in PEM.")},
         update=import_certificates,
-        answer=responses.IMPORTED,
+        response_fields=responses.IMPORTED,
         help="Import certificates.",
     ),
     Path(
         "intermediate/set-signed",
         fields={"certificate": Text("Certificates in PEM: the one for this mount's key first, then its chain.")},
         update=set_signed,
-        answer=responses.IMPORTED,
+        response_fields=responses.IMPORTED,
         help="Import the signed certificate of an intermediate.",
     ),
 )

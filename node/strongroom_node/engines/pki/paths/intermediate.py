@@ -177,7 +177,7 @@ PATHS = (
             pattern,
             fields=_INTERMEDIATE,
             update=sign_intermediate,
-            answer=responses.SIGNED,
+            response_fields=responses.SIGNED,
             help="Sign the CSR of an intermediate.",
         )
         for pattern in ("root/sign-intermediate", "issuer/{issuer_ref}/sign-intermediate")
@@ -188,7 +188,7 @@ PATHS = (
             fields=_SELF_ISSUED,
             update=sign_self_issued,
             sudo=True,
-            answer=responses.SIGNED,
+            response_fields=responses.SIGNED,
             help="Cross-sign a self-issued root CA.",
         )
         for pattern in ("root/sign-self-issued", "issuer/{issuer_ref}/sign-self-issued")

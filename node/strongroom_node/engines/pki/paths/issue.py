@@ -316,7 +316,7 @@ def _build_paths() -> Iterator[Path]:
             update=issue,
             where=Where.ANY,
             writes=_stores_certificate_or_lease,
-            answer=responses.ISSUED,
+            response_fields=responses.ISSUED,
             help="Generate a private key and issue a certificate.",
         )
         yield Path(
@@ -325,7 +325,7 @@ def _build_paths() -> Iterator[Path]:
             update=sign_csr,
             where=Where.ANY,
             writes=_stores_certificate_or_lease,
-            answer=responses.SIGNED,
+            response_fields=responses.SIGNED,
             help="Sign a CSR.",
         )
         for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
@@ -335,7 +335,7 @@ def _build_paths() -> Iterator[Path]:
                 update=sign_verbatim,
                 where=Where.ANY,
                 writes=_stores_certificate_or_lease,
-                answer=responses.SIGNED,
+                response_fields=responses.SIGNED,
                 help="Sign a CSR verbatim.",
             )
 

@@ -285,7 +285,7 @@ PATHS = (
         update=write,
         patch=write,
         delete=delete,
-        answer=responses.ISSUER,
+        response_fields=responses.ISSUER,
         help="Read, update or delete an issuer.",
     ),
     Path(

@@ -180,13 +180,17 @@ KEY_FIELDS: Final[dict[str, Field]] = {
 PATHS = (
     Path("keys", fields=PAGE_FIELDS, list=list_keys, help="List the keys."),
     Path(
-        "keys/generate/{exported}", fields=KEY_FIELDS, update=generate, answer=responses.NEW_KEY, help="Generate a key."
+        "keys/generate/{exported}",
+        fields=KEY_FIELDS,
+        update=generate,
+        response_fields=responses.NEW_KEY,
+        help="Generate a key.",
     ),
     Path(
         "keys/import",
         fields={"key_name": Text("Name of the key."), "pem_bundle": Text("The private key in PEM.", secret=True)},
         update=import_key,
-        answer=responses.KEY,
+        response_fields=responses.KEY,
         help="Import a key.",
     ),
     Path(
@@ -195,7 +199,7 @@ PATHS = (
         read=read,
         update=rename,
         delete=delete,
-        answer=responses.KEY,
+        response_fields=responses.KEY,
         help="Read, rename or delete a key.",
     ),
     Path(

@@ -206,7 +206,7 @@ PATHS = (
         },
         update=resign_crls,
         where=Where.ANY,
-        answer=responses.CRL,
+        response_fields=responses.CRL,
         help="Combine the CRLs of several clusters.",
     ),
     Path(
@@ -222,7 +222,7 @@ PATHS = (
         },
         update=sign_revocation_list,
         where=Where.ANY,
-        answer=responses.CRL,
+        response_fields=responses.CRL,
         help="Sign a CRL with arbitrary entries.",
     ),
 )

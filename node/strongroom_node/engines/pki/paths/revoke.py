@@ -301,19 +301,19 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("revoke", fields=_FIELDS, update=revoke, answer=responses.REVOCATION, help="Revoke a certificate."),
+    Path("revoke", fields=_FIELDS, update=revoke, response_fields=responses.REVOCATION, help="Revoke a certificate."),
     Path(
         "revoke-with-key",
         fields={**_FIELDS, "private_key": Text("The certificate's private key in PEM.", secret=True)},
         update=revoke_with_key,
-        answer=responses.REVOCATION,
+        response_fields=responses.REVOCATION,
         help="Revoke a certificate with its private key.",
     ),
     Path(
         "issuer/{issuer_ref}/revoke",
         fields={"issuer_ref": Text("`default`, or the issuer's id or name.")},
         update=revoke_issuer,
-        answer=responses.ISSUER,
+        response_fields=responses.ISSUER,
         help="Revoke an issuer.",
     ),
 )

@@ -230,7 +230,7 @@ _CSR: Final[dict[str, Field]] = {
 
 PATHS = (
     *(
-        Path(pattern, fields=_ROOT, update=generate_root, answer=responses.ROOT, help="Generate a root CA.")
+        Path(pattern, fields=_ROOT, update=generate_root, response_fields=responses.ROOT, help="Generate a root CA.")
         for pattern in ("root/generate/{exported}", "root/rotate/{exported}", "issuers/generate/root/{exported}")
     ),
     *(
@@ -238,7 +238,7 @@ PATHS = (
             pattern,
             fields=_CSR,
             update=generate_csr,
-            answer=responses.CSR,
+            response_fields=responses.CSR,
             help="Generate a CSR for an intermediate CA.",
         )
         for pattern in (
@@ -250,7 +250,7 @@ PATHS = (
         _CROSS_SIGN,
         fields={**_CSR, "exported": Ignored("this path always uses the existing key of key_ref", default="existing")},
         update=generate_csr,
-        answer=responses.CSR,
+        response_fields=responses.CSR,
         help="Generate a CSR for an existing key, for another CA to cross-sign.",
     ),
 )

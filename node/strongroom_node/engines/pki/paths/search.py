@@ -207,7 +207,7 @@ PATHS = (
             "limit": Int("Maximum number of results.", default=100, query=True),
         },
         read=search,
-        answer=responses.INVENTORY,
+        response_fields=responses.INVENTORY,
         help="Search the unexpired certificates.",
     ),
 )

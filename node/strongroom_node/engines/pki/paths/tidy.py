@@ -400,10 +400,10 @@ PATHS = (
     Path(
         "tidy-status",
         read=read_status,
-        answer=responses.TIDY_STATUS,
+        response_fields=responses.TIDY_STATUS,
         help="Read the status of the latest tidy operation.",
     ),
-    Path("tidy-cancel", update=cancel, answer=responses.TIDY_STATUS, help="End tidying."),
+    Path("tidy-cancel", update=cancel, response_fields=responses.TIDY_STATUS, help="End tidying."),
     Path(
         "config/auto-tidy",
         fields=_AUTO_TIDY_FIELDS,

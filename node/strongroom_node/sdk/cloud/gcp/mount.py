@@ -246,6 +246,6 @@ ROTATE_ROOT: Final = Path(
     "config/rotate-root",
     update=_rotate_root,
     where=Where.ACTIVE,
-    answer={"private_key_id": Text("ID of the new key.")},
+    response_fields={"private_key_id": Text("ID of the new key.")},
     help="Replace the configured key with one that only this cluster knows.",
 )

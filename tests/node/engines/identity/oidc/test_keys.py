@@ -55,7 +55,7 @@ async def test_a_key_rotates_by_itself(key):
 
 async def test_private_keys_do_not_outlive_their_turn(key):
     await key.write("key/k/rotate")
-    record = key.node.core.parts.identity.oidc.get("key/k")
+    record = key.node.core.components.identity.oidc.get("key/k")
     assert record.count(b"private") == 2
 
 

@@ -117,7 +117,7 @@ async def test_a_key_signs_for_its_clients_only(shop):
 
 async def test_made_up_codes_write_nothing(shop):
     code = await shop.code()
-    backend = shop.harness.node.core.parts.barrier.backend
+    backend = shop.harness.node.core.components.barrier.backend
     before = backend.epoch
     assert (await shop.tokens(code[:-1] + ("a" if code[-1] != "a" else "b")))[1]["error"] == "invalid_grant"
     assert backend.epoch == before
@@ -176,7 +176,7 @@ async def test_a_login_that_is_too_old(shop):
 
 
 async def test_what_has_ended_goes(shop):
-    view = shop.harness.node.core.parts.identity.oidc
+    view = shop.harness.node.core.components.identity.oidc
     await shop.code()
     await shop.tokens(await shop.code())
     assert len(view.walk("grant/")) == 2

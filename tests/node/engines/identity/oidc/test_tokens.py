@@ -131,7 +131,7 @@ async def test_an_issuer_is_scheme_host_and_port(harness, issuer):
 async def test_rsa_signs_off_the_event_loop(harness, monkeypatch):
     await harness.write("role/r", key="default")
     ran = []
-    system = harness.node.core.parts.router.find("identity/x").engine.system
+    system = harness.node.core.components.router.find("identity/x").engine.system
     run = type(system).run_blocking
     monkeypatch.setattr(
         type(system), "run_blocking", lambda self, work, *args: (ran.append(work), run(self, work, *args))[1]

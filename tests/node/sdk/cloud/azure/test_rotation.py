@@ -36,7 +36,7 @@ class Mount:
 
     @property
     def engine(self):
-        return self.node.core.parts.router.find(f"{self.path}/").engine
+        return self.node.core.components.router.find(f"{self.path}/").engine
 
     @property
     def secret(self):
