@@ -1,6 +1,6 @@
 """Intents in the lease store: a lease is computed and stored before its secret is created, and settled afterwards.
 
-An intent is a lease with `making` set, stored under the future lease's key. It is therefore in the due index, and is
+An intent is a lease with `intent` set, stored under the future lease's key. It is therefore in the due index, and is
 revoked like any lease, including together with its token or its mount.
 """
 

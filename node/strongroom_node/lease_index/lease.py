@@ -76,7 +76,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     attempts: int = 0
     error: str = ""
     is_irrevocable: bool = False
-    pending_creation: PendingCreation | None = None
+    intent: PendingCreation | None = msgspec.field(default=None, name="making")
     """Set for an intent, which is not a lease yet and is revoked when it is due. None for a lease.
 
     The first release treats an intent as a lease that expires at that time, and revokes it in the same way.

@@ -51,7 +51,7 @@ _log = structlog.get_logger("core")
 class Core:
     """One node, without its listeners. Call `start` before use and `stop` afterwards.
 
-    `parts` are the root namespace's components, `traffic` dispatches requests, and `keeper` manages the keys.
+    `components` are those of the root namespace.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class Core:
         """Construct all components without reading or starting anything.
 
         `seal` protects the root key, and `old_seal` is the previous seal during a migration. The storage supplies
-        `make_side`.
+        `create_backend`.
         """
         self.store, self.config, self.now = store, config, now
         self.host = host = host or HostServices()

@@ -143,7 +143,7 @@ class Request(Call):
     lead: int = 0
     """For a forwarded request that its sender can look up in the log: the leadership term in which it may write."""
     written: tuple[str, ...] = ()
-    """The storage keys that this request wrote on a node that then failed to respond; see `Path.again`."""
+    """Storage keys that this request wrote on a node that then failed to respond; see `Path.rebuild_response`."""
     is_forwarded: bool = False
     """Whether another process handled the request."""
     increment: float = 0.0

@@ -347,4 +347,4 @@ ENGINE = EngineType(
     built_in_mount_only=True,
     help="The token credential backend is always enabled and built in.",
 )
-"""The engine declaration. The core replaces `make` with a `TokenEngine` that has its store and support."""
+"""The engine declaration. The core replaces `create` to pass the token store and `TokenSupport`."""

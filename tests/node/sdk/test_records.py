@@ -79,7 +79,7 @@ async def _check_written_back(mounted, path, example):
     relative = folder + NAMES.get(path.pattern, ("a",))[0] if brace else path.pattern
     await mounted.request("update", relative, example)
     shown = await mounted.body("read", relative)
-    assert shown.keys() <= path.response_fields.keys(), "declare the others as its `answer`"
+    assert shown.keys() <= path.response_fields.keys(), "declare the others as its `response_fields`"
     await mounted.request("update", relative, shown)
     assert await mounted.body("read", relative) == shown
 

@@ -101,7 +101,11 @@ async def test_what_was_known_ends_with_the_mount(node):
 
 @pytest.mark.parametrize(
     ("fails", "error"),
-    [("make", BadRequest("plugin not found")), ("connections", FrameInvalid()), ("connections", msgspec.DecodeError())],
+    [
+        ("create", BadRequest("plugin not found")),
+        ("connections", FrameInvalid()),
+        ("connections", msgspec.DecodeError()),
+    ],
 )
 async def test_a_mount_that_cannot_be_read_hides_no_other(node, fails, error):
     """Its plugin was uninstalled, or its configuration damaged; the metrics go on."""

@@ -20,7 +20,7 @@ StorePasswords = Callable[[Passwords, Passwords], Awaitable[None]]
 
 
 class PasswordRotation:
-    """Implements `sdk.rotation.Keeper` for the users of one database.
+    """Implements `sdk.rotation.RotationTarget` for the users of one database.
 
     A password that the database may have is never discarded. A failed login does not show that the password is wrong:
     the user may be restricted to other hosts, or need a client certificate.

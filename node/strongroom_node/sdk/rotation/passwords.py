@@ -19,6 +19,7 @@ from typing import Protocol, assert_never
 import msgspec
 
 from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.renamed import renamed_parameters
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -115,26 +116,27 @@ class RotationTarget(Protocol):
         """Verify the password by logging in. Raises PasswordRefused."""
 
 
-async def rotate(passwords: Passwords, seal_manager: RotationTarget, now: Callable[[], float]) -> Passwords:
+@renamed_parameters(keeper="target")
+async def rotate(passwords: Passwords, target: RotationTarget, now: Callable[[], float]) -> Passwords:
     """Start a rotation or resume the pending one, and return the stored record afterwards.
 
     Raises RotationRefused.
     """
     stored = passwords
-    after, step = begin(stored, seal_manager.make_password())
+    after, step = begin(stored, target.make_password())
     was_set = False
     while True:
         if after != stored:
-            await seal_manager.store(stored, after)
+            await target.store(stored, after)
             stored = after
         username, is_refused = stored.turn.username, False
         try:
             match step:
                 case Step.SET:
-                    await seal_manager.set_password(username, stored.next)
+                    await target.set_password(username, stored.next)
                     was_set = True
                 case Step.LOG_IN:
-                    await seal_manager.log_in(username, stored.next)
+                    await target.log_in(username, stored.next)
                 case Step.END:
                     return stored
                 case Step.GIVE_UP:
