@@ -1,7 +1,7 @@
 """A guided demo: three nodes form a cluster, lose their leader under load, and serve an agent.
 
-`make demo` runs it on Raft storage, and `make demo-postgresql` on PostgreSQL. Both leave the servers running, and
-`make stop-demo` stops them. Their files are in run/demo/.
+`make demo` runs it on Raft storage, and `make demo ARGS=--postgresql` on PostgreSQL. Both leave the servers running,
+and `make stop-demo` stops them. Their files are in run/demo/.
 """
 
 import argparse

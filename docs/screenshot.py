@@ -1,4 +1,4 @@
-"""Take the screenshot of the web UI that the README shows (`make screenshot`)."""
+"""Take the screenshot of the web UI that the README shows (`PYTHONPATH=tests python docs/screenshot.py`)."""
 
 from pathlib import Path
 

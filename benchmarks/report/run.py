@@ -13,11 +13,11 @@ from benchmarks.results import PROJECT, Result, load_latest_results
 PAGE = PROJECT / "docs" / "performance.md"
 PLOTS = PROJECT / "docs" / "performance"
 README = PROJECT / "README.md"
-HEADLINE = re.compile(r"(?<=<!-- make bench-report -->\n).*?(?=<!-- end -->)", re.DOTALL)
+HEADLINE = re.compile(r"(?<=<!-- make bench B=report -->\n).*?(?=<!-- end -->)", re.DOTALL)
 HTML = PROJECT / "run" / "performance.html"
 
 INTRODUCTION = (
-    "`make bench-report` generates this page from the latest results. A section that was measured at another commit than the summary names that commit. "
+    "`make bench B=report` generates this page from the latest results. A section that was measured at another commit than the summary names that commit. "
     "On a shared virtual machine, single figures vary widely between runs; ratios vary less. "
     "Run a command with `PYTHONPATH=tests` and the Python of `.venv`. "
     "[benchmarks/README.md](../benchmarks/README.md) describes the method and the targets."

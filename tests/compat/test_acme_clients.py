@@ -1,6 +1,6 @@
 """Clients of ACME behind a balancer that sends each request to another node. Everything stays on loopback.
 
-They are not among the development packages. `make acme-clients` fetches and builds them, and names them to these tests:
+They are not among the development packages. `make full AREA=acme` fetches and builds them, and names them to these tests:
 `STRONGROOM_CERTBOT` is a program, `STRONGROOM_ACME_CLIENTS` a folder with `lego`, `instant` and `node/`.
 """
 
@@ -179,7 +179,7 @@ async def play(server, folder: Path, *command: str | Path) -> x509.Certificate:
 
 
 @needs_port
-@pytest.mark.skipif(not CLIENTS.exists(), reason="NO ACME CLIENTS: `make acme-clients` builds and tries three")
+@pytest.mark.skipif(not CLIENTS.exists(), reason="NO ACME CLIENTS: `make full AREA=acme` builds and tries three")
 async def test_libraries(server, tmp_path):
     ca = tmp_path / "tls" / CA_FILE
     for program, more in (

@@ -1,4 +1,4 @@
-"""The image does what the chart `hashicorp/vault` asks of it: `make image-check CHART=folder`."""
+"""The image does what the chart `hashicorp/vault` asks of it: `make full AREA=image CHART=folder`."""
 
 import json
 import os
@@ -34,7 +34,7 @@ def chart():
     if isinstance(fetch("postgres"), str):
         lacks.append("PostgreSQL")
     if not named or not (Path(named) / "Chart.yaml").is_file():
-        lacks.append("the folder of the chart hashicorp/vault: make image-check CHART=folder")
+        lacks.append("the folder of the chart hashicorp/vault: make full AREA=image CHART=folder")
     said = f"NOT TESTED, as there is missing: {'; '.join(lacks)}"
     if lacks and named is None:
         pytest.skip(said)

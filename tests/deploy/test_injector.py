@@ -1,4 +1,4 @@
-"""The commands of Vault's injector and CSI provider work unchanged. `make image-check` repeats them in the image."""
+"""The commands of Vault's injector and CSI provider work unchanged. `make full AREA=image` repeats them in the image."""
 
 import pytest
 from support.fakes.kubernetes import running_cluster_api

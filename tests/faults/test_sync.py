@@ -13,7 +13,7 @@ from support.harness.clusters.sites import DR, running_sites
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 SECRETS = int(os.environ.get("STRONGROOM_SYNC_SECRETS", "10"))
-"""`make sync-full` uses 50."""
+"""`make full AREA=sync` uses 50."""
 CHANGES = 4 * SECRETS
 CONVERGENCE_SECONDS_MAX = 300
 

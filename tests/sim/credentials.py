@@ -3,7 +3,7 @@
 Time is simulated; who does what, and when, comes from a random generator. Other systems are as strict as PostgreSQL: they
 end a session after 5 silent seconds, and a statement takes at most 5 seconds, also if nobody waits for it any more.
 
-`make sim-credentials ARGS="--seeds 3000"` plays schedules until one fails, and prints its seed.
+`make sim KIND=credentials ARGS="--seeds 3000"` plays schedules until one fails, and prints its seed.
 """
 
 import argparse

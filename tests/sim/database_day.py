@@ -4,7 +4,7 @@ Accounts are made, renewed and given back, passwords and keys change, connection
 stops in the middle and takes over again. At the end each account has a lease, and each lease its account.
 
 The seed decides who does what and when. How far a request is when something happens depends on the machine.
-`make sim-database ARGS="--seeds 10 --steps 5000"` plays days until one fails, and prints its seed.
+`make sim KIND=database ARGS="--seeds 10 --steps 5000"` plays days until one fails, and prints its seed.
 """
 
 import argparse

@@ -1,6 +1,6 @@
 """Clusters of 3 to 9 nodes over links of 1 to 100 ms: how long a write and a read take, and whether leaders stay.
 
-`make sim-links`; the table is in docs/size.md. Time is simulated, the consensus is the real one.
+`make sim KIND=links`; the table is in docs/size.md. Time is simulated, the consensus is the real one.
 """
 
 import argparse

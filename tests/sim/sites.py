@@ -1,4 +1,4 @@
-"""Simulate two replicating sites with crashes and partitions: `make sim-sites ARGS="--seeds 200 --start 0"`."""
+"""Simulate two replicating sites with crashes and partitions: `make sim KIND=sites ARGS="--seeds 200 --start 0"`."""
 
 import argparse
 import logging
@@ -43,7 +43,7 @@ def main():
                 if options.trace:
                     traceback.print_exc()
                 print(f"seed {seed}: {type(error).__name__}: {error}")
-                print(f'  replay: make sim-sites ARGS="--seeds 1 --start {seed} --trace"', flush=True)
+                print(f'  replay: make sim KIND=sites ARGS="--seeds 1 --start {seed} --trace"', flush=True)
         totals += world.counts
     print(f"{options.seeds} schedules, {failures} with a violation")
     print("\n".join(f"{name}: {count}" for name, count in sorted(totals.items())))

@@ -1,4 +1,4 @@
-"""Whether the simulation of credentials in other systems holds, in short: `make sim-credentials` plays thousands."""
+"""Whether the simulation of credentials in other systems holds, in short: `make sim KIND=credentials` plays thousands."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""A short day of accounts in other systems: `make sim-database` plays long ones."""
+"""A short day of accounts in other systems: `make sim KIND=database` plays long ones."""
 
 import pytest
 from sim import database_day

@@ -62,7 +62,7 @@ def test_the_page_follows_a_failover_and_three_browsers_unseal_the_old_leader(op
     watcher.expect_text("Healthy: 1 of 3 nodes can fail")
 
 
-@pytest.mark.skipif(not is_full_run(), reason="only in make ui-full")
+@pytest.mark.skipif(not is_full_run(), reason="only in make full AREA=ui")
 def test_the_page_follows_a_failover_with_postgresql(open_tab, tmp_path):
     with running_postgres() as database, running_database_cluster(tmp_path, database.url, extra="ui = true") as nodes:
         tab, _ = watch_failover(open_tab, nodes, "Healthy: 2 of 3 nodes can fail")

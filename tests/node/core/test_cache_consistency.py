@@ -1,7 +1,7 @@
 """What a node answers does not depend on what its caches hold.
 
 After each of many random changes a node, a worker and a standby, whose caches are as old as the test, are asked the same
-as a process that has just begun and knows nothing. `make answers` does it a million times.
+as a process that has just begun and knows nothing. `make full AREA=caches` does it a million times.
 """
 
 import logging

@@ -50,12 +50,12 @@ def running_chromium() -> Iterator[Browser]:
 
 
 def is_full_run() -> bool:
-    """Return whether `make ui-full` asks for larger counts."""
+    """Return whether `make full AREA=ui` asks for larger counts."""
     return bool(os.environ.get("STRONGROOM_UI_FULL"))
 
 
 def limit_cases(cases: Iterable[Any], count: int) -> list[Any]:
-    """Return all cases for `make ui-full`, and otherwise `count` of them, evenly spaced."""
+    """Return all cases for `make full AREA=ui`, and otherwise `count` of them, evenly spaced."""
     every = list(cases)
     return every if is_full_run() else [every[index * len(every) // count] for index in range(count)]
 

@@ -249,7 +249,7 @@ def change_secret(api, chance, count):
 
 
 class ImportSuite:
-    """`secret_count` is the size of the test with interruptions; `make import-full` raises it."""
+    """`secret_count` is the size of the test with interruptions; `make full AREA=import` raises it."""
 
     secret_count = int(os.environ.get("STRONGROOM_IMPORT_SECRETS", "100"))
 

@@ -10,7 +10,7 @@ from support.harness.node import running_node
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 
 ROUNDS = int(os.environ.get("STRONGROOM_ROUNDS", "1"))
-"""How often the rotations are gone through that have to hold by the hundred; see `make database-full`."""
+"""How often the rotations are gone through that have to hold by the hundred; see `make full AREA=database`."""
 
 READONLY = (
     "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; "

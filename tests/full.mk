@@ -1,0 +1,104 @@
+# The long and large tests of single areas: `make full AREA=pki`. The Makefile includes this file.
+
+ACME := .cache/acme-clients
+
+.PHONY: full-acme
+full-acme: $(READY) ## Build certbot, lego, acme-client and instant-acme, and try them (needs Go, Node.js and Rust)
+	@mkdir -p $(ACME)/node
+	@cd tests/compat/acme_clients/lego && go build -o "$(CURDIR)/$(ACME)/lego" .
+	@cargo build --quiet --release --manifest-path tests/compat/acme_clients/instant/Cargo.toml --target-dir $(ACME)/rust
+	@cp $(ACME)/rust/release/instant $(ACME)/
+	@cp tests/compat/acme_clients/node/* $(ACME)/node && cd $(ACME)/node && npm install --silent --no-package-lock
+	@test -x $(ACME)/certbot/bin/certbot || { $(PYTHON) -m venv $(ACME)/certbot && $(ACME)/certbot/bin/pip install --quiet certbot; }
+	@STRONGROOM_CERTBOT=$(ACME)/certbot/bin/certbot STRONGROOM_ACME_CLIENTS="$(CURDIR)/$(ACME)" \
+	  $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_acme_clients.py
+
+.PHONY: full-agent
+full-agent: $(READY) ## The agent through failovers, kills and a full disk, and side by side with OpenBao (three minutes)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/agent/test_cluster.py tests/node/agent/test_crashes.py tests/compat/test_agent_openbao.py
+
+.PHONY: full-azure
+full-azure: $(READY) ## Test the Azure seal, auth method and engine on three nodes, through a failover
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/azure/test_cluster.py
+
+.PHONY: full-caches
+full-caches: $(READY) ## Check that caches never change a response: a million comparisons (half an hour)
+	@STRONGROOM_ANSWERS=1000000 $(BIN)/pytest --timeout 7200 -m "slow or not slow" $(ARGS) tests/node/core/test_cache_consistency.py
+
+.PHONY: full-client
+full-client: $(READY) ## Test the Python client on three nodes with TLS: failover, and a thousand watchers
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/client/test_cluster.py
+
+.PHONY: full-database
+full-database: $(READY) ## Run the database engine's tests at full scale: rotations, interruptions and kills (two hours)
+	@STRONGROOM_ROUNDS=200 $(BIN)/pytest --timeout 7200 -k take_turns $(ARGS) tests/node/engines/database/test_static_roles.py
+	@STRONGROOM_ROUNDS=17 $(BIN)/pytest --timeout 7200 -k cut_off $(ARGS) tests/node/engines/database/test_root.py
+	@PYTHONPATH=tests $(BIN)/python -m drills kill-maker --times 500
+
+.PHONY: full-deploy
+full-deploy: $(READY) ## Test deploy/ on real clusters: rolling restarts behind load balancers, alerts and runbooks
+	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/deploy
+
+.PHONY: full-drill-command
+full-drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft, PostgreSQL and MariaDB
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/system/cluster/test_drill.py
+
+.PHONY: full-faults
+full-faults: $(READY) ## Test killed processes, full disks and corrupt journals
+	@$(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/faults
+
+.PHONY: full-image
+full-image: $(READY) ## Build the image and run the pods of Vault's chart and injector in it: CHART=directory (needs root, buildah, debootstrap, helm)
+	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py
+
+.PHONY: full-import
+full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptions and concurrent writes
+	@STRONGROOM_IMPORT_SECRETS=500 $(BIN)/pytest -rs -k three_kills $(ARGS) tests/compat/test_import.py
+
+.PHONY: full-install
+full-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
+	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py tests/packaging/test_plugins.py
+
+.PHONY: full-namespaces
+full-namespaces: $(READY) ## Replay every area inside a namespace, by header and by path (`conformance` replays a sample)
+	@STRONGROOM_NAMESPACES_FULL=1 $(MAKE) conformance ARGS="-k in_a_namespace"
+
+READERS := .cache/pki-readers
+
+.PHONY: full-pki
+full-pki: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (needs Go; several minutes)
+	@mkdir -p $(READERS)
+	@cd tests/compat/pki_lint && go build -o "$(CURDIR)/$(READERS)/lint" .
+	@test -x $(READERS)/pkilint/bin/lint_crl || { $(PYTHON) -m venv $(READERS)/pkilint && $(READERS)/pkilint/bin/pip install --quiet pkilint; }
+	@STRONGROOM_LINT="$(CURDIR)/$(READERS)/lint" STRONGROOM_PKILINT="$(CURDIR)/$(READERS)/pkilint/bin" STRONGROOM_CERTIFICATES=2000 \
+	  $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_readers.py
+	@STRONGROOM_CERTIFICATES=1000 STRONGROOM_QUESTIONS=10000 $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_cluster.py
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_peer.py
+
+# What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
+CORE_TESTS := tests/storage tests/cluster/raft/test_store.py tests/node/core/ceremonies tests/node/http/server/test_tls.py \
+  tests/node/sdk/crypto/test_certificates.py tests/node/server/test_node.py tests/node/workers/test_pool.py
+CONDA_VENV := $(VENV)/python-3.14
+
+.PHONY: full-python
+full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda-forge's Python 3.14 (needs micromamba)
+	@python=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.servers.conda import *; print(find_program("python-3.14", "python"))'); \
+	  $(MAKE) install VENV=$(CONDA_VENV) PYTHON="$$python"
+	@$(CONDA_VENV)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
+	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py
+
+.PHONY: full-sync
+full-sync: $(READY) ## Sync 200 changes of 50 secrets to three fake clouds, through an outage and a failover
+	@STRONGROOM_SYNC_SECRETS=50 $(BIN)/pytest $(ARGS) tests/faults/test_sync.py
+
+.PHONY: full-templates
+full-templates: $(READY) ## Compare every template error with OpenBao's agent, in one run for each (a minute)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_agent_templates.py
+
+.PHONY: full-tutorials
+full-tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/packaging/test_tutorials.py
+
+.PHONY: full-ui
+full-ui: $(READY) ## The web UI with every engine, policy, change and colour scheme (needs Chromium)
+	@STRONGROOM_UI_FULL=1 $(BIN)/pytest -m slow -rs $(ARGS) tests/ui
