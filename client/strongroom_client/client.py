@@ -9,8 +9,8 @@ from typing import Any, Final, Self
 
 from strongroom_client.auth.method import LoginMethod
 from strongroom_client.auth.methods import token
-from strongroom_client.backoff import REQUEST_BACKOFF
-from strongroom_client.clock import Clock
+from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.clock import Clock
 from strongroom_client.environment import variable
 from strongroom_client.errors import (
     ClientError,

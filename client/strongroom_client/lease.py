@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import Any, Final
 
-from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lease_renewer import LeaseRenewer
 from strongroom_client.secret import Secret

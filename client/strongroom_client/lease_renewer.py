@@ -3,8 +3,8 @@
 import asyncio
 import enum
 
-from strongroom_client.backoff import REQUEST_BACKOFF
-from strongroom_client.clock import wait_for_event
+from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lifetime import REPLACE_FRACTION_DEFAULT, Lifetime
 from strongroom_client.session import Session

@@ -6,8 +6,8 @@ import copy
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
-from strongroom_client.backoff import REQUEST_BACKOFF
-from strongroom_client.clock import Clock, SystemClock
+from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_client.errors import (
     ConnectionFailed,
     ContentInvalid,

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
-from strongroom_client.durations import SECOND, parse_duration
+from strongroom_client.common.durations import SECOND, parse_duration
 from strongroom_client.environment import is_true, variable
 from strongroom_client.errors import SettingsInvalid
 

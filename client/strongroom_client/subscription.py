@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, Self
 
-from strongroom_client.clock import Clock, wait_for_event
+from strongroom_client.common.clock import Clock, wait_for_event
 
 _POLL_FRACTION_MIN: Final = 0.85
 _POLL_FRACTION_RANGE: Final = 0.1

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Final
 
 from strongroom_client.auth.method import LoginMethod, is_denied_by_policy
-from strongroom_client.backoff import LOGIN_BACKOFF, REQUEST_BACKOFF, Backoff
-from strongroom_client.clock import wait_for_event
+from strongroom_client.common.backoff import LOGIN_BACKOFF, REQUEST_BACKOFF, Backoff
+from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed, RequestRejected
 from strongroom_client.lifetime import RENEW_FRACTION, Lifetime
 from strongroom_client.response import Body, ResponseEnvelope

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from strongroom_client.backoff import REQUEST_BACKOFF
-from strongroom_client.clock import wait_for_event
+from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed, RequestRejected, ResponseInvalid
 from strongroom_client.response import Body
 from strongroom_client.session import Session, build_error

@@ -10,7 +10,7 @@ from support.harness.clocks import InstantClock
 from support.servers.server import free_port
 
 from strongroom_client import Client, NotFound, OutcomeUnknown, RequestRejected, token
-from strongroom_client.backoff import LOGIN_BACKOFF, REQUEST_BACKOFF
+from strongroom_client.common.backoff import LOGIN_BACKOFF, REQUEST_BACKOFF
 from strongroom_client.errors import ContentInvalid, SettingsInvalid
 
 TRUNCATED = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 9\r\n\r\n{"

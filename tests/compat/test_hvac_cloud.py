@@ -10,7 +10,7 @@ from support.fakes.github import running_github
 from support.fakes.kubernetes import REVIEWER, running_cluster_api
 from support.servers.moto import Moto, running_moto
 
-from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_client.common.aws_signature import AWSKeys
 
 Open = Callable[..., hvac.Client]
 ROLE = "arn:aws:iam::123456789012:role/any"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_client.auth.method import LoginMethod, send_login
 from strongroom_client.auth.requests import LoginRequest, build_login
-from strongroom_client.aws_signature import AWSKeys, sign_request
+from strongroom_client.common.aws_signature import AWSKeys, sign_request
 from strongroom_client.errors import CredentialsUnavailable, SettingsInvalid
 from strongroom_client.response import ResponseEnvelope
 

@@ -119,7 +119,7 @@ def find_proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
             return None
         from urllib.request import getproxies_environment  # noqa: PLC0415  -- slow to import; proxies are rare
 
-        from strongroom_client.transports.proxies import select_proxy  # noqa: PLC0415
+        from strongroom_client.common.proxies import select_proxy  # noqa: PLC0415
 
         text = select_proxy(url.geturl(), getproxies_environment())
         if text is None:

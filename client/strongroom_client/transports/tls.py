@@ -64,7 +64,7 @@ def _load_ca_file(context: ssl.SSLContext, path: str) -> None:
 
 def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> None:
     """Load the client certificate and key, which OpenSSL can read only from files."""
-    from strongroom_client.transports.pem_files import CERTIFICATE, KEY, diagnose_pem  # noqa: PLC0415  -- rarely needed
+    from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem  # noqa: PLC0415  -- rarely needed
 
     for path, label in ((cert, CERTIFICATE), (key, KEY)):
         content = _read_file(path)
@@ -109,7 +109,7 @@ def _strip_non_ascii(text: str) -> str:
 
 
 def _build_ca_error(text: str, name: str) -> SettingsInvalid:
-    from strongroom_client.transports.pem_files import CERTIFICATE, diagnose_pem  # noqa: PLC0415  -- needed only for errors
+    from strongroom_client.common.pem_files import CERTIFICATE, diagnose_pem  # noqa: PLC0415  -- needed only for errors
 
     return _build_load_error(
         diagnose_pem(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is corrupt"

@@ -8,7 +8,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_client.backoff import LOGIN_BACKOFF
+from strongroom_client.common.backoff import LOGIN_BACKOFF
 from strongroom_client.errors import ClientError
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.session import Session

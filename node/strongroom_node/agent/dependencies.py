@@ -9,8 +9,8 @@ from typing import Final
 
 import structlog
 
-from strongroom_client.backoff import REQUEST_BACKOFF
-from strongroom_client.clock import SLEEP_SECONDS_MAX, wait_for_event
+from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.clock import SLEEP_SECONDS_MAX, wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lease_renewer import LeaseRenewer
 from strongroom_client.session import Session

@@ -9,7 +9,7 @@ from typing import Final, cast
 
 import structlog
 
-from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_node.agent.commands import CommandRunner
 from strongroom_node.agent.dependencies import DependencyStore
 from strongroom_node.agent.errors import AgentFailed, describe_error

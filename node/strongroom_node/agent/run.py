@@ -7,7 +7,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_client.clock import SystemClock
+from strongroom_client.common.clock import SystemClock
 from strongroom_client.settings import redact_address
 from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.options import AgentOptions

@@ -4,7 +4,7 @@ import asyncio
 import math
 from dataclasses import dataclass
 
-from strongroom_client.clock import Clock, wait_for_event
+from strongroom_client.common.clock import Clock, wait_for_event
 from strongroom_node.agent.config.schema import AgentConfig
 from strongroom_node.agent.metrics import AgentMetrics
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_client.clock import Clock
+from strongroom_client.common.clock import Clock
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_client.backoff import REQUEST_BACKOFF
-from strongroom_client.clock import wait_for_event
+from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.response import WRAP_KEYS, ResponseEnvelope, order_keys
 from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file

@@ -10,10 +10,10 @@ from typing import Final
 
 import structlog
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool, SpoolPosition
 from strongroom_node.audit.table import AuditDevice
-from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("audit")

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from strongroom_client.files import write_atomically
+from strongroom_client.common.files import write_atomically
 from strongroom_node.cli.command import CommandEntry, CommandGroup
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, UsageFailed

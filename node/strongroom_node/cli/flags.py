@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
-from strongroom_client.durations import parse_duration
+from strongroom_client.common.durations import parse_duration
 from strongroom_client.environment import FALSE_WORDS, TRUE_WORDS, variable
 from strongroom_node.cli.errors import UsageFailed
 

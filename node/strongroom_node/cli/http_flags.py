@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from strongroom_client.durations import format_duration, parse_duration
+from strongroom_client.common.durations import format_duration, parse_duration
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings, check_header, settings_from_environment
 from strongroom_node.cli.flags import Flag, Flags

@@ -4,7 +4,7 @@ import re
 from datetime import UTC, datetime, time, timedelta
 from typing import Final
 
-from strongroom_client.durations import SECOND, parse_duration
+from strongroom_client.common.durations import SECOND, parse_duration
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import Flags
 

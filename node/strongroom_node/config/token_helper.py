@@ -55,7 +55,7 @@ class FileTokenHelper:
 
     def store(self, token: str) -> None:
         """Write a new file that only its owner can read."""
-        from strongroom_client.files import write_atomically  # noqa: PLC0415 -- only a login needs it
+        from strongroom_client.common.files import write_atomically  # noqa: PLC0415 -- only a login needs it
 
         try:
             write_atomically(self.path, token.encode(), 0o600)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_node.sdk.backoff import Backoff
+from strongroom_client.common.backoff import Backoff
 
 PROBE_BACKOFF: Final = Backoff(1.0, 60.0)
 """The backoff between probes of an unreachable system: 1, 2, 4 seconds and so on, up to a minute."""

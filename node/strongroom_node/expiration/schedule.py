@@ -3,10 +3,10 @@
 from dataclasses import dataclass, field
 from typing import Final
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.lease_index.index import DueEntry
 from strongroom_node.lease_index.lease import Lease
-from strongroom_node.sdk.backoff import Backoff
 
 RETRY_BACKOFF: Final = Backoff(10.0, 3600.0)
 ATTEMPTS_MAX: Final = 6

@@ -3,7 +3,7 @@
 A name in `__all__` keeps working in later releases.
 """
 
-from strongroom_node.sdk.backoff import Backoff
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext, SecretType
 from strongroom_node.sdk.errors import (
     BadRequest,

@@ -18,6 +18,8 @@ MOVED_MODULES: Final = {
     "aws": "strongroom_node.sdk.cloud.aws.client",
     "aws_partitions": "strongroom_node.sdk.cloud.aws.partitions",
     "aws_rotation": "strongroom_node.sdk.cloud.aws.rotation",
+    "aws_signature": "strongroom_client.common.aws_signature",
+    "backoff": "strongroom_client.common.backoff",
     "certificates": "strongroom_node.sdk.crypto.certificates",
     "cidr": "strongroom_node.sdk.parsing.cidr",
     "cloud.azure_mount": "strongroom_node.sdk.cloud.azure.mount",
@@ -38,6 +40,8 @@ MOVED_MODULES: Final = {
     "memo": "strongroom_node.sdk.internal.memo",
     "naming": "strongroom_node.sdk.names.named_paths",
     "pacing": "strongroom_node.sdk.concurrency.pacing",
+    "pem_files": "strongroom_client.common.pem_files",
+    "proxies": "strongroom_client.common.proxies",
     "qr": "strongroom_node.sdk.crypto.qr",
     "redirects": "strongroom_node.sdk.web.redirects",
     "root_rotation": "strongroom_node.sdk.rotation.root",
@@ -57,6 +61,13 @@ MOVED_MODULES: Final = {
 }
 """The successor of each released module below `sdk` that no longer has a file."""
 
+_RENAMED_IN_CLIENT: Final = {
+    "aws_signature": {"signed": "sign_request"},
+    "pem_files": {"fault_in": "diagnose_pem", "fault_of": "diagnose_pem_file"},
+    "proxies": {"proxy_for": "select_proxy"},
+}
+"""The old names of modules that moved to the client, which cannot call `keep_released_names`."""
+
 
 def keep_released_names(module_name: str, /, **successors: str) -> None:
     """Keep the old names of a module. Each keyword is an old name, and its value is the current name in that module."""
@@ -70,9 +81,11 @@ def keep_released_names(module_name: str, /, **successors: str) -> None:
 
 def keep_released_module(module_name: str, successor_name: str) -> None:
     """Offer the names of a moved module, including its old ones, under its released path."""
+    renamed = _RENAMED_IN_CLIENT.get(module_name.removeprefix(_PREFIX), {})
 
     def resolve(name: str) -> tuple[object, str]:
         successor = import_module(successor_name)
+        name = renamed.get(name, name)
         if name in vars(successor):
             return vars(successor)[name], f"{successor_name}.{name}"
         return _resolvers[successor_name](name)

@@ -7,9 +7,9 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.shipping.local_keys import merge_shared_operations
-from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext, hash_keyring

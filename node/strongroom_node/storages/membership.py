@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.join import JoinRejected, validate_address, validate_node_id
 from strongroom_cluster.raft.disk.ballot import BALLOT_FILE
@@ -16,7 +17,6 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import RaftConfig
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.files import is_disk_full_error, replace_file
@@ -77,7 +77,7 @@ def _read_pem(text: str, file: str, wanted: str) -> str:
     """Return PEM from the configuration, or from the file that it names. Raises ConfigInvalid."""
     if text or not file:
         return text
-    if fault := fault_of(Path(file), wanted):
+    if fault := diagnose_pem_file(Path(file), wanted):
         raise ConfigInvalid(f"retry_join: {fault}")
     return Path(file).read_text(encoding="ascii", errors="ignore")  # only comments can be non-ASCII
 

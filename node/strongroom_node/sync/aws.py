@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk import web
-from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws import client as aws
 from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable

@@ -12,8 +12,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 from urllib.request import getproxies_environment
 
+from strongroom_client.common.proxies import select_proxy
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
-from strongroom_node.sdk.proxies import proxy_for
 from strongroom_node.sdk.web.response import is_public
 
 HTTPS_PORT: Final = 443
@@ -54,7 +54,7 @@ def check_addresses(host: str, addresses: Iterable[str], settings: Mapping[str, 
 
 async def require_allowed_address(url: str, settings: Mapping[str, Any]) -> None:
     """Resolve and check a service's host, unless a proxy connects to it. Raises SystemRejected or SystemUnreachable."""
-    if not url or settings.get("disable_strict_networking") or proxy_for(url, getproxies_environment()):
+    if not url or settings.get("disable_strict_networking") or select_proxy(url, getproxies_environment()):
         return
     host = urlsplit(url).hostname or ""
     try:

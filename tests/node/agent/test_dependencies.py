@@ -10,8 +10,8 @@ from support.harness.clocks import ManualClock
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.servers.loopback import LoopbackServer
 
-from strongroom_client.backoff import REQUEST_BACKOFF
-from strongroom_client.clock import SystemClock
+from strongroom_client.common.backoff import REQUEST_BACKOFF
+from strongroom_client.common.clock import SystemClock
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
 

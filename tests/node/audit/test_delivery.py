@@ -6,12 +6,12 @@ import json
 
 import pytest
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.audit import delivery
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.sink import SinkFailed
 from strongroom_node.audit.spool import Spool
 from strongroom_node.audit.table import AuditDevice
-from strongroom_node.sdk.backoff import Backoff
 
 DEVICE = AuditDevice(uuid="a" * 36, path="file/", type="file")
 

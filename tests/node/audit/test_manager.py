@@ -10,11 +10,11 @@ from support.harness.node import running_node
 from support.servers.loopback import LoopbackServer
 from support.servers.server import free_port
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.audit import delivery, manager
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.backoff import Backoff
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_client.durations import HOUR
+from strongroom_client.common.durations import HOUR
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import Flag, parse_flags
 

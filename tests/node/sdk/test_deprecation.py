@@ -34,6 +34,11 @@ def test_released_name_is_its_successor_and_warns_at_the_import(module, name, su
     assert {warning.filename for warning in caught} == {"<string>"}
 
 
+def test_renamed_name_of_a_module_that_moved_to_the_client():
+    with pytest.warns(DeprecationWarning, match="use strongroom_client.common.proxies.select_proxy$"):
+        assert run_import("from strongroom_node.sdk.proxies import proxy_for")["proxy_for"].__name__ == "select_proxy"
+
+
 @pytest.mark.parametrize("module", ["errors", "cidr", "rotation"])
 def test_unknown_name_is_an_import_error(module):
     with pytest.raises(ImportError, match="cannot import name 'missing'"):

@@ -13,7 +13,7 @@ from support.fakes.gcp import FakeGCP
 from support.fakes.gcp.secret_manager import SecretVersion
 from support.servers.moto import CALL_SECONDS_MAX, REGION, running_moto
 
-from strongroom_client.clock import SystemClock
+from strongroom_client.common.clock import SystemClock
 
 TYPES = ("aws-sm", "azure-kv", "gcp-sm")
 GCP_PERMISSIONS = ("secrets.create", "secrets.delete", "secrets.update", "versions.add", "versions.destroy")

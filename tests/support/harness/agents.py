@@ -15,7 +15,7 @@ from typing import Any
 
 from support.servers.server import BINARY, clean_environment, stop
 
-from strongroom_client.clock import Clock, SystemClock
+from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.agent.options import AgentOptions

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, clean_environment, ended_within, free_port, stop
 
-from strongroom_node.sdk.aws_signature import AWSKeys, signed
+from strongroom_client.common.aws_signature import AWSKeys, sign_request
 
 REGION = "eu-west-1"
 ACCOUNT = "123456789012"
@@ -52,7 +52,7 @@ class Moto:
         """One call of an API that takes forms, signed by `keys`; raises for what is refused."""
         body = urllib.parse.urlencode({"Action": action, "Version": VERSIONS[service], **parameters}).encode()
         url = f"https://{service}.{REGION}.amazonaws.com"
-        headers = signed(keys or self.admin, service, REGION, url, body, time.time())
+        headers = sign_request(keys or self.admin, service, REGION, url, body, time.time())
         with urllib.request.urlopen(
             urllib.request.Request(self.address, body, headers), timeout=CALL_SECONDS_MAX
         ) as answer:
@@ -110,7 +110,9 @@ def proof(
     **more: str,
 ) -> dict[str, str]:
     """What a caller sends to log in: a request to AWS that is signed and not sent. `more` are headers."""
-    headers = signed(keys, "sts", region, url, body, time.time(), {name.replace("_", "-"): more[name] for name in more})
+    headers = sign_request(
+        keys, "sts", region, url, body, time.time(), {name.replace("_", "-"): more[name] for name in more}
+    )
     return {
         "iam_http_request_method": "POST",
         "iam_request_url": encoded(url.encode()),

@@ -18,7 +18,7 @@ from support.harness.agents import (
 )
 from support.servers.server import free_port
 
-from strongroom_client.clock import Clock
+from strongroom_client.common.clock import Clock
 from strongroom_client.response import Response
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings

@@ -4,7 +4,7 @@ import base64
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import Final
 
-from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.errors import ConnectionFailed
 from strongroom_client.response import Response
 from strongroom_client.session import STALE_RETRIES_MAX, STALE_RETRY_SECONDS, Session

@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from xml.etree import ElementTree as ET
 
+from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.auth.aws.arn import IAMPrincipal, parse_arn
 from strongroom_node.auth.aws.caller import STS
 from strongroom_node.auth.aws.engine import AWSAuthEngine
-from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import (
     AWS,
     AWSErrorResponse,

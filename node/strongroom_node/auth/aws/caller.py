@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from strongroom_client.common.aws_signature import ALGORITHM, FORM
 from strongroom_node.auth.aws.engine import ClientConfig
-from strongroom_node.sdk.aws_signature import ALGORITHM, FORM
 from strongroom_node.sdk.cloud.aws.client import endpoint_url
 from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host, is_sts
 from strongroom_node.sdk.errors import BadRequest

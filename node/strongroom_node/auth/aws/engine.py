@@ -6,7 +6,7 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import AWS, resolve_endpoint
 from strongroom_node.sdk.cloud.aws.rotation import RootKeyEngine
 from strongroom_node.sdk.errors import UnsupportedPath

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.files import write_atomically
 from strongroom_client.environment import variable
-from strongroom_client.files import write_atomically
 from strongroom_client.request import clean_path
 from strongroom_client.settings import Settings
 from strongroom_node.cli.command import Command

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_client.durations import format_duration
+from strongroom_client.common.durations import format_duration
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.raft import DR_TOKEN

@@ -10,7 +10,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any, Final
 
-from strongroom_client.durations import SECOND
+from strongroom_client.common.durations import SECOND
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.sync_client import SyncClient, iter_chunks
 from strongroom_node.cli.command import Command

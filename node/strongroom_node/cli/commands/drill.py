@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from strongroom_client.durations import SECOND
+from strongroom_client.common.durations import SECOND
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient

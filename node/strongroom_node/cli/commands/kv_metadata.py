@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_client.durations import format_duration
+from strongroom_client.common.durations import format_duration
 from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command

@@ -9,8 +9,8 @@ from strongroom_client.auth.aws_login import build_aws_login, find_aws_keys
 from strongroom_client.auth.azure_login import RESOURCE_DEFAULT, RESOURCE_FIELDS, AzureTokenSource, build_azure_login
 from strongroom_client.auth.gcp_login import GCPLoginSettings, fetch_gcp_jwt
 from strongroom_client.auth.requests import LoginRequest, convert_token_lookup
-from strongroom_client.aws_signature import AWSKeys
-from strongroom_client.durations import SECOND, parse_duration
+from strongroom_client.common.aws_signature import AWSKeys
+from strongroom_client.common.durations import SECOND, parse_duration
 from strongroom_client.errors import APIError, CredentialsUnavailable, SettingsInvalid
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient

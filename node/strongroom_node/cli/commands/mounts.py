@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from strongroom_client.durations import SECOND, format_duration
+from strongroom_client.common.durations import SECOND, format_duration
 from strongroom_client.errors import ClientError
 from strongroom_client.response import Body
 from strongroom_client.sync_client import DryRun

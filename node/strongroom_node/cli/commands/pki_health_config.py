@@ -3,8 +3,8 @@
 from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
+from strongroom_client.common.durations import MICROSECOND, parse_duration
 from strongroom_client.decoding import decode_document
-from strongroom_client.durations import MICROSECOND, parse_duration
 from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.streams import read_file

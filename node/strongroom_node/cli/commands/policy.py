@@ -2,9 +2,9 @@
 
 from typing import Final
 
+from strongroom_client.common.files import write_atomically
 from strongroom_client.decoding import decode_document
 from strongroom_client.errors import UNKNOWN_NAMESPACE
-from strongroom_client.files import write_atomically
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.engines import CAPABILITIES, find_misplaced_policy_paths, list_visible_engines

@@ -3,8 +3,8 @@
 import textwrap
 from typing import Any, Final
 
+from strongroom_client.common.durations import SECOND
 from strongroom_client.decoding import decode_document
-from strongroom_client.durations import SECOND
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from strongroom_client.durations import SECOND
+from strongroom_client.common.durations import SECOND
 from strongroom_client.response import Body, Response
 from strongroom_client.settings import redact_address
 from strongroom_client.sync_client import SyncClient

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Final
 
-from strongroom_client.durations import SECOND
+from strongroom_client.common.durations import SECOND
 from strongroom_client.environment import variable
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_client.durations import SECOND
+from strongroom_client.common.durations import SECOND
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed

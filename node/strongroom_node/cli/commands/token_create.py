@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_client.durations import format_duration
+from strongroom_client.common.durations import format_duration
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.flags import OUTPUT, Flag

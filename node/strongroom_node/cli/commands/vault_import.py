@@ -7,10 +7,10 @@ import time
 from contextlib import AsyncExitStack
 from typing import Final
 
+from strongroom_client.common.durations import SECOND
+from strongroom_client.common.files import write_atomically
 from strongroom_client.decoding import decode_document
-from strongroom_client.durations import SECOND
 from strongroom_client.errors import ClientError
-from strongroom_client.files import write_atomically
 from strongroom_client.response import Body
 from strongroom_client.settings import Settings
 from strongroom_node.cli.command import Command

@@ -3,7 +3,7 @@
 import re
 from typing import Any
 
-from strongroom_client.durations import SECOND, humanize
+from strongroom_client.common.durations import SECOND, humanize
 
 _DURATION_NAMES = frozenset({"period", "ttl", "duration", "lease_max", "ttl_max"})
 _DURATION_ENDS = ("_period", "_ttl", "_duration", "_lease_max", "_ttl_max")

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_client.durations import SECOND
+from strongroom_client.common.durations import SECOND
 from strongroom_client.response import Response
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.flags import Flag

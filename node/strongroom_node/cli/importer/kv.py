@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from strongroom_client.durations import parse_duration
+from strongroom_client.common.durations import parse_duration
 from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Collection, Migration, RecordIntent

@@ -4,7 +4,7 @@ import re
 from contextlib import suppress
 from typing import Any, Final
 
-from strongroom_client.durations import SECOND, parse_duration
+from strongroom_client.common.durations import SECOND, parse_duration
 from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.catalog import SettingSpec

@@ -11,7 +11,7 @@ from typing import Any, BinaryIO, Final
 
 import msgspec
 
-from strongroom_client.files import write_atomically
+from strongroom_client.common.files import write_atomically
 from strongroom_node.cli.importer.decision import Baseline
 from strongroom_node.cli.importer.servers import ImportFailed
 

@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import structlog
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
-from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed

@@ -11,8 +11,8 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
+from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.engines.aws.engine import AWSSecretsEngine, translate_rejection
-from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse
 from strongroom_node.sdk.cloud.aws.rotation import KEYS_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 from xml.etree import ElementTree as ET
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.engines.aws.engine import (
     CALL_TIMEOUT_SECONDS,
     IAM,
@@ -21,7 +22,6 @@ from strongroom_node.engines.aws.engine import (
     render_name,
     translate_rejection,
 )
-from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse, describe_aws_error
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed

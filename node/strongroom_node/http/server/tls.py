@@ -6,11 +6,11 @@ from typing import Final
 
 from cryptography import x509
 
+from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_node.config.cipher_suites import SUPPORTED_SUITES, TLS_13_SUITES
 from strongroom_node.http.server.client_certificates import request_client_certificate
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
-from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
 
 _VERSIONS: Final = {
     "tls10": ssl.TLSVersion.TLSv1,
@@ -81,7 +81,7 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
         try:
             trust_file(context, settings.client_ca)
         except (OSError, ssl.SSLError) as error:
-            fault = fault_of(settings.client_ca, CERTIFICATE)
+            fault = diagnose_pem_file(settings.client_ca, CERTIFICATE)
             raise TLSInvalid(fault or f"{settings.client_ca}: {_describe_error(error)}") from error
     if settings.requires_client_certificate:
         if settings.client_ca is None:
@@ -119,7 +119,7 @@ def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
     try:
         load_certificate_files(context, certificate, key)
     except (OSError, ssl.SSLError, ValueError) as error:
-        fault = fault_of(certificate, CERTIFICATE) or fault_of(key, KEY)
+        fault = diagnose_pem_file(certificate, CERTIFICATE) or diagnose_pem_file(key, KEY)
         if not fault and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
             fault = f"{key}: this key does not belong to the certificate {certificate}"
         raise TLSInvalid(fault or f"{certificate}, {key}: {_describe_error(error)}") from error

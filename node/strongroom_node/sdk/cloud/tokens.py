@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Final
 
-from strongroom_client.clock import Clock
+from strongroom_client.common.clock import Clock
 
 REFRESH_MARGIN_SECONDS: Final = 300.0
 """A token is replaced this long before it expires, which covers the longest request and some clock skew."""

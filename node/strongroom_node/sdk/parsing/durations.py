@@ -1,9 +1,9 @@
-"""The durations of API fields, in seconds. `strongroom_client.durations` parses and formats Go's notation."""
+"""The durations of API fields, in seconds. `strongroom_client.common.durations` parses and formats Go's notation."""
 
 import math
 import re
 
-from strongroom_client import durations
+from strongroom_client.common import durations
 
 _NUMBER = re.compile(r"[+-]?\d+(?:\.\d+)?\Z")
 SECONDS_MAX = 9_223_372_036.0

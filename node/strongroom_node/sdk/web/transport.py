@@ -13,7 +13,7 @@ import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
-from strongroom_node.sdk.proxies import proxy_for
+from strongroom_client.common.proxies import select_proxy
 from strongroom_node.sdk.web.response import INSIDE, WebDisconnected, WebFailed, WebResponse, is_public
 
 IDLE_CONNECTION_SECONDS: Final = 4.0
@@ -87,7 +87,7 @@ async def exchange(
     A request that needs its own connector, for a socket or to reject private addresses, does not use `pool`.
     """
     try:
-        proxy = None if unix_socket else proxy_for(url, getproxies_environment())
+        proxy = None if unix_socket else select_proxy(url, getproxies_environment())
         async with asyncio.timeout(seconds):
             connector = (
                 aiohttp.UnixConnector(unix_socket) if unix_socket else await _create_connector(url, named_by, proxy)

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final
 import structlog
 from msgspec.structs import replace
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.engines.kv.engine import KVEngine, build_data_key
 from strongroom_node.expiration.revocation import is_fatal_error
-from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import (
     BadRequest,
     Internal,

@@ -3,9 +3,9 @@
 import pytest
 from support.servers.moto import ANYBODY, proof
 
+from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.auth.aws import ENGINE
 from strongroom_node.auth.aws import login as login_module
-from strongroom_node.sdk.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws import client as calls
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.request import Operation, Request

@@ -5,8 +5,8 @@ import json
 
 import pytest
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.engines.aws import users
-from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 pytestmark = pytest.mark.integration

@@ -4,7 +4,7 @@ import re
 from contextlib import suppress
 from typing import Any, Final
 
-from strongroom_client.durations import HOUR, MINUTE, SECOND, format_duration, parse_duration
+from strongroom_client.common.durations import HOUR, MINUTE, SECOND, format_duration, parse_duration
 from strongroom_node.agent.template.functions.context import FunctionContext
 from strongroom_node.agent.template.functions.numbers import parse_int_or_zero
 from strongroom_node.gotemplate import Function, FunctionError

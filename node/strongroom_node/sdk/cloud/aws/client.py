@@ -10,8 +10,8 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
+from strongroom_client.common.aws_signature import AWSKeys, sign_request
 from strongroom_node.sdk import web
-from strongroom_node.sdk.aws_signature import AWSKeys, signed
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
@@ -114,7 +114,7 @@ class AWS:
         """Sign and send one call. Raises AWSErrorResponse, or AWSUnavailable if there is no usable response."""
         url = endpoint_url(url)
         body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
-        headers = signed(self.keys, service, region, url, body, self._now())
+        headers = sign_request(self.keys, service, region, url, body, self._now())
         return await send(url, headers, body, action, max_retries=self._max_retries)
 
     ask = call  # the released name
@@ -132,7 +132,7 @@ class AWS:
         """Sign and send one call of a JSON 1.1 API, without retries. Raises AWSErrorResponse or AWSUnavailable."""
         url, body = endpoint_url(url), msgspec.json.encode(parameters)
         protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{service}.{action}"}
-        headers = signed(self.keys, service, region, url, body, self._now(), protocol)
+        headers = sign_request(self.keys, service, region, url, body, self._now(), protocol)
         try:
             response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
         except web.WebFailed as error:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_client.transports.proxies import select_proxy
+from strongroom_client.common.proxies import select_proxy
 
 SET = {"http": "http://proxy.example:3128", "https": "proxy.example:3129"}
 

@@ -1,4 +1,4 @@
-"""Exponential backoff for the server's retries. Does no I/O."""
+"""Exponential backoff with jitter. Does no I/O."""
 
 import math
 from typing import Final, NamedTuple
@@ -22,3 +22,10 @@ class Backoff(NamedTuple):
     def increase_delay(self, seconds: float) -> float:
         """Return the delay that follows one of `seconds`, without jitter. The first delay follows 0."""
         return min(seconds * 2 or self.initial_seconds, self.max_seconds)
+
+
+REQUEST_BACKOFF: Final = Backoff(0.25, 30.0, 0.5)
+"""Clients retry every 15 to 30 s during a long outage, so 10,000 of them send fewer than 700 requests per second."""
+
+LOGIN_BACKOFF: Final = Backoff(1.0, 300.0, 0.25)
+"""The defaults of `min_backoff` and `max_backoff` in Vault's auto-auth."""

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_client.durations import HOUR, MILLISECOND, SECOND, format_duration, humanize, parse_duration
+from strongroom_client.common.durations import HOUR, MILLISECOND, SECOND, format_duration, humanize, parse_duration
 
 
 @pytest.mark.parametrize(

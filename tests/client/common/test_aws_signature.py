@@ -7,7 +7,7 @@ from botocore import auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from strongroom_client.aws_signature import AWSKeys, sign_request
+from strongroom_client.common.aws_signature import AWSKeys, sign_request
 
 NOW = 1_700_000_000
 BODY = b"Action=GetCallerIdentity&Version=2011-06-15"

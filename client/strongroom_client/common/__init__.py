@@ -1,0 +1,1 @@
+"""Building blocks that the client and the node share. They import only the standard library."""
