@@ -102,10 +102,10 @@ class Checkpointer:
         self._pace.is_shared = False
         error = outcome.exception()
         if error is not None:
-            _log.error("checkpoint failed", index=index, error=str(error), again_seconds=RETRY_SECONDS)
+            _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_SECONDS)
             self._again_at = _get_loop_time() + RETRY_SECONDS
         elif outcome.result():
-            _log.info("checkpoint made", index=index)
+            _log.info("checkpoint created", index=index)
             self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
             self._due_index = index + self._entries_min
             paths = self._journal.drop_segments_before(index + 1, self._compute_keep_bytes())

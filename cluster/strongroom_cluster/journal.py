@@ -388,7 +388,7 @@ class FileJournal:
         size = len(buffer)
         if record.count_written_bytes(buffer) > at:
             size = zero_segment_tail(path, at, size)
-            _log.warning("journal tail cut off", file=str(path), offset=at, last_index=self.last_index)
+            _log.warning("torn journal tail truncated", file=str(path), offset=at, last_index=self.last_index)
         self._segments.append(Segment(path, first, at, size))
 
     def _build_corruption_error(self, path: Path, at: int, index: int, what: str) -> JournalCorrupt:

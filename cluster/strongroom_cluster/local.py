@@ -150,7 +150,7 @@ class LocalLog:
 
     def _reject_unwritten(self, batch: list[_Proposal], error: JournalFull | StoreFull) -> list[_Proposal]:
         """Reject the proposals that are not in the journal, and return the rest. A full disk is not fatal."""
-        _log.error("write refused, the disk is full", error=str(error))
+        _log.error("write rejected: the disk is full", error=str(error))
         last = self._journal.last_index  # the journal may also have discarded appended entries
         self._next_index = last + 1
         waiting, self._waiting = self._waiting, []

@@ -68,7 +68,7 @@ class StoreFiles:
             if is_clean:
                 self.folder.write_marker(is_clean=True)
         except OSError as error:
-            _log.warning("store not marked as closed, it is looked through at the next start", reason=str(error))
+            _log.warning("cannot record a clean shutdown; the next start recovers the store", reason=str(error))
         finally:
             self.folder.unlock()
 
@@ -166,7 +166,7 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
     """Open the live store and the journal, and check that they match. Raises StoreCorrupt or JournalCorrupt."""
     source, was_clean = directory.prepare()
     if source in {StoreSource.CHECKPOINT, StoreSource.JOURNAL}:
-        _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
+        _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
     if source is StoreSource.FRESH:
         # Create the journal first, so that a store without a journal is known to be corrupt, not new.
         FileJournal(directory.journal, create=True).close()

@@ -159,7 +159,7 @@ def test_recorded_answers_of_a_cluster(area: str, role: str, tmp_path: Path) -> 
 
 def elections(cluster: Cluster) -> int:
     """How many a cluster has had."""
-    return sum(node.log.count("election begun") for node in cluster)
+    return sum(node.log.count("election started") for node in cluster)
 
 
 @needs_recordings

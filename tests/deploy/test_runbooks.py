@@ -201,7 +201,7 @@ def audit_refuses(nodes, runbook):
             lambda: node.request("POST", "sys/tools/hash/sha2-256", large).status == 500, "requests are refused"
         )
         runbook.comes()
-        runbook.look(node, "audit records cannot be kept")
+        runbook.look(node, "cannot write to the audit spool")
         runbook.type(nodes.leader(), "strongroom audit disable PATH", PATH="dead")
         runbook.ends()
     rejoin(node)  # the small disk is gone: as the page says, with an empty folder

@@ -25,6 +25,10 @@ def test_an_emptied_node_comes_back_under_its_name(tmp_path: Path) -> None:
         assert cluster.root(emptied, "GET", "m/a").data == {"value": "kept"}
         cluster.kill(third)
         cluster.root(cluster.leader(), "POST", "m/a", {"value": "decided with it"})
-        for node, event in ((leader, "node not let in"), (emptied, "not joined yet"), (emptied, "not kept")):
+        for node, event in (
+            (leader, "joining node rejected"),
+            (emptied, "join failed; retrying"),
+            (emptied, "invitation is no longer valid"),
+        ):
             lines = [line.partition(" ")[2] for line in node.log.splitlines() if event in line]
             assert len(lines) == len(set(lines)) > 0, lines

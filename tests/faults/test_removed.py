@@ -24,7 +24,7 @@ def test_removed_while_it_was_down(tmp_path: Path) -> None:
         cluster.wait(lambda: cluster.health(gone) == 530, "it says that it was removed")
         health = gone.request("GET", "sys/health")
         assert health.body["removed_from_cluster"] is True
-        assert gone.log.count("no member any more") == 1
+        assert gone.log.count("peers report that this node was removed") == 1
         assert gone.request("GET", "sys/mounts", token=cluster.token, seconds=20).status == 503
         assert gone.is_running
         assert cluster.health(leader) == 200

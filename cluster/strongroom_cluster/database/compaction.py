@@ -68,10 +68,10 @@ class LogCompactor:
             try:
                 await self._compact_if_due()
             except LocalCopyDiverged as error:
-                _log.warning("log not cleaned", reason=str(error))  # the appender fails too, and stops the node
+                _log.warning("log compaction failed", reason=str(error))  # the appender fails too, and stops the node
                 return
             except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
-                _log.warning("log not cleaned", reason=str(error))
+                _log.warning("log compaction failed", reason=str(error))
                 pause = _RETRY_SECONDS
             await self._wait_unless_stopping(pause)
         self._begins_at = None

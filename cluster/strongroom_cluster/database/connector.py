@@ -119,7 +119,9 @@ class DatabaseConnector:
         try:
             if await session.upgrade_format(term, LATEST_FORMAT, node_ids):
                 self.record_format(LATEST_FORMAT)
-                _log.info("format raised, older versions cannot use this database any more", format=LATEST_FORMAT)
+                _log.info(
+                    "storage format upgraded; older versions can no longer use this database", format=LATEST_FORMAT
+                )
         finally:
             session.terminate()
 

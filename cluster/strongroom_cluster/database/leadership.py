@@ -72,7 +72,9 @@ class LeaderLease:
         try:
             is_committed = await session.append(term, first, entries)
         except DatabaseUnreachable as error:
-            _log.warning("append without an answer", index=first, reason=str(error))
+            _log.warning(
+                "append got no response from the database; resolving its outcome", index=first, reason=str(error)
+            )
             return await self._resolve_append(first, term)
         if not is_committed:
             self._lose_leadership("another node has taken over")
@@ -101,9 +103,9 @@ class LeaderLease:
         except ProposalTimedOut:
             pass  # leadership is lost
         except DatabaseUnreachable as error:
-            _log.warning("session of the leader lost", reason=str(error))
+            _log.warning("leader's database session lost", reason=str(error))
         except DatabaseRejected as error:
-            _log.warning("lead not renewed", reason=str(error))
+            _log.warning("leader lease renewal failed", reason=str(error))
 
     async def release(self) -> None:
         """Step down, so that another node can take over immediately."""
@@ -115,7 +117,7 @@ class LeaderLease:
             try:
                 await session.release(term)
             except (DatabaseUnreachable, DatabaseRejected) as error:
-                _log.warning("lead not given up, others wait until it ends", reason=str(error))
+                _log.warning("leader lease release failed; other nodes wait until it expires", reason=str(error))
         session.terminate()
 
     async def _open(self) -> DatabaseSession:
@@ -134,9 +136,9 @@ class LeaderLease:
         _, entry = await self._reconnect_and_fence(index)
         if entry.term is None and entry.is_covered:
             raise ProposalTimedOut("the outcome is unknown: a later leader has compacted that part of the log")
-        has_happened = entry.term == term
-        _log.info("append settled", index=index, has_happened=has_happened)
-        return term if has_happened else 0
+        is_committed = entry.term == term
+        _log.info("outcome of an interrupted append resolved", index=index, is_committed=is_committed)
+        return term if is_committed else 0
 
     async def _reconnect_and_fence(self, index: int = 0) -> tuple[DatabaseSession, EntryStatus]:
         """Reconnect, raise the term unless another node has taken over, and return the session and entry `index`.
@@ -165,4 +167,4 @@ class LeaderLease:
     def _lose_leadership(self, reason: str) -> None:
         if self.term:
             self.term = self.since = 0
-            _log.warning("leads no more", node=self._node_id, reason=reason)
+            _log.warning("leadership lost", node=self._node_id, reason=reason)

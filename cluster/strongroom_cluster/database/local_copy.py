@@ -29,7 +29,7 @@ def open_backend(directory: StoreDirectory) -> LMDBBackend:
     """Open the local copy, discarding it first if the machine has rebooted since an unclean shutdown."""
     marker = directory.read_marker()
     if directory.live.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
-        _log.warning("local copy not trusted after a restart of the machine, it is loaded anew")
+        _log.warning("local copy discarded after an unclean reboot; reloading it from the database")
         shutil.rmtree(directory.live, ignore_errors=True)
     directory.live.mkdir(mode=0o700, exist_ok=True)
     directory.write_marker(is_clean=False)

@@ -296,7 +296,10 @@ class DatabaseLog:
                 await asyncio.sleep(RETRY_SECONDS)
             except StoreFull as error:
                 if not self.is_blocked_by_full_disk:
-                    _log.warning("no space for this node's copy, others answer until there is", reason=str(error))
+                    _log.warning(
+                        "no disk space for the local copy; this node serves no requests until space is freed",
+                        reason=str(error),
+                    )
                 self.is_blocked_by_full_disk = True
                 resolve_readers(readers, None)
                 await asyncio.sleep(DISK_FULL_RETRY_SECONDS)
@@ -373,7 +376,7 @@ class DatabaseLog:
         finally:
             if self._leading is None:
                 await self._lead.release()
-        _log.info("leads", node=self._node_id, term=term, index=index)
+        _log.info("leadership acquired", node=self._node_id, term=term, index=index)
         self._watchers.set_state(LeadershipState.ACTIVE)
         self._set_leader(self._node_id)
 
@@ -383,7 +386,7 @@ class DatabaseLog:
         try:
             await self._appends.run()
         except StoreFull as error:
-            _log.warning("leads no more, there is no space for its copy", reason=str(error))
+            _log.warning("leadership released: no disk space for the local copy", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
             self._fail_log(error)
         self._watchers.set_state(LeadershipState.STANDBY)

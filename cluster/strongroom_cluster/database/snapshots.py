@@ -68,7 +68,7 @@ class DatabaseSnapshots:
                 raise DatabaseRejected("another node leads, or parts of the state are gone")
         finally:
             self.end_upload(state)
-        _log.info("state written", index=state.at, bytes_max=state.parts * PART_BYTES)
+        _log.info("snapshot written to the database", index=state.at, bytes_max=state.parts * PART_BYTES)
 
     async def delete_obsolete(self, session: DatabaseSession, at: int, entries: int, size: int) -> None:
         """Delete the entries that the snapshot at index `at` covers, and all obsolete snapshots and parts.
@@ -97,7 +97,7 @@ class DatabaseSnapshots:
             if state is None or state.at <= above:
                 raise LocalCopyDiverged(f"the database lacks entry {above + 1}, and has no state of a later one")
             if await self._fetch(session, state, folder):
-                _log.info("state loaded", index=state.at)
+                _log.info("snapshot loaded from the database", index=state.at)
                 return folder / DATA_FILE
             missed = state
 

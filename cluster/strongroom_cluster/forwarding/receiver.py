@@ -81,7 +81,7 @@ class ForwardReceiver:
             async with asyncio.timeout(grace_seconds):
                 await self._idle.wait()
         except TimeoutError:
-            _log.warning("forwarded requests cut off", running=self.running)
+            _log.warning("forwarded requests aborted at shutdown", running=self.running)
         for link in list(self._links):
             if link.is_idle:
                 link.flush_and_close()

@@ -40,7 +40,7 @@ class ForwardSender:
         self, credentials: NodeCredentials | None, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS
     ) -> None:
         """Create a sender. Without credentials, it cannot dial other nodes."""
-        self.refusals = RejectionLog("active node refused")
+        self.refusals = RejectionLog("connection to the active node rejected")
         self._connect_seconds_max = connect_seconds_max
         self._flight = _InFlightLimit()
         self._links: dict[tuple[str, str], _SenderLink] = {}

@@ -69,7 +69,7 @@ class PostgresqlSession:
                 raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
             script = build_statements(context.table, schemas[0]).create
             await self._connection.create_if_missing(_LOCK, script, find, schemas)
-            _log.info("tables made", server=self._connection.server)
+            _log.info("tables created", server=self._connection.server)
             rows = await self._query(find, schemas)
         self._sql = context.statements = build_statements(context.table, rows[0][0])
 

@@ -68,7 +68,7 @@ class ClusterConfiguration:
         if peer in self.members.voters:
             self.disowned_by.add(peer)
         if self.is_excluded and not was_excluded:
-            self._context.events.log(RaftEvent.EXCLUDED, told_by=",".join(sorted(self.disowned_by)))
+            self._context.events.log(RaftEvent.EXCLUDED, reported_by=",".join(sorted(self.disowned_by)))
 
     def record_still_member(self, peer: str, *, is_leader: bool) -> None:
         """Record that a peer treats this node as a member."""
@@ -78,7 +78,7 @@ class ClusterConfiguration:
         else:
             self.disowned_by.discard(peer)
         if was_excluded and not self.is_excluded:
-            self._context.events.log(RaftEvent.INCLUDED, told_by=peer)
+            self._context.events.log(RaftEvent.INCLUDED, reported_by=peer)
 
     # Membership
 

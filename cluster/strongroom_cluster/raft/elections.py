@@ -23,7 +23,7 @@ _NEVER: Final = float("inf")
 # Reasons for losing leadership.
 REASON_NO_QUORUM: Final = "no majority responds"
 REASON_NEWER_TERM: Final = "another node has a newer term"
-REASON_TRANSFERRED: Final = "handed over"
+REASON_TRANSFERRED: Final = "leadership transferred"
 
 
 class Elections:
@@ -165,7 +165,7 @@ class Elections:
         context.stats.heartbeats_missed += 1
         others = self._configuration.members.voters.keys() - {context.name}
         context.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
-        context.events.log(RaftEvent.PRE_VOTE_ASKED, term=term + 1, of=",".join(sorted(others)))
+        context.events.log(RaftEvent.PRE_VOTE_ASKED, term=term + 1, peers=",".join(sorted(others)))
         self._raft.reset_election_timer()
         self._pre_votes = set()
         request = wire.PreVoteRequest(term + 1, context.journal.last_index, context.journal.last_term)

@@ -17,36 +17,36 @@ _log = structlog.get_logger("strongroom.raft")
 class RaftEvent(StrEnum):
     """The consensus events. Each value is the log message."""
 
-    NO_LEADER = "no leader heard"
-    PRE_VOTE_ASKED = "pre-vote asked"
+    NO_LEADER = "no contact with a leader"
+    PRE_VOTE_ASKED = "pre-vote requested"
     PRE_VOTE_GRANTED = "pre-vote granted"
-    PRE_VOTE_REFUSED = "pre-vote refused"
-    ELECTION = "election begun"
+    PRE_VOTE_REFUSED = "pre-vote rejected"
+    ELECTION = "election started"
     VOTE = "vote granted"
     UNSAVED = "term and vote not saved"
-    ELECTED = "elected"
-    FOLLOWS = "follows"
-    HANDS_OVER = "hands over"
-    NOT_HANDED_OVER = "not handed over"
+    ELECTED = "elected leader"
+    FOLLOWS = "following leader"
+    HANDS_OVER = "leadership transfer started"
+    NOT_HANDED_OVER = "leadership transfer failed"
     STEPPED_DOWN = "stepped down"
     CONNECTED = "peer connected"
     DISCONNECTED = "peer disconnected"
-    UNREACHED = "peer not reached"
+    UNREACHED = "peer unreachable"
     CONFLICT = "log conflict truncated"
     MEMBERS = "members changed"
-    SNAPSHOT_BEGUN = "snapshot begun"
-    SNAPSHOT_SENDING = "snapshot being sent"
+    SNAPSHOT_BEGUN = "snapshot transfer started"
+    SNAPSHOT_SENDING = "sending snapshot"
     SNAPSHOT_SENT = "snapshot sent"
-    SNAPSHOT_RECEIVING = "snapshot being received"
+    SNAPSHOT_RECEIVING = "receiving snapshot"
     SNAPSHOT_INSTALLED = "snapshot installed"
     SNAPSHOT_UNUSABLE = "snapshot not usable"
     DISK_SLOW = "disk slow"
     DISK_LOW = "disk nearly full"
     DISK_FULL = "disk full"
     DISK_SPACE = "disk has space again"
-    PEER_ROOM = "disk of a peer"
-    EXCLUDED = "no member any more, say the others"
-    INCLUDED = "a member after all"
+    PEER_ROOM = "peer disk space changed"
+    EXCLUDED = "peers report that this node was removed"
+    INCLUDED = "peer reports that this node is a member again"
     STOPPED = "consensus stopped"
 
 
@@ -146,5 +146,5 @@ class RaftEventLogger:
         self._last[key] = current_time
         left_out = self._left_out.pop(key, 0)
         if left_out:
-            fields["unsaid"] = left_out
+            fields["suppressed"] = left_out
         return True

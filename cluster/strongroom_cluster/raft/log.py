@@ -358,7 +358,7 @@ class RaftLog:
         try:
             self.core.record_free_space(self._free_bytes())
         except OSError as error:  # the next write will show whether the disk still works
-            _log.warning("disk does not say how much is free", node=self.core.name, error=str(error))
+            _log.warning("cannot determine free disk space", node=self.core.name, error=str(error))
 
     def _pump(self) -> None:
         self._is_woken = False

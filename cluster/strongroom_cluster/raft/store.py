@@ -360,7 +360,7 @@ def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_rescued:
         return
     ends = {"last_index": end.last_index, "acknowledged_index": acknowledged.newest.last_index}
     if is_rescued:
-        _log.warning("goes on without what it had acknowledged, as an operator decided", **ends)
+        _log.warning("quorum recovery: continuing without the missing acknowledged entries", **ends)
         acknowledged.accept_loss(end)
     elif is_alone:
         raise LogDiverged(
@@ -369,7 +369,7 @@ def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_rescued:
             " peers.json"
         )
     else:
-        _log.warning("acknowledged entries are missing; without a vote until a leader has sent them", **ends)
+        _log.warning("acknowledged entries are missing; this node does not vote until a leader resends them", **ends)
 
 
 def random_fraction() -> float:
@@ -384,7 +384,7 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal
         # Create the journal first, so that a store without a journal is known to be corrupt rather than new.
         RaftFileJournal(directory, trusted_index=0, rewrite=False).close()
     elif source is not StoreSource.LIVE:
-        _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
+        _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
     with ExitStack() as undo:
         backend = LMDBBackend(directory.live)
         undo.callback(backend.close)

@@ -14,7 +14,7 @@ WINDOW_SECONDS: Final = 10.0
 class RejectionLog:
     """Counts rejections and logs at most ten in ten seconds, as `event`."""
 
-    def __init__(self, event: str = "connection refused") -> None:
+    def __init__(self, event: str = "cluster connection rejected") -> None:
         self.count = 0
         self._event = event
         self._began = float("-inf")
@@ -32,4 +32,4 @@ class RejectionLog:
     def report_rejection(self, reason: str, who: str) -> None:
         """Count a rejection and log it unless the rate limit is exceeded."""
         if self.count_rejection(asyncio.get_running_loop().time()):
-            _log.warning(self._event, reason=reason, peer=who, refused=self.count)
+            _log.warning(self._event, reason=reason, peer=who, rejected=self.count)

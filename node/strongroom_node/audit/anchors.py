@@ -86,8 +86,13 @@ class AnchorStore:
         latest = tx.get_checked(f"{report.chain}/{days[-1]}", _decode_anchor) if days else None
         if latest is not None and report.number <= latest.number:
             if report.number < latest.number or report.hash != latest.hash:
-                _log.error("audit records are missing on a node", node=node, device=report.device, known=latest.number,
-                           there=report.number)  # fmt: skip
+                _log.error(
+                    "audit records are missing on a node",
+                    node=node,
+                    device=report.device,
+                    anchored=latest.number,
+                    reported=report.number,
+                )
             return
         now = self._now()
         today = datetime.fromtimestamp(now, UTC).strftime("%Y-%m-%d")

@@ -161,7 +161,7 @@ class AuditBroker:
                 self._add_entries(records, trace, request)
             except Exception as error:  # noqa: BLE001  -- the other requests of the batch must not hang
                 trace.is_lost = True
-                _log.error("audit entry cannot be made, its request is refused", error=type(error).__name__)
+                _log.error("cannot build an audit entry; rejecting the request", error=type(error).__name__)
         kept = self.writer.record(records)
         kept.add_done_callback(lambda: ticket.resolve(0) if kept.error is None else ticket.fail(kept.error))
 

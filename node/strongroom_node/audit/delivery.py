@@ -121,7 +121,7 @@ class DeviceDelivery:
     async def _finish_delivery(self, began: float, end: SpoolPosition) -> None:
         """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
         if self.refusal:
-            _log.info("audit device takes records again", device=self.path, behind_seconds=round(self.lag_seconds))
+            _log.info("audit device recovered", device=self.path, behind_seconds=round(self.lag_seconds))
             self.refusal, self._retry_seconds = "", 0.0
         self._fed.set()
         self._on_fed()
@@ -135,7 +135,7 @@ class DeviceDelivery:
     async def _back_off_after_failure(self, error: Exception) -> None:
         reason = str(error)[:200]
         if reason != self.refusal:
-            _log.error("audit device takes nothing, its records are kept", device=self.path, reason=reason)
+            _log.error("audit device is failing; its records stay in the spool", device=self.path, reason=reason)
         self.refusal = reason
         self._woken.set()
         self._retry_seconds = RETRY_BACKOFF.increase_delay(self._retry_seconds)

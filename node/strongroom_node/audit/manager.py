@@ -188,7 +188,7 @@ class AuditManager:
                     # Sent on a later iteration, by which time a healthy device has these records.
                     self._links = self._collect_latest_links()
             except (StorageError, RequestError, OSError) as error:
-                _log.warning("audit is not looked after", error=type(error).__name__, reason=str(error)[:200])
+                _log.warning("audit maintenance failed", error=type(error).__name__, reason=str(error)[:200])
             with suppress(TimeoutError):
                 async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):
                     await self._changed.wait()
@@ -205,9 +205,7 @@ class AuditManager:
         for uuid, device in enabled.items():
             running = self._feeders.get(uuid)
             if running is not None and running[1].done():
-                _log.error(
-                    "feeding an audit device failed", device=device.path, error=str(running[1].exception())[:200]
-                )
+                _log.error("audit delivery task failed", device=device.path, error=str(running[1].exception())[:200])
                 running[0].close(is_gone=False)
                 running = None
             if running is None:
@@ -231,7 +229,7 @@ class AuditManager:
         try:
             self.spool.delete_before(position)
         except OSError as error:
-            _log.warning("delivered audit records are not deleted", reason=str(error)[:200])
+            _log.warning("cannot delete delivered audit records from the spool", reason=str(error)[:200])
 
     def _collect_latest_links(self) -> list[ReportedLink]:
         heads = self.spool.heads

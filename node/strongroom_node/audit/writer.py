@@ -122,5 +122,5 @@ class SpoolWriter:
         now = self._failed_at = monotonic()
         if now - self._named_at >= FAILING_SECONDS:
             self._named_at = now
-            _log.error("audit records cannot be kept, requests are refused", reason=reason[:200])
+            _log.error("cannot write to the audit spool; rejecting requests", reason=reason[:200])
         return RecordLost(reason)

@@ -94,7 +94,7 @@ class RequestDispatcher:
         except (RequestError, StorageError) as error:
             if not isinstance(error, NotFound):
                 _log.debug(
-                    "request refused",
+                    "request rejected",
                     path=_get_full_path(request),
                     operation=request.operation.value,
                     reason=str(error)[:200],

@@ -215,7 +215,7 @@ class RevocationQueues:
             lease_id, error = next(iter(errors.items()))
             _log.warning(
                 "leases not revoked",
-                number=len(errors),
+                count=len(errors),
                 lease_id=lease_id,
                 mount=batch[0].mount,
                 error=type(error).__name__,
@@ -232,10 +232,10 @@ class RevocationQueues:
         if lag > LAG_SECONDS_MAX and not queue.is_unreachable and now - queue.lag_logged_at >= LOG_INTERVAL_SECONDS:
             queue.lag_logged_at = now
             _log.warning(
-                "revocation is behind, expired credentials still exist",
+                "revocation backlog: expired credentials still exist",
                 mount=batch[0].mount,
                 system=batch[0].system,
-                number=len(batch) + await self.count_due(key),
+                count=len(batch) + await self.count_due(key),
                 seconds=round(lag),
             )
 
@@ -244,10 +244,10 @@ class RevocationQueues:
         if now - queue.logged_at >= LOG_INTERVAL_SECONDS:
             queue.logged_at = now
             _log.warning(
-                "system away, leases wait for it",
+                "external system unreachable; lease revocation postponed",
                 mount=lease.mount,
                 system=lease.system,
-                number=await self._count_held(_get_system_key(lease)),
+                count=await self._count_held(_get_system_key(lease)),
                 seconds=round(now - queue.away_since),
                 error=type(error).__name__,
             )

@@ -139,7 +139,7 @@ class TaskRunner:
                     count += 1
             await tx.commit()
         if count:
-            _log.warning("tasks rescheduled, a clock was ahead", number=count)
+            _log.warning("tasks rescheduled, a clock was ahead", count=count)
 
     async def _start_applied_tasks(self) -> float | None:
         after = ""
@@ -161,7 +161,7 @@ class TaskRunner:
         try:
             task = self._tasks.get(key)
         except DECODE_ERRORS:
-            _log.error("record of a task cannot be read", task=key)
+            _log.error("task record is unreadable", task=key)
             task = None
         if task is None or build_due_key(task.at, key) != entry:
             moved[entry] = None

@@ -36,7 +36,7 @@ class LeaseTidy:
                     try:
                         changed += self._check_and_repair_lease(tx, lease_id, orphaned)
                     except DECODE_ERRORS:
-                        _log.error("record cannot be read, left as it is", lease_id=lease_id)
+                        _log.error("lease record is unreadable; skipped by tidy", lease_id=lease_id)
             await tx.commit()
             if orphaned:
                 await self._leases.schedule_revocation(*orphaned)

@@ -239,7 +239,7 @@ class ExpirationWorker:
             return
         with self._index.view.transaction() as tx:
             for due in damaged:
-                _log.error("record cannot be read, revocation put off", lease_id=due.lease_id)
+                _log.error("lease record is unreadable; revocation postponed", lease_id=due.lease_id)
                 self._index.delete_due_entry(tx, due)
                 self._index.set_due(tx, due.lease_id, 0.0, self._now() + CORRUPT_RETRY_SECONDS, due.token)
         await tx.commit()

@@ -100,10 +100,10 @@ class ActiveDuties:
             self.is_on_duty = True
         except (NotActive, CommitUnknown, LogBusy, LogFailed, BarrierSealed) as error:
             self._report_first_attempt(error)
-            _log.warning("duties of the active node not begun", reason=str(error))
+            _log.warning("cannot start the active node's duties", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- this node is the leader, so it must retry after any error
             self._report_first_attempt(error)
-            _log.error("duties of the active node not begun", error=type(error).__name__, reason=str(error)[:200])
+            _log.error("cannot start the active node's duties", error=type(error).__name__, reason=str(error)[:200])
         else:
             self._report_first_attempt(None)
             return True

@@ -117,7 +117,7 @@ class Autopilot:
                 _log.warning("dead node removed", node_id=decision.node_id)
                 await self._membership.remove(decision.node_id)
         except (RequestError, StorageError) as error:
-            _log.warning("members not changed", reason=str(error))
+            _log.warning("autopilot membership change failed", reason=str(error))
 
     def _format_server(self, peer: PeerStatus, health: NodeHealth) -> dict[str, Any]:
         record = self._roster.find(peer.node_id)

@@ -157,7 +157,7 @@ class RaftCluster(ClusterComponents):
         """Send echoes to the active node, and keep the certificate and root key current. Runs until cancelled."""
         others = {name: record for name, record in self.roster.all().items() if name != self.facts.node_id}
         for setting, address, other in find_address_conflicts(self._own, others):
-            _log.warning("address is that of another member too", setting=setting, address=address, other=other)
+            _log.warning("address is also used by another member", setting=setting, address=address, other=other)
         async with asyncio.TaskGroup() as group:
             group.create_task(self.succession.run())
             group.create_task(self._run_echo_loop())
@@ -173,7 +173,7 @@ class RaftCluster(ClusterComponents):
                 else:
                     await self.gateway.send(ECHO, encode_echo(record, self._read_status()))
             except (RequestError, StorageError) as error:
-                _log.debug("no echo", error=type(error).__name__)
+                _log.debug("echo to the active node failed", error=type(error).__name__)
             self.statuses.sample_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
@@ -192,18 +192,23 @@ class RaftCluster(ClusterComponents):
             and node_id != self.facts.node_id
             and not await has_left_address(self.store.peering, node_id, known, record)
         ):
-            _log.warning("member is still where it was, somebody else tells another address", node_id=node_id)
+            _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
         members = self.log.members.addresses
         if is_moved and (
             other := await find_member_at(self.store.peering, self.facts.node_id, node_id, address, members)
         ):
-            _log.warning("member tells the cluster_addr of another one", node_id=node_id, address=address, other=other)
+            _log.warning(
+                "address change ignored: cluster_addr belongs to another member",
+                node_id=node_id,
+                address=address,
+                other=other,
+            )
             return
         await self.roster.store_record(node_id, record)
         if is_moved:
             await self.membership.change(lambda now: now.with_learner(node_id, address))
-            _log.info("member has another address", node_id=node_id, address=address)
+            _log.info("member address updated", node_id=node_id, address=address)
 
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a message whose kind is in `KINDS_FOR_ALL_MEMBERS`, on any member. Raises ForwardRejected."""
@@ -217,7 +222,7 @@ class RaftCluster(ClusterComponents):
 
     def _renew_certificate(self) -> None:
         if self._certificate.renew():
-            _log.info("certificate made", node_id=self.facts.node_id)
+            _log.info("cluster certificate issued", node_id=self.facts.node_id)
 
     def _after_apply(self, _index: int) -> None:
         """Check whether the applied entries changed the keys or removed this node."""
@@ -249,13 +254,13 @@ class RaftCluster(ClusterComponents):
         """Seal the barrier. Auto-unseal or the operators can unseal the new store."""
         self._barrier.seal()
         self._is_lost = True
-        _log.warning("node is locked out, the store has other keys", reason=reason)
+        _log.warning("node sealed: the new store is encrypted with different keys", reason=reason)
         self._events.on_locked_out()
 
     def _seal_node(self, reason: str) -> None:
         if not self._is_lost:
             self._is_lost = True
-            _log.error("node seals itself", reason=reason)
+            _log.error("sealing this node", reason=reason)
             self._events.on_unable_to_serve()
 
     async def _forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:

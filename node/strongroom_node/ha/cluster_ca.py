@@ -128,7 +128,7 @@ class ClusterCAStore:
             stored = tx.get_checked(_PATH, _decode_authorities) or ()
             tx.put(_PATH, msgpack.encode(append_ca(stored, added, self._now())))
         await tx.commit()
-        _log.info("cluster authority made", trusted=len(self.all))
+        _log.info("cluster CA created", trusted=len(self.all))
 
     async def maintain(self, members: Collection[NodeRecord]) -> None:
         """Generate the first CA, or a new one when it is due, and advance the rotation. Call on the active node.
@@ -146,7 +146,7 @@ class ClusterCAStore:
             tx.put(_PATH, msgpack.encode(after))
         await tx.commit()
         if len(after) < len(stored):
-            _log.info("old cluster authority ended, it is trusted no more", trusted=len(after))
+            _log.info("old cluster CA retired and no longer trusted", trusted=len(after))
 
     def _generate_ca(self) -> StoredCA:
         ca = generate_ca(self._now())

@@ -244,7 +244,7 @@ class Drills:
             except Unavailable as error:
                 return str(error)
             return ""
-        _log.warning("node is silent for a drill", seconds=record.seconds)
+        _log.warning("node suspends cluster traffic for a drill", seconds=record.seconds)
         self._cluster.store.set_silent(is_silent=True)
         try:
             return await self._watch_standbys(standbys, record.seconds)

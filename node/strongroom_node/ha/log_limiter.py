@@ -9,7 +9,7 @@ TRACKED_LINES_MAX: Final = 64
 
 
 class LogLimiter:
-    """Logs an identical line at most once a minute, with the number of suppressed repeats as `unsaid`.
+    """Logs an identical line at most once a minute, with the number of suppressed repeats as `suppressed`.
 
     `monotonic` returns monotonic seconds.
     """
@@ -18,8 +18,8 @@ class LogLimiter:
         self._monotonic = monotonic
         self._lines: dict[tuple[object, ...], tuple[float, int]] = {}  # time last logged, and repeats suppressed since
 
-    def log(self, say: Callable[..., Any], event: str, **fields: object) -> None:
-        """Log a line with `say`, unless an identical one was logged within the last minute."""
+    def log(self, emit: Callable[..., Any], event: str, **fields: object) -> None:
+        """Log a line with `emit`, unless an identical one was logged within the last minute."""
         line, current_time = (event, *fields.items()), self._monotonic()
         logged_at, suppressed = self._lines.pop(line, (current_time - REPEAT_INTERVAL_SECONDS, 0))
         if current_time - logged_at < REPEAT_INTERVAL_SECONDS:
@@ -28,4 +28,4 @@ class LogLimiter:
         if len(self._lines) >= TRACKED_LINES_MAX:
             del self._lines[next(iter(self._lines))]
         self._lines[line] = (current_time, 0)
-        say(event, **fields, **({"unsaid": suppressed} if suppressed else {}))
+        emit(event, **fields, **({"suppressed": suppressed} if suppressed else {}))

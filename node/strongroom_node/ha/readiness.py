@@ -71,10 +71,10 @@ class ReadinessProbe:
             try:
                 if not await self._wait_for_read(reading):
                     self._is_silent = True
-                    _log.warning("reads cannot be answered, health says so", leader=self._log.leader or "")
+                    _log.warning("cannot serve reads; health check is failing", leader=self._log.leader or "")
                     await reading
                     self._is_silent = False
-                    _log.info("reads are answered again", leader=self._log.leader or "")
+                    _log.info("serving reads again", leader=self._log.leader or "")
             finally:
                 reading.cancel()
             await asyncio.sleep(PROBE_INTERVAL_SECONDS)

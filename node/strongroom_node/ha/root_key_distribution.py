@@ -72,7 +72,9 @@ class RootKeyDistributor:
         if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(HANDED_OVER):
             raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
         if missing := set(members.addresses) - having:
-            _log.info("members will ask for the new root key", node_ids=",".join(sorted(missing)))
+            _log.info(
+                "new root key not delivered; these members will request it later", node_ids=",".join(sorted(missing))
+            )
 
     def on_root_key_missing(self) -> None:
         """Signal that the keyring is under a root key that this node lacks, so that `run` requests it from peers."""
@@ -133,7 +135,7 @@ class RootKeyDistributor:
                 if node_id != own and await self._send_key_message(node_id, ROOT_KEY_REQUEST, b""):
                     break  # the received key may be for a keyring that has not been replicated yet
             await asyncio.sleep(_PAUSE_SECONDS)
-        _log.info("root key taken over from another member")
+        _log.info("root key received from another member")
 
     async def _send_key_message(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
         """Send a message to a member and return whether it was handled successfully."""
@@ -141,6 +143,6 @@ class RootKeyDistributor:
         try:
             response = await self._store.peering.forward(node_id, address, header, payload, PEER_TIMEOUT_SECONDS)
         except (ForwardRejected, ForwardOutcomeUnknown) as error:
-            _log.debug("member does not answer", node_id=node_id, reason=str(error))
+            _log.debug("member is unreachable", node_id=node_id, reason=str(error))
             return False
         return "status" not in response.header  # a first-release node responds with an HTTP status, as to a client

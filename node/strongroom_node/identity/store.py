@@ -223,7 +223,9 @@ class IdentityStore:
         elif spelling and (alias.spelling or alias.name) != spelling:
             # Names are case-insensitive, as in Vault. If an auth method distinguishes callers by case, one of them
             # would get the other's permissions. Before its first login, an alias has the case that the operator used.
-            _log.warning("login refused, its name is another caller's but for case", mount=mount.path, alias=alias.id)
+            _log.warning(
+                "login rejected: the name differs from an existing alias only in case", mount=mount.path, alias=alias.id
+            )
             raise PermissionDenied("another caller of this auth method has this name in another case")
         after = _apply_login_to_alias(alias, spelling, metadata, custom_metadata)
         if after in entity.aliases:

@@ -40,7 +40,7 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
     if has_leases and not record.is_forced:
         return False
     if has_leases:
-        _log.warning("leases abandoned", namespace=record.path, number=tree.ledger.get(record.id).usage.leases)
+        _log.warning("leases abandoned", namespace=record.path, count=tree.ledger.get(record.id).usage.leases)
     for mount in components.mounts.all().values():
         try:
             await runtime.mount_manager.tear_down(mount)

@@ -125,7 +125,9 @@ class NamespaceScheduler:
             except Exception as error:  # one namespace's failure must not affect the others
                 if is_fatal_error(error):
                     raise
-                _log.error("work of a namespace failed", namespace=work.namespace_id, error=type(error).__name__)
+                _log.error(
+                    "scheduled work failed in a namespace", namespace=work.namespace_id, error=type(error).__name__
+                )
                 await self._postpone(work)
         except Exception as error:  # noqa: BLE001 -- the entry stays due
             _log.warning("expiration paused", error=type(error).__name__)

@@ -107,7 +107,7 @@ class ConsulLock:
                     ):  # rejected, usually because the session expired; a surviving session would keep the lock
                         await self._destroy_session()
                     if not is_failing:
-                        _log.warning("lock in consul not to be had", reason=str(error))
+                        _log.warning("cannot acquire the consul lock", reason=str(error))
                     is_failing = True
                     await asyncio.sleep(RETRY_SECONDS)
         finally:
@@ -143,7 +143,7 @@ class ConsulLock:
         clock = asyncio.get_running_loop().time
         began = renewed = clock()
         has_led, self.is_held = False, True
-        _log.info("lock in consul taken")
+        _log.info("consul lock acquired")
         while not should_release_lock(clock() - began, has_led=has_led, is_leading=self._is_leading()):
             has_led = has_led or self._is_leading()
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
@@ -152,7 +152,7 @@ class ConsulLock:
                 renewed = clock()
         self.is_held = False
         await self._agent.put(f"{self._key}?release={self._session}&flags={LOCK_FLAGS}")
-        _log.info("lock in consul given up")
+        _log.info("consul lock released")
         await asyncio.sleep(REACQUIRE_DELAY_SECONDS)
 
     async def _renew_session(self) -> None:

@@ -53,10 +53,10 @@ class StatePublisher:
             await self._registration.publish(state)
         except PublishFailed as error:
             if not self._is_failing:
-                _log.warning("state of the node not published", service_registration=self._kind, reason=str(error))
+                _log.warning("service registration failed", service_registration=self._kind, reason=str(error))
             self._is_failing = True
             return False
         if self._is_failing:
-            _log.info("state of the node published again", service_registration=self._kind)
+            _log.info("service registration recovered", service_registration=self._kind)
         self._is_failing = False
         return True

@@ -152,7 +152,7 @@ class Core:
         """
         if self.cluster.is_removed:
             _log.error(
-                "not unsealed", reason="this node was removed from its cluster", advice="empty its storage directory"
+                "unseal rejected", reason="this node was removed from its cluster", advice="empty its storage directory"
             )
             return
         await self.seal_manager.start()

@@ -131,7 +131,7 @@ class ListenerCertificateRenewer:
             await asyncio.to_thread(_store_key_pair, path, key, text)
         except (RequestError, StorageError, OSError) as error:
             expiry = "" if held is None else held.not_valid_after_utc.isoformat()
-            _log.warning("certificate was not renewed", listener=config.address, reason=str(error), ends=expiry)
+            _log.warning("certificate was not renewed", listener=config.address, reason=str(error), not_after=expiry)
             return pause
         self._asked[config.tls_cert_file] = config.tls_pki_names
         self._reload()

@@ -44,12 +44,16 @@ def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None
             continue
         not_before, not_after = (dt.datetime.fromtimestamp(moment, dt.UTC).isoformat() for moment in context.life)
         if now > context.life[1]:
-            _log.warning("certificate has ended, no client connects", listener=listener.settings.label, ended=not_after)
+            _log.warning(
+                "listener certificate has expired; clients cannot connect",
+                listener=listener.settings.label,
+                not_after=not_after,
+            )
         elif now < context.life[0]:
             _log.warning(
-                "certificate is not valid yet by the clock of this machine",
+                "listener certificate is not valid yet according to the system clock",
                 listener=listener.settings.label,
-                begins=not_before,
+                not_before=not_before,
                 clock=dt.datetime.fromtimestamp(now, dt.UTC).isoformat(timespec="seconds"),
             )
 

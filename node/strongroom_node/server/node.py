@@ -193,7 +193,7 @@ class ServerNode:
         """Shut down after a fatal storage error, instead of serving data that can no longer change."""
         if self.failure is None:
             self.failure = error
-            _log.error("storage failed, the server ends", error=type(error).__name__, detail=str(error)[:200])
+            _log.error("storage failed; shutting down", error=type(error).__name__, detail=str(error)[:200])
         self.ended.set()
 
     async def stop(self) -> None:
@@ -276,7 +276,7 @@ class ServerNode:
         self.core.components.lockout.configure(reload_plan.config.user_lockout)
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=self.options.dev)
         for setting in reload_plan.needs_restart:
-            _log.warning("setting waits for a restart", setting=setting)
+            _log.warning("changed setting requires a restart", setting=setting)
         self.core.auditing.reload(build_audit_rules(self.config, self.options))
         is_good = all((self._seals.reload(self.config.seals), self._reload_listeners()))
         self._renewal.wake()

@@ -45,7 +45,7 @@ def create_publishers(
                 ),
             )
         except ValueError as error:
-            _log.error("state of the node not published", service_registration=kind, reason=str(error))
+            _log.error("service registration failed", service_registration=kind, reason=str(error))
 
 
 def _parse_endpoint(api_addr: str) -> ServiceEndpoint:

@@ -138,7 +138,7 @@ def _save_root_token(root_token: str) -> None:
     try:
         FileTokenHelper(os.path.join(home, TOKEN_FILE)).store(root_token)  # noqa: PTH118 -- the helper takes a str
     except TokenHelperFailed as error:
-        _log.warning("the root token was not kept for the next command", reason=str(error))
+        _log.warning("cannot save the root token for the CLI", reason=str(error))
 
 
 def _reload_node(node: ServerNode) -> None:

@@ -122,11 +122,11 @@ class WorkerPool:
             await asyncio.wait([attending], timeout=REPORT_INTERVAL_SECONDS)
             process.silence += process.is_ready
             if process.silence > SILENT_REPORTS_MAX:
-                _log.error("worker stands still", pid=process.pid)
+                _log.error("worker is unresponsive; killing it", pid=process.pid)
                 process.kill()
         self._processes.remove(process)
         if self.may_begin.is_set():
-            _log.warning("worker ended, another one follows", pid=process.pid)
+            _log.warning("worker exited; starting a replacement", pid=process.pid)
 
     async def _serve_worker(self, process: WorkerProcess) -> None:
         """Serve a worker until it exits, then release its LMDB reader slots. This task outlives a canceled monitor."""

@@ -122,7 +122,7 @@ class WorkerProcess:
             self._receiver.start_task(self._confirm_read_index())
         elif message == READY:
             self.is_ready = self.has_served = True
-            _log.info("worker serves", pid=self.pid)
+            _log.info("worker started", pid=self.pid)
         elif message == SEAL:
             self._has_sealed.set()
         else:

@@ -152,7 +152,7 @@ class WorkerService:
             if not response.header:
                 barrier.keys.import_root_key(response.payload)
         except (ClusterError, StorageError) as error:
-            _log.debug("no root key", error=type(error).__name__)
+            _log.debug("worker cannot fetch the root key", error=type(error).__name__)
 
     def _refresh_keys(self, take_up: Callable[[], None]) -> None:
         """Load rotated or replaced keys. A storage error seals the worker, which can no longer serve."""
@@ -161,7 +161,7 @@ class WorkerService:
         except RootKeyInvalid:
             return
         except StorageError as error:
-            _log.warning("worker cannot follow a change of keys", reason=str(error))
+            _log.warning("worker cannot load the changed keys; sealing it", reason=str(error))
             self._seal()
 
     async def _report_periodically(self) -> None:
@@ -176,7 +176,7 @@ class WorkerService:
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:
-            _log.debug("no report", error=type(error).__name__)
+            _log.debug("worker cannot send its report", error=type(error).__name__)
 
     async def _reload_settings(self) -> None:
         """Fetch and apply the current settings. Certificates are always reloaded."""

@@ -404,7 +404,7 @@ async def test_strangers_are_refused_and_logged(active: Active, tls, data: bytes
     with capture_logs() as logs:
         await call(active, tls(), data)
         await settle(lambda: active.receiver.refusals.count)
-    said = [entry["reason"] for entry in logs if entry["event"] == "connection refused"]
+    said = [entry["reason"] for entry in logs if entry["event"] == "cluster connection rejected"]
     assert len(said) == 1
     assert reason in said[0]
     assert not [request for request in active.seen if data != ASK + ASK]

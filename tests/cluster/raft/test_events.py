@@ -57,18 +57,28 @@ def test_a_leader_that_dies_is_a_story() -> None:
     second = leader(world)
     third = next(name for name in world.nodes if name not in {first, second})
     told = of(logs, second)
-    assert told == ["peer disconnected", "no leader heard", "pre-vote asked", "election begun", "elected"]
-    assert [event for event in of(logs, third) if event.startswith(("pre-vote g", "vote", "follows"))] == [
+    assert told == [
+        "peer disconnected",
+        "no contact with a leader",
+        "pre-vote requested",
+        "election started",
+        "elected leader",
+    ]
+    assert [event for event in of(logs, third) if event.startswith(("pre-vote g", "vote", "following leader"))] == [
         "pre-vote granted",
         "vote granted",
-        "follows",
+        "following leader",
     ]
     by_event = {entry["event"]: entry for entry in logs if entry["node"] == second}
-    assert 0 < by_event["no leader heard"]["seconds"] <= 0.3  # its connection ended
-    assert by_event["pre-vote asked"]["of"] == ",".join(sorted({first, third}))
-    assert by_event["elected"]["term"] == by_event["election begun"]["term"] == by_event["pre-vote asked"]["term"]
-    assert 50 <= by_event["elected"]["milliseconds"] <= 2000
-    assert by_event["elected"]["votes"] == ",".join(sorted({second, third}))
+    assert 0 < by_event["no contact with a leader"]["seconds"] <= 0.3  # its connection ended
+    assert by_event["pre-vote requested"]["peers"] == ",".join(sorted({first, third}))
+    assert (
+        by_event["elected leader"]["term"]
+        == by_event["election started"]["term"]
+        == by_event["pre-vote requested"]["term"]
+    )
+    assert 50 <= by_event["elected leader"]["milliseconds"] <= 2000
+    assert by_event["elected leader"]["votes"] == ",".join(sorted({second, third}))
     assert {entry["log_level"] for entry in logs} == {"info"}
 
 
@@ -80,9 +90,9 @@ def test_a_handover_is_a_story() -> None:
         world.nodes[first].core.start_leadership_transfer(second)
         world.run_for(1)
     told = [event for event in of(logs, first) if event != "vote granted"]  # the other one's may be enough
-    assert told == ["hands over", "stepped down", "follows"]
-    assert of(logs, second) == ["election begun", "elected"]
-    assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["handed over"]
+    assert told == ["leadership transfer started", "stepped down", "following leader"]
+    assert of(logs, second) == ["election started", "elected leader"]
+    assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["leadership transferred"]
 
 
 def test_why_a_leader_stepped_down() -> None:
@@ -113,16 +123,16 @@ def test_no_flood_without_a_majority() -> None:
         world.run_for(100)
     told = of(logs, first)
     assert len(told) < 30
-    assert told.count("no leader heard") == told.count("pre-vote asked") == 10
-    again = [entry for entry in logs if entry["event"] == "pre-vote asked"][-1]
-    assert again["unsaid"] > 5
+    assert told.count("no contact with a leader") == told.count("pre-vote requested") == 10
+    again = [entry for entry in logs if entry["event"] == "pre-vote requested"][-1]
+    assert again["suppressed"] > 5
     with capture_logs() as logs:
         for name in rest:
             world.nodes[name].start()
         world.run_for(3)
         world.nodes[leader(world)].crash(is_power_cut=False)
         world.run_for(3)
-    assert [entry["event"] for entry in logs].count("no leader heard") >= 1  # the next failover is told whole
+    assert [entry["event"] for entry in logs].count("no contact with a leader") >= 1  # the next failover is told whole
 
 
 def test_a_connection_that_comes_and_goes_is_no_flood() -> None:
@@ -136,7 +146,7 @@ def test_a_connection_that_comes_and_goes_is_no_flood() -> None:
         events.log(RaftEvent.CONNECTED, peer="n2")
     assert len(logs) == 25
     assert logs[-1] == {"event": "peer connected", "node": "n0", "peer": "n2", "log_level": "info"}
-    assert logs[2]["unsaid"] in {49, 50}
+    assert logs[2]["suppressed"] in {49, 50}
 
 
 def test_members_and_conflicts_are_told() -> None:

@@ -147,7 +147,7 @@ async def refused(server: tuple[Party, Ear], context: ssl.SSLContext, data: byte
             while listening.refusals.count == 0:
                 await asyncio.sleep(0.005)
     assert not ear.heard
-    said = [entry["reason"] for entry in logs if entry["event"] == "connection refused"]
+    said = [entry["reason"] for entry in logs if entry["event"] == "cluster connection rejected"]
     assert len(said) == 1
     assert reason in said[0]
 
@@ -369,7 +369,7 @@ async def test_strangers_cannot_fill_the_log_or_the_table(server, monkeypatch) -
                 await asyncio.sleep(0.01)
         for _, writer in strangers:
             writer.transport.abort()
-    assert len([entry for entry in logs if entry["event"] == "connection refused"]) == 10
+    assert len([entry for entry in logs if entry["event"] == "cluster connection rejected"]) == 10
 
 
 async def test_one_address_cannot_keep_the_members_out(server, monkeypatch) -> None:

@@ -8,7 +8,7 @@ async def test_a_refusal_is_in_the_log_of_whoever_debugs_it(node):
     with capture_logs() as logs:
         await node.expect_error("read", "sys/mounts", token)
         await node.expect_error("read", "secret/data/nothing")
-    (line,) = [line for line in logs if line["event"] == "request refused"]
+    (line,) = [line for line in logs if line["event"] == "request rejected"]
     assert (line["log_level"], line["path"], line["operation"]) == ("debug", "sys/mounts", "read")
     assert "permission denied" in line["reason"]
     assert token not in str(logs)

@@ -52,7 +52,7 @@ async def test_an_outage_gives_up_no_lease_and_delays_no_other_system(harness, o
     start = harness.clock()
     with capture_logs() as said:
         await run_until(harness, start + 21)
-    assert [(line["system"], line["number"]) for line in said] == [("pg", 200)]
+    assert [(line["system"], line["count"]) for line in said] == [("pg", 200)]
     assert harness.revoked == [other]
     await run_until(harness, start + 30 * MINUTE)
     leases = [harness.leases.get(lease_id) for lease_id in waiting]
@@ -264,5 +264,5 @@ async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner
     harness.clock.pass_(10)
     with capture_logs() as logs:
         await harness.worker.revoke_all_due()
-    assert {log["event"] for log in logs} == {"revocation is behind, expired credentials still exist"}
-    assert [(log["system"], log["number"], log["seconds"]) for log in logs] == [("pg", 6, 40), ("pg", 3, 100)]
+    assert {log["event"] for log in logs} == {"revocation backlog: expired credentials still exist"}
+    assert [(log["system"], log["count"], log["seconds"]) for log in logs] == [("pg", 6, 40), ("pg", 3, 100)]

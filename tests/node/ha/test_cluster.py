@@ -444,7 +444,7 @@ def test_a_node_that_was_down_over_rekeys_and_rotations_comes_back(tmp_path) -> 
         newest, cluster.shares = cluster.shares, shares
         cluster.unseal(away)
         cluster.shares = newest
-        cluster.wait(lambda: "root key taken over" in away.log, "it has been handed the root key")
+        cluster.wait(lambda: "root key received" in away.log, "it has been handed the root key")
         assert read(cluster, away, "a") == 1
         cluster.wait(
             lambda: not cluster.root(away, "GET", "sys/storage/raft/authority").data["waiting_for"],

@@ -16,7 +16,7 @@ def test_the_same_line_is_said_again_after_a_minute_with_how_often_it_was_not() 
     tell("two")
     assert said == [
         ("refused", {"reason": "one"}),
-        ("refused", {"reason": "one", "unsaid": REPEAT_INTERVAL_SECONDS // 2 - 1}),
+        ("refused", {"reason": "one", "suppressed": REPEAT_INTERVAL_SECONDS // 2 - 1}),
         ("refused", {"reason": "two"}),
     ]
     for number in range(3 * TRACKED_LINES_MAX):

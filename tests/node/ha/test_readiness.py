@@ -155,4 +155,4 @@ def test_a_node_that_lost_the_others_is_not_healthy_until_one_is_back(tmp_path):
         cluster.start(others[0])
         for node in (alone, others[0]):
             cluster.wait(lambda node=node: cluster.health(node) in {200, 429}, "it is well again")
-        assert "reads are answered again" in alone.log
+        assert "serving reads again" in alone.log

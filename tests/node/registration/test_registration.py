@@ -209,4 +209,4 @@ async def test_each_change_is_published_once_and_failures_are_tried_again(monkey
     await asyncio.gather(task, return_exceptions=True)
     assert place.heard.empty()
     assert place.is_withdrawn
-    assert [line["event"] for line in logs] == ["state of the node not published", "state of the node published again"]
+    assert [line["event"] for line in logs] == ["service registration failed", "service registration recovered"]

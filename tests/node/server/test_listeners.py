@@ -127,7 +127,10 @@ def test_a_certificate_that_clients_refuse_is_in_the_log(tmp_path):
     assert events[begins + DAY] == []
     ((early,), (late,)) = events[begins - DAY], events[ends + DAY]
     assert (early["event"], early["begins"]) == (
-        "certificate is not valid yet by the clock of this machine",
+        "listener certificate is not valid yet according to the system clock",
         begins.isoformat(),
     )
-    assert (late["event"], late["ended"]) == ("certificate has ended, no client connects", ends.isoformat())
+    assert (late["event"], late["ended"]) == (
+        "listener certificate has expired; clients cannot connect",
+        ends.isoformat(),
+    )

@@ -172,7 +172,7 @@ async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_p
         assert node.core.components.lockout.server == {"all": {"lockout_threshold": 9}}
         assert node.core.host.log_levels()["core"] == "debug"
         assert (await get(url, context=trust_second))[0] == 200
-        assert "setting waits for a restart: setting=max_lease_ttl" in node.stream.getvalue()
+        assert "changed setting requires a restart: setting=max_lease_ttl" in node.stream.getvalue()
 
         (tmp_path / "tls" / "vault-key.pem").write_text("torn")
         assert not node.reload({})

@@ -182,7 +182,7 @@ def test_the_link_verifies_tls_in_both_directions_and_workers_follow_the_role(tm
 
     with running_sites(east, west) as sites:
         for site in ports:
-            site.wait(lambda site=site: "worker serves" in site["n0"].log, "the worker serves")
+            site.wait(lambda site=site: "worker started" in site["n0"].log, "the worker serves")
         sites.succeed(east, "sys/mounts/kv", {"type": "kv"})
         write(sites, east, NAME)
         sites.succeed(east, DR + "primary/enable")

@@ -120,7 +120,7 @@ BAD_SNAPSHOTS = {
     "checksums of another key": (lambda s: s.rewrite(bool, mac_key=bytes(32)), "modified", "MAC"),
     "no keyring": (lambda s: s.rewrite(lambda e: e.delete("core/keyring")), "corrupt", "no keyring"),
     "no seal configuration": (lambda s: s.rewrite(lambda e: e.delete("core/seal-config")), "corrupt", "seal config"),
-    "no root key": (lambda s: s.rewrite(lambda e: e.delete("barrier-unseal-keys")), "corrupt", "seal config"),
+    "worker cannot fetch the root key": (lambda s: s.rewrite(lambda e: e.delete("barrier-unseal-keys")), "corrupt", "seal config"),
     "bit in the root key": (flip_in_record("barrier-unseal-keys", -1), "wrong_key", "with this seal"),
     "bit in the keyring": (flip_in_record("core/keyring", -1), "wrong_key", "keyring"),
     "bit in a value": (flip_in_record("/versions/", -20), "unreadable_records", "1 of"),

@@ -50,7 +50,7 @@ class DiskMonitor:
             progress.restart(progress.acked + 1 if progress.acked else progress.next_index)
         if room is DiskStatus.PLENTY:
             self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
-        self._context.events.log(RaftEvent.PEER_ROOM, peer=peer, room=room.name.lower())
+        self._context.events.log(RaftEvent.PEER_ROOM, peer=peer, space=room.name.lower())
         self._configuration.update_disk_outlook()
 
     def should_transfer_leadership(self, current_time: float) -> bool:

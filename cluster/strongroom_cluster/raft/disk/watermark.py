@@ -113,7 +113,7 @@ class AckWatermark:
         """
         if self.is_missing and end >= self.newest:
             self.is_missing = False
-            _log.info("log is whole again", term=end.term, index=end.last_index)
+            _log.info("missing acknowledged entries recovered from the leader", term=end.term, index=end.last_index)
 
     def accept_loss(self, end: LogEnd) -> None:
         """Lower the watermark to `end` because an operator has accepted the loss."""
@@ -173,7 +173,7 @@ class FileWatermark:
             if version == _FORMAT:
                 return LogEnd(term, index)
         if any(record):
-            _log.warning("mark of what was acknowledged cannot be read", file=str(self._path), offset=at)
+            _log.warning("watermark of acknowledged entries is unreadable", file=str(self._path), offset=at)
         return EMPTY_LOG_END
 
     def _write(self, at: int, content: bytes, *, is_synced: bool) -> None:

@@ -188,7 +188,7 @@ class RestoreCoordinator:
             if is_worth_waiting and current_time - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
                 return
             self._order = None
-            _log.info("restoring", node=self._context.name, holders=",".join(sorted(held)))
+            _log.info("committing the snapshot restore", node=self._context.name, holders=",".join(sorted(held)))
             order.appended(self._node.append(bytes([KIND_RESTORE]) + order.stage, order.settled))
         elif len(voters - set(self._refused)) < needed:
             self.abort(f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._refused))}")

@@ -71,7 +71,11 @@ class RaftFileJournal(FileJournal):
                 create_checkpoint(folder, snapshot, index, lambda: False)
             finally:
                 snapshot.release()
-        _log.warning("journal ends before the store, it begins anew", last_index=self.last_index, applied_index=index)
+        _log.warning(
+            "journal is behind the store; restarting it at the applied index",
+            last_index=self.last_index,
+            applied_index=index,
+        )
         super().reset(index)
 
 
@@ -106,7 +110,7 @@ def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
     sync_directory(directory.path)
     intent.unlink()
     sync_directory(directory.path)
-    _log.info("snapshot installed after all", index=index)
+    _log.info("interrupted snapshot installation completed", index=index)
 
 
 def _rename_to_checkpoint(directory: Path, index: int) -> None:

@@ -144,7 +144,7 @@ def begin_quorum_recovery(directory: Path, node_id: str, known: Members, last_in
     path.replace(path.with_name(APPLIED_PEERS_FILE))
     sync_directory(path.parent)
     _log.warning(
-        "members replaced by an operator",
+        "quorum recovery: members replaced from the peers file",
         file=str(path),
         old_voters=",".join(sorted(known.voters)),
         voters=",".join(sorted(members.voters)),
@@ -186,4 +186,4 @@ def end_quorum_recovery(directory: Path) -> None:
     """Delete the recovery file once the store holds a newer configuration, which takes precedence from now on."""
     (directory / RECOVERY_FILE).unlink(missing_ok=True)
     sync_directory(directory)
-    _log.info("members replaced by an operator are in the log")
+    _log.info("quorum recovery completed")

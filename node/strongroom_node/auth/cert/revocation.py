@@ -64,7 +64,7 @@ async def refresh_crls(engine: CertEngine) -> float:
             crl = await _fetch(engine, before.url)
             _require_newer(crl, before)
         except BadRequest as error:
-            _log.warning("revocation list not fetched", mount=engine.mount.path, list=name, reason=error.messages[0])
+            _log.warning("CRL fetch failed", mount=engine.mount.path, list=name, reason=error.messages[0])
             continue
         if crl != before:
             with engine.view.transaction() as tx:

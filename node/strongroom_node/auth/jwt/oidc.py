@@ -44,7 +44,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     if not redirect_uri:
         raise BadRequest("missing redirect_uri")
     if role.role_type != "oidc" or not any(is_redirect(one, redirect_uri) for one in role.allowed_redirect_uris):
-        _log.warning("no oidc login for this role and redirect_uri", role=name, mount=engine.mount.path)
+        _log.warning("oidc login rejected: invalid role or redirect_uri", role=name, mount=engine.mount.path)
         return Response(data={"auth_url": ""})
     metadata = await issuer.metadata.get()
     begun = state.create_state(
@@ -153,7 +153,9 @@ async def _redeem_code(
     try:
         more = await issuer.provider.fetch_userinfo(metadata, access_token)
     except WebFailed as error:
-        _log.warning("the provider tells nothing more of the user", mount=engine.mount.path, reason=str(error))
+        _log.warning(
+            "oidc userinfo request failed; using only the ID token's claims", mount=engine.mount.path, reason=str(error)
+        )
         return id_claims, access_token
     return (
         {**id_claims, **more} if more.get("sub") == id_claims.get("sub") else id_claims

@@ -74,7 +74,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     except DirectoryErrorResult as error:
         if error.code in _WRONG:
             return None
-        _log.warning("directory refused a login", code=error.code)
+        _log.warning("ldap user bind rejected", code=error.code)
         raise BadRequest(BIND_FAILED) from None
     may_be_hidden = bool(settings.upndomain) and settings.userfilter == USER_FILTER
     if is_searched and found is None and not may_be_hidden:
@@ -147,7 +147,7 @@ async def bind_search_account(connection: Connection, config: Config, *, is_pend
             refusal = error
         else:
             return password
-    _log.error("directory refused binddn", code=None if refusal is None else refusal.code)
+    _log.error("ldap bind as binddn rejected", code=None if refusal is None else refusal.code)
     raise BadRequest(BIND_FAILED)
 
 
@@ -187,7 +187,7 @@ async def _search_users(connection: Connection, settings: Settings, search_filte
     except DirectoryErrorResult as error:
         if error.code == _TOO_MANY:
             return [Entry("", {}), Entry("", {})]
-        _log.warning("directory refused a search for a user", code=error.code)
+        _log.warning("ldap user search rejected", code=error.code)
         return []
 
 
@@ -272,7 +272,7 @@ async def _fetch_token_groups(connection: Connection, settings: Settings, dn: st
         try:
             found += await connection.search(Search(f"<SID={sid.hex()}>", _ANYTHING, [settings.groupattr], Scope.BASE))
         except DirectoryErrorResult as error:  # a group in another domain, or one without read access
-            _log.warning("directory does not show a group", code=error.code)
+            _log.warning("ldap group lookup by SID failed", code=error.code)
     return found
 
 

@@ -72,7 +72,7 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
         if not is_plain(username) or not await is_password_accepted(config, username, password):
             raise CredentialsInvalid("access denied by the authentication server")
     except (RADIUSTimeout, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
-        _log.warning("no answer from the server", host=config.host, reason=str(error))
+        _log.warning("no response from the radius server", host=config.host, reason=str(error))
         raise BadRequest("the authentication server did not respond") from None
     finally:
         engine.waiting -= 1

@@ -126,7 +126,10 @@ class AutoUnsealer:
         if is_pending:
             log.warning("seal migration is pending, unseal with -migrate", before=guard.kind, after=key_store.seal.kind)
         elif key_store.old_seal is not None:
-            log.info("seal migration is done, the disabled seal can be taken away", disabled=key_store.old_seal.kind)
+            log.info(
+                "seal migration is complete; the disabled seal can be removed from the configuration",
+                disabled=key_store.old_seal.kind,
+            )
 
     async def _retry_unseal(self, pause: Sleep) -> None:
         wait = _RETRY_BACKOFF.initial_seconds
@@ -152,4 +155,4 @@ class AutoUnsealer:
         if isinstance(error, SealUnavailable):
             log.warning("seal unavailable", **fields)
         else:
-            log.error("seal does not open the barrier", **fields)
+            log.error("auto-unseal failed: the seal cannot unlock the barrier", **fields)

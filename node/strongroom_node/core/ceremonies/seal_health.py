@@ -59,6 +59,6 @@ class SealHealthMonitor:
         try:
             await self._tend()
         except StorageError as error:
-            log.warning("stored keys were not wrapped anew", kind=self._seal.kind, reason=str(error))
+            log.warning("rewrapping the stored keys failed", kind=self._seal.kind, reason=str(error))
             return UNHEALTHY_INTERVAL_SECONDS
         return HEALTHY_INTERVAL_SECONDS

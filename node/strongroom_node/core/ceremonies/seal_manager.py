@@ -159,7 +159,7 @@ class SealManager:
         try:
             await self.maintain_seal()
         except SealError as error:
-            log.warning("stored keys were not wrapped anew", kind=self.key_store.seal.kind, reason=str(error))
+            log.warning("rewrapping the stored keys failed", kind=self.key_store.seal.kind, reason=str(error))
 
     async def initialize(self, body: InitBody) -> dict[str, Any]:
         """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
@@ -265,7 +265,11 @@ class SealManager:
             token = await self._make_root_token()
         except Exception as error:  # noqa: BLE001  -- whatever failed, the shares exist only here and must be returned
             # not log.exception: a renderer that shows local variables would print the root key
-            log.error("no root token made at init, use generate-root", error=type(error).__name__, reason=str(error))  # noqa: TRY400  -- see above
+            log.error(  # noqa: TRY400  -- see above
+                "root token creation failed during init; use generate-root",
+                error=type(error).__name__,
+                reason=str(error),
+            )
             warnings.append(keys.explain_missing_token(str(error) or type(error).__name__))
         if token and order.root_recipient is not None:
             token = base64.b64encode(order.root_recipient.encrypt(token.encode())).decode()

@@ -25,6 +25,6 @@ async def _close_engine(engine: Engine, path: str) -> None:
         async with asyncio.timeout(CLOSE_TIMEOUT_SECONDS):
             await engine.close()
     except TimeoutError:
-        _log.warning("engine not closed in time", path=path)
+        _log.warning("closing an engine timed out", path=path)
     except Exception as error:  # noqa: BLE001  -- one engine's failure must not affect the others
-        _log.error("engine not closed", path=path, error=type(error).__name__)
+        _log.error("closing an engine failed", path=path, error=type(error).__name__)

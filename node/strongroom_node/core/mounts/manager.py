@@ -110,7 +110,7 @@ class MountManager:
         for mount in self._components.mounts.all().values():
             if mount.tainted:
                 _log.warning(
-                    "mount answers nothing, its removal or move was interrupted",
+                    "mount is unavailable because its removal or move was interrupted",
                     path=mount.path,
                     advice="disable or move it again",
                 )

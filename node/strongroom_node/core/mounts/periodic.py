@@ -59,7 +59,7 @@ class PeriodicRunner:
             async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):
                 return await route.type.periodic(route.engine) or 0.0
         except TimeoutError:
-            _log.warning("periodic work not finished, goes on in the next round", path=mount.path)
+            _log.warning("periodic work timed out; resuming in the next round", path=mount.path)
         except Exception as error:  # noqa: BLE001  -- one engine's failure must not affect the others
             _log.error("periodic work failed", path=mount.path, error=type(error).__name__)
         return 0.0

@@ -239,7 +239,13 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
                 reason = outage = str(error)  # further calls would only add their timeouts
             if any(garbage := find_garbage(engine.get_ledger(ledger.name), {})):
                 remains = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.has_account}
-                _log.error("objects remain in gcp", mount=engine.mount.path, account=email, reason=reason, **remains)
+                _log.error(
+                    "gcp cleanup incomplete; objects remain",
+                    mount=engine.mount.path,
+                    account=email,
+                    reason=reason,
+                    **remains,
+                )
     await root_rotation.tear_down(engine)
 
 

@@ -109,9 +109,11 @@ class JoinAdmission:
                 raise Unavailable("the cluster has no CA yet")
             grant = self._get_challenger().seal_grant(asked, candidate, credentials, self._log.members)
         except JoinRejected as error:
-            self._repeats.log(_log.warning, "node not let in", node_id=candidate.node_id[:64], reason=str(error))
+            self._repeats.log(_log.warning, "joining node rejected", node_id=candidate.node_id[:64], reason=str(error))
             raise BadRequest(str(error)) from error
-        _log.info("node let in", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter)
+        _log.info(
+            "joining node admitted", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter
+        )
         return {"grant": base64.b64encode(grant).decode()}
 
     async def _add_learner(self, candidate: JoinCandidate) -> None:
@@ -126,7 +128,7 @@ class JoinAdmission:
         if candidate.node_id in members:
             # The node may return with an empty disk, so its earlier acknowledgments must not count.
             await self._membership.change(lambda now: _remove_predecessor(now, candidate, self._log.list_peers()))
-            _log.info("member of this name removed, it comes back empty", node_id=candidate.node_id)
+            _log.info("member with the same node ID removed before it rejoins", node_id=candidate.node_id)
         await self._membership.change(lambda now: _add_candidate(now, candidate))
 
     def _get_challenger(self) -> JoinChallenger:

@@ -81,7 +81,7 @@ class JoinClient:
             return await self._request_grant(invitation, join_key)
         except JoinUnavailable as error:
             log_fields = {"address": invitation.address, "reason": str(error)}
-            self._repeats.log(_log.info, "invitation not kept, others are asked", **log_fields)
+            self._repeats.log(_log.info, "invitation is no longer valid; requesting another", **log_fields)
             return await self._request_grant(await self.request_invitation(), join_key)
 
     async def _request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:

@@ -50,7 +50,7 @@ class PendingMember:
             grant = await self._asking.request_grant(self._invitation, join_key)
         except JoinUnavailable as error:
             raise BadRequest(f"failed to join raft cluster: {error}") from error
-        _log.info("let in", members=",".join(grant.members.addresses))
+        _log.info("join request accepted", members=",".join(grant.members.addresses))
         store = self._store
         await store.enter(grant.credentials)
         try:

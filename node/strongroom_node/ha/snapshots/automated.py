@@ -312,7 +312,7 @@ class AutoSnapshots:
         try:
             await tx.commit()
         except StorageError as error:  # the outcome stays in memory, or it would be due again immediately
-            _log.warning("outcome of an automatic snapshot not written down", schedule=name, reason=str(error))
+            _log.warning("cannot store the result of an automatic snapshot", schedule=name, reason=str(error))
         else:
             del self._unwritten[name]
 

@@ -252,7 +252,7 @@ class SnapshotRestorer:
             _log.warning("snapshot not restored", reason=str(error))
             raise Unavailable(f"the snapshot was not restored, nothing has changed: {error}") from error
         except ProposalOutcomeUnknown as error:
-            _log.error("snapshot perhaps restored", reason=str(error))
+            _log.error("outcome of the snapshot restore is unknown", reason=str(error))
             raise Unavailable(f"it is unknown whether the snapshot was restored: {error}") from error
         except ArchiveKeysMismatch as error:
             raise BadRequest(
@@ -261,7 +261,7 @@ class SnapshotRestorer:
                 " those keys"
             ) from error
         except ArchiveInvalid as error:
-            _log.warning("snapshot refused", reason=str(error))
+            _log.warning("snapshot rejected", reason=str(error))
             raise BadRequest(str(error)) from error
         finally:
             self._membership.is_frozen = self.is_replacing = False

@@ -80,7 +80,7 @@ class SnapshotStreamer:
         moment, index, at = self._store.open_read_view()
         archive = ArchiveWriter(moment, (index, at), self._store.log.members, facts, seal)
         self._open.add(pieces)
-        _log.info("snapshot begun", index=index)
+        _log.info("snapshot started", index=index)
         return ArchiveInProgress(moment, index, archive, archive.iter_chunks(), self._executor)
 
     def unregister_archive(self, pieces: "ArchiveStream") -> None:
@@ -136,7 +136,7 @@ class ArchiveStream:
             raise Unavailable("the snapshot was aborted because the store was replaced") from error
         if piece is None:
             seconds = round(time.monotonic() - making.began, 3)
-            _log.info("snapshot made", index=making.index, bytes=making.size, seconds=seconds)
+            _log.info("snapshot completed", index=making.index, bytes=making.size, seconds=seconds)
             self._release_view()
             raise StopAsyncIteration
         making.size += len(piece)
@@ -145,7 +145,7 @@ class ArchiveStream:
     def close(self) -> None:
         """Release the view of the store, aborting the archive if it is incomplete."""
         if not self._is_over and self._making is not None:
-            _log.warning("snapshot broken off", index=self._making.index, bytes=self._making.size)
+            _log.warning("snapshot aborted", index=self._making.index, bytes=self._making.size)
         self._release_view()
 
     def _release_view(self) -> None:

@@ -132,8 +132,8 @@ class Acceptor:
             await work
         except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
             # Port checks abort the handshake, so log those errors only at debug level.
-            say = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
-            say("connection refused", reason=type(error).__name__, remote_address=peer[0])
+            emit = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
+            emit("client connection rejected", reason=type(error).__name__, remote_address=peer[0])
             client.close()
         except asyncio.CancelledError:
             client.close()

@@ -194,7 +194,7 @@ class DatabaseBackend(ClusterComponents):
             try:
                 await self.log.upgrade_format(self.roster.all())
             except ClusterError as error:
-                _log.debug("format not raised", reason=str(error))
+                _log.debug("storage format upgrade failed", reason=str(error))
             await asyncio.sleep(FORMAT_INTERVAL_SECONDS)
 
     async def _run_member_maintenance(self) -> None:
@@ -211,7 +211,7 @@ class DatabaseBackend(ClusterComponents):
                 else:
                     await self.gateway.send(ECHO, encode_echo(echo, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
-                _log.debug("no echo", error=type(error).__name__)
+                _log.debug("echo to the active node failed", error=type(error).__name__)
             self.statuses.sample_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
@@ -223,7 +223,7 @@ class DatabaseBackend(ClusterComponents):
                 silence = self.roster.silence_seconds(node_id)
                 if (time.monotonic() - began if silence is None else silence) > ROSTER_EXPIRY_SECONDS:
                     await self.roster.delete_record(node_id)
-                    _log.info("node forgotten, it was silent for long", node_id=node_id)
+                    _log.info("node record deleted after prolonged inactivity", node_id=node_id)
 
     def _list_node_records(self) -> list[NodeRecord]:
         return list(self.roster.all().values())
@@ -262,7 +262,7 @@ class DatabaseBackend(ClusterComponents):
 
     def _lock_out(self, reason: str) -> None:
         self.store.barrier.seal()
-        _log.warning("node is locked out, the store has other keys", reason=reason)
+        _log.warning("node sealed: the new store is encrypted with different keys", reason=reason)
         self._core.on_locked_out()
 
     # --- other nodes
@@ -277,7 +277,7 @@ class DatabaseBackend(ClusterComponents):
         if is_moved and not await has_left_address(
             self.store.peering, node_id, old_address.removeprefix("https://"), echo
         ):
-            _log.warning("node is still where it was, somebody else tells another address", node_id=node_id)
+            _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
         await self.roster.store_record(node_id, echo)
 

@@ -95,7 +95,7 @@ class ClusterJoiner:
 
     async def _request_from_target(self, asking: JoinClient) -> None:
         invitation = await asking.request_invitation()
-        self._repeats.log(_log.info, "invited", address=invitation.address, seal=invitation.seal_kind)
+        self._repeats.log(_log.info, "join invitation received", address=invitation.address, seal=invitation.seal_kind)
         await self._seal_manager.accept_invitation(PendingMember(asking, invitation, self._store))
 
     async def _retry_join(self, asking: JoinClient) -> None:
@@ -103,5 +103,5 @@ class ClusterJoiner:
             try:
                 await self._request_from_target(asking)
             except _REASONS as error:
-                self._repeats.log(_log.info, "not joined yet", reason=str(error))
+                self._repeats.log(_log.info, "join failed; retrying", reason=str(error))
                 await asyncio.sleep(RETRY_INTERVAL_SECONDS)

@@ -49,24 +49,24 @@ class TransitTokenRenewer:
                 response = await self._client.post("auth/token/renew-self", {})
             except SealUnavailable as error:
                 if not is_late:
-                    log.warning("token of the seal not renewed, trying again", reason=str(error))
+                    log.warning("seal token renewal failed; retrying", reason=str(error))
                 is_late = True
                 await self._pause(RETRY_SECONDS)
                 continue
             except (SealRefused, TransitRequestRejected) as error:
                 if was_renewed:
-                    log.error("token of the seal cannot be renewed any more", reason=str(error))  # noqa: TRY400 -- no trace
+                    log.error("seal token can no longer be renewed", reason=str(error))  # noqa: TRY400 -- no trace
                 else:
-                    log.warning("token of the seal is not renewed", reason=str(error))
+                    log.warning("seal token renewal rejected; not retrying", reason=str(error))
                 return
             lease, is_renewable = _parse_lease(response)
             seconds = compute_renewal_delay(lease, is_renewable=is_renewable)
             if seconds is None:
                 if lease > 0:
-                    log.warning("token of the seal is not renewable and will expire", ttl_seconds=lease)
+                    log.warning("seal token is not renewable and will expire", ttl_seconds=lease)
                 return
             if is_late:
-                log.info("token of the seal renewed")
+                log.info("seal token renewed")
             is_late, was_renewed = False, True
             await self._pause(seconds)
 

@@ -213,7 +213,7 @@ class Delivery:
         try:
             await client.delete(name, self._load_receipt(name))
         except ForeignSecret:
-            _log.warning("remote secret is not ours, not deleted", destination=self._key, name=name)
+            _log.warning("remote secret has another owner; not deleted", destination=self._key, name=name)
         with self._store.view.transaction() as tx:
             if (association := self._store.get_association(self._key, self._secret_id, tx)) is not None:
                 names = {other: key for other, key in association.names.items() if other != name}

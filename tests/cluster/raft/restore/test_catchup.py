@@ -254,9 +254,7 @@ def test_a_long_transfer_says_how_far_it_is(parts, clock) -> None:
             machine.writers[0].store_one()
             clock[0] += PROGRESS_INTERVAL_SECONDS / 2
     told = [(entry["event"], entry["bytes"], entry["seconds"]) for entry in logs]
-    assert told == [
-        ("snapshot being received", size, seconds) for size, seconds in ((300, 5.0), (500, 10.0), (700, 15.0))
-    ]
+    assert told == [("receiving snapshot", size, seconds) for size, seconds in ((300, 5.0), (500, 10.0), (700, 15.0))]
     progress = node.configuration.progress["n2"]
     with capture_logs() as logs:
         catchup.send("n2", progress, 1)
@@ -265,5 +263,5 @@ def test_a_long_transfer_says_how_far_it_is(parts, clock) -> None:
             catchup.on_ack("n2", wire.SnapshotAck(3, 50, number * SNAPSHOT_PART_BYTES, 1))
         catchup.on_caught_up("n2", progress)
     events = [entry["event"] for entry in logs]
-    assert events == ["snapshot begun", *["snapshot being sent"] * 5, "snapshot sent"]
+    assert events == ["snapshot transfer started", *["sending snapshot"] * 5, "snapshot sent"]
     assert logs[-1]["bytes"] == 21 * SNAPSHOT_PART_BYTES

@@ -298,7 +298,7 @@ async def test_one_of_three_goes_on_alone_with_all_it_has(cluster, until):
     with capture_logs() as logs:
         store = await cluster.start(survivor)
         await cluster.leader([survivor])
-    said = next(entry for entry in logs if entry["event"] == "members replaced by an operator")
+    said = next(entry for entry in logs if entry["event"] == "quorum recovery: members replaced from the peers file")
     assert said["old_voters"] == "n0,n1,n2"
     assert said["voters"] == survivor
     assert all(read(store, number) for number in range(50))

@@ -204,7 +204,9 @@ async def test_what_turns_out_wrong_later_is_shown_and_tried_again(sealed, servi
     with capture_logs() as logs:
         await waits.go_on()
     assert (await sealed.status())["seal_unavailable"]["reason"] == "ciphertext is disallowed by policy"
-    assert [(entry["log_level"], entry["event"]) for entry in logs] == [("error", "seal does not open the barrier")]
+    assert [(entry["log_level"], entry["event"]) for entry in logs] == [
+        ("error", "auto-unseal failed: the seal cannot unlock the barrier")
+    ]
     service.failure = None
     waits.end()
     await until(lambda: not sealed.seal_manager.is_sealed)

@@ -107,7 +107,7 @@ async def test_what_cannot_be_done_now_is_tried_again_soon(service):
 
     with capture_logs() as logs:
         assert await SealHealthMonitor(service.seal(), tend).check_health() == UNHEALTHY_INTERVAL_SECONDS
-    assert [entry["event"] for entry in logs] == ["stored keys were not wrapped anew"]
+    assert [entry["event"] for entry in logs] == ["rewrapping the stored keys failed"]
 
 
 async def test_a_sealed_node_is_not_tended(service, harness):

@@ -117,6 +117,6 @@ async def test_an_engine_that_hangs_or_fails_holds_up_no_other(monkeypatch):
         await closing.join()
     assert len(closed) == 1
     assert {entry["path"]: entry["event"] for entry in logs} == {
-        "Hangs/": "engine not closed in time",
-        "Fails/": "engine not closed",
+        "Hangs/": "closing an engine timed out",
+        "Fails/": "closing an engine failed",
     }

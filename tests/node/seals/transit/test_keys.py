@@ -129,7 +129,7 @@ async def test_the_token_is_renewed_until_the_server_refuses(transit_server, tra
         await TransitTokenRenewer(client, pause).run()
     assert pauses == [2400.0, 2400.0]
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [
-        ("error", "token of the seal cannot be renewed any more")
+        ("error", "seal token can no longer be renewed")
     ]
     assert token not in str(logs)
 

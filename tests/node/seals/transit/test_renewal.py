@@ -53,8 +53,8 @@ async def test_an_outage_is_told_once_and_so_is_its_end():
     pauses, logs = await run(RENEWED, away, away, away, RENEWED, ENDLESS)
     assert pauses == [20.0, RETRY_SECONDS, RETRY_SECONDS, RETRY_SECONDS, 20.0]
     assert logs == [
-        ("warning", "token of the seal not renewed, trying again"),
-        ("info", "token of the seal renewed"),
+        ("warning", "seal token renewal failed; retrying"),
+        ("info", "seal token renewed"),
     ]
 
 
@@ -62,8 +62,8 @@ async def test_an_outage_is_told_once_and_so_is_its_end():
     "refusal", [SealRefused("permission denied"), TransitRequestRejected("400: lease is not renewable")]
 )
 async def test_a_refusal_ends_it(refusal):
-    assert (await run(refusal))[1] == [("warning", "token of the seal is not renewed")]
-    assert (await run(RENEWED, refusal))[1] == [("error", "token of the seal cannot be renewed any more")]
+    assert (await run(refusal))[1] == [("warning", "seal token renewal rejected; not retrying")]
+    assert (await run(RENEWED, refusal))[1] == [("error", "seal token can no longer be renewed")]
 
 
 @pytest.mark.parametrize("odd", [{}, {"lease_duration": "soon", "renewable": 1}, None, {"renewable": True}])
@@ -73,5 +73,5 @@ async def test_an_odd_answer_ends_it(odd):
 
 async def test_a_token_that_will_expire_is_told():
     assert (await run({"lease_duration": 60, "renewable": False}))[1] == [
-        ("warning", "token of the seal is not renewable and will expire")
+        ("warning", "seal token is not renewable and will expire")
     ]

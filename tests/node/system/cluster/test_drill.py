@@ -103,7 +103,7 @@ class Stage:
         return process.returncode, out, err
 
     def wait_for_silence(self, node: Node) -> None:
-        self.cluster.wait(lambda: "node is silent for a drill" in node.log, f"{node.name} is silent")
+        self.cluster.wait(lambda: "node suspends cluster traffic for a drill" in node.log, f"{node.name} is silent")
 
     @contextlib.contextmanager
     def run_balancer(self) -> Iterator[str]:

@@ -27,7 +27,7 @@ def only_workers(folder: Path) -> Path:
 
 def workers(node: Node) -> list[int]:
     """Process numbers of the workers that serve."""
-    return [int(pid) for pid in re.findall(r"worker serves: pid=(\d+)", node.log) if lives(int(pid))]
+    return [int(pid) for pid in re.findall(r"worker started: pid=(\d+)", node.log) if lives(int(pid))]
 
 
 def lives(pid: int) -> bool:
