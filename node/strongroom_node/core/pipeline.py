@@ -20,7 +20,6 @@ from strongroom_node.sdk.errors import (
     PermissionDenied,
     PolicyDenied,
     RequestTooLarge,
-    Sealed,
     UnsupportedOperation,
     UnsupportedPath,
 )
@@ -28,7 +27,7 @@ from strongroom_node.sdk.fields import Field, coerce_fields
 from strongroom_node.sdk.internal.help import path_help
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
-from strongroom_node.sdk.path import VERBS, Handler, Where
+from strongroom_node.sdk.path import VERBS, Handler, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse, Response
 from strongroom_node.tokens.record import LAST_USE
@@ -47,13 +46,7 @@ _NO_TYPES: frozenset[str] = frozenset()
 
 
 class NamespaceBoundary(Protocol):
-    """Passes a request from the root namespace's pipeline to that of the namespace which handles it."""
-
-    def applies(self, request: Request) -> bool:
-        """Return whether another namespace may have to handle a request that no ordinary mount of root serves."""
-
-    async def handle(self, request: Request) -> Response | None:
-        """Handle a request in its namespace."""
+    """What a pipeline may know about other namespaces."""
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
         """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
@@ -68,35 +61,28 @@ class Pipeline:
         self._components = components
         self._logins = logins
         self._boundary = boundary
-        self._barrier = node.barrier
+        self._is_tenant = not components.namespace.is_root
         self._site = node.site
         self._require_active = node.require_active
         self._check_quotas = node.quotas.check
 
-    async def handle(self, request: Request, is_placed: bool = False) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
-        """Handle one request. None means success without a body. `is_placed` means that it belongs to this namespace.
+    async def handle(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
+        """Handle a request that belongs to this namespace, on the route that its router found for the path.
 
-        Raises RequestError for a rejected request, or StorageError from the storage layer.
+        None means success without a body. Raises RequestError for a rejected request, or StorageError.
         """
         components = self._components
-        if self._barrier.is_sealed:
-            raise Sealed
-        if self._site.is_restricted and not is_placed:
-            await self._site.admit(request)
-        is_uneven = "//" in request.path or request.path.startswith("/")
-        route = None if request.namespace and not is_placed else self._route(request)
-        is_special = route is None or route.type.built_in_mount_only
-        if is_special and not is_placed and self._boundary.applies(request):
-            return await self._boundary.handle(request)
-        if is_uneven and (request.declaration is None or not request.declaration.verbatim):
+        has_empty_segment = "//" in request.path or request.path.startswith("/")
+        declaration = None if route is None else self._match(request, route)
+        if has_empty_segment and (declaration is None or not declaration.verbatim):
             # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
             raise BadRequest("a path has no empty segments")
         if request.operation is _HEAD and not _supports_head(request):
             raise UnsupportedOperation(verbs=VERBS)
         try:
-            if is_placed:
+            if self._is_tenant:
                 self._admit(request, route)
-            if is_special and request.path in components.wrapping.PATHS:
+            if declaration is not None and declaration.takes_wrapping_token:
                 await read_body(request)
                 components.wrapping.require_wrapping_token(request)
             self._authenticate(request)
@@ -130,17 +116,14 @@ class Pipeline:
 
     # --- route: find the declaration, so that later steps know what the path requires ----------------
 
-    def _route(self, request: Request) -> Route | None:
-        route = self._components.router.find(request.path)
-        if route is None:
-            return None
+    def _match(self, request: Request, route: Route) -> Path | None:
         mount = request.mount = route.mount
         if mount.config.trim_request_trailing_slashes:  # before the policy check, or a slash would evade a denial
             request.path = trim_trailing_slash(request.path, request.operation)
         request.relative = request.path[len(mount.path) :]
         matched = route.match(request.relative, request.operation)
         if matched is None:
-            return route
+            return None
         declaration, request.fields = matched
         request.declaration = declaration
         named = route.names.get(id(declaration))
@@ -148,7 +131,7 @@ class Pipeline:
             request.fields = named.read(request.fields)
             path = mount.path + named.written(request.fields)
             request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
-        return route
+        return declaration
 
     def _admit(self, request: Request, route: Route | None) -> None:
         """Reject a request that the namespace serves to no caller. The root namespace serves all."""

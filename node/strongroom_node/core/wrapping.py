@@ -76,10 +76,8 @@ def decode_record(packed: bytes) -> WrapRecord:
 class ResponseWrapper:
     """Wraps and unwraps responses. `api_address` returns the address for tokens in JWT format, and may return "".
 
-    `require_wrapping_token` applies to `PATHS`, where any caller gets a specific error for an invalid wrapping token.
+    Where a path declares `takes_wrapping_token`, any caller gets a specific error for an invalid wrapping token.
     """
-
-    PATHS: Final = frozenset({"sys/wrapping/lookup", "sys/wrapping/unwrap", "sys/wrapping/rewrap"})
 
     def __init__(
         self,
@@ -110,7 +108,7 @@ class ResponseWrapper:
     # --- before a request is authenticated
 
     def require_wrapping_token(self, request: Request) -> None:
-        """Raise BadRequest unless a request to one of `PATHS` refers to a valid wrapping token.
+        """Raise BadRequest unless a request refers to a valid wrapping token.
 
         The token comes from the body, or else is the request's own. A JWT is replaced in place by the token inside it.
         """

@@ -8,15 +8,9 @@ from strongroom_node.http.errors import WireError
 from strongroom_node.http.server.transfer_rate import TransferRate
 from strongroom_node.http.wire.body import ChunkedBodyParser, SizedBodyParser
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.system.paths import PATHS
 
-UPLOAD_PATHS: Final = frozenset(
-    {
-        "/v1/sys/storage/raft/snapshot",
-        "/v1/sys/storage/raft/snapshot-force",
-        "/v1/sys/storage/raft/snapshot-verify",
-        "/v1/sys/undo/snapshot",
-    }
-)
+UPLOAD_PATHS: Final = frozenset(f"/v1/sys/{path.pattern}" for path in PATHS if path.upload)
 """The paths that accept a body of any size. Only these exact spellings qualify; others have the normal size limit."""
 
 _METHODS: Final = frozenset({"POST", "PUT"})

@@ -12,9 +12,6 @@ from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Operation, Request
 
-SELF_PATHS: Final = frozenset({"sys/capabilities-self", "sys/internal/ui/resultant-acl"})
-"""Paths that describe only the caller. The rules of its home, such as `default`, allow them in every descendant."""
-
 COMBINED_MAX: Final = 16
 """Cached combinations of the layers' decisions, which are themselves cached for each rule and operation."""
 
@@ -40,12 +37,13 @@ class NestedACL(ACL):
     Each namespace's policies are evaluated separately. One of them must allow a request, and a `deny` in any wins.
     """
 
-    __slots__ = ("_combined", "layers")
+    __slots__ = ("_caller_paths", "_combined", "layers")
 
-    def __init__(self, layers: tuple[ACLLayer, ...]) -> None:
-        """Combine the layers, which start with the caller's home."""
+    def __init__(self, layers: tuple[ACLLayer, ...], caller_paths: frozenset[str]) -> None:
+        """Combine the layers, which start with the caller's home. `caller_paths` declare `describes_caller`."""
         super().__init__(_NO_RULES)
         self.layers = layers
+        self._caller_paths = caller_paths
         self._combined: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
 
     @property
@@ -58,7 +56,8 @@ class NestedACL(ACL):
         return NestedACL(
             tuple(
                 layer._replace(acl=layer.acl.with_spelling(layer.qualify_spelling(spelling))) for layer in self.layers
-            )
+            ),
+            self._caller_paths,
         )
 
     def list_slow_spellings(self, spelling: Spelling) -> list[tuple[ACL, Spelling]]:
@@ -108,7 +107,7 @@ class NestedACL(ACL):
     def qualify(self, layer: ACLLayer, path: str) -> str:
         """Return a path as the policies of a layer name it."""
         full_path = layer.prefix + path.lstrip("/")
-        if path in SELF_PATHS and layer is self.layers[0]:
+        if path in self._caller_paths and layer is self.layers[0]:
             is_denied = layer.acl.check(Operation.READ, full_path).capability_bits & capability.DENY
             is_home_allowed = layer.acl.capabilities(path) != ["deny"]
             return path if is_home_allowed and not is_denied else full_path

@@ -3,6 +3,7 @@
 Nothing here grants access. The chosen namespace's pipeline authenticates and authorizes the request from the start.
 """
 
+from collections.abc import Awaitable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -11,11 +12,12 @@ from strongroom_node.core.pipeline import read_body
 from strongroom_node.namespaces.ledger import CURRENT_REQUEST
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
-from strongroom_node.sdk.errors import NotFound, RequestError
+from strongroom_node.sdk.errors import NotFound, RequestError, Sealed
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID, Namespace
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
@@ -24,96 +26,112 @@ if TYPE_CHECKING:
 CHROOT_HEADER: Final = "X-Strongroom-Chroot-Namespace"
 """Set by a listener with `chroot_namespace`, so that it reaches the active node. A client can only restrict itself."""
 
-_CALLER_PATHS: Final = frozenset(
-    {
-        *(f"auth/token/{action}-self" for action in ("lookup", "renew", "revoke")),
-        *(f"sys/wrapping/{action}" for action in ("wrap", "unwrap", "rewrap")),
-    }
-)
-"""Paths that are handled in the home of the caller's token.
-
-`sys/wrapping/lookup` is not among them, because its response is relative to the namespace that it addresses.
-"""
-
 _NAMING_FIELDS: Final = {
-    **{f"auth/token/{action}": "token" for action in ("lookup", "renew", "revoke", "revoke-orphan")},
-    **dict.fromkeys(
-        ("sys/leases/lookup", "sys/leases/renew", "sys/leases/revoke", "sys/renew", "sys/revoke"), "lease_id"
-    ),
+    NamespaceFrom.TOKEN: "token",
+    NamespaceFrom.TOKEN_OR_CALLER: "token",
+    NamespaceFrom.LEASE: "lease_id",
 }
-"""Paths that are handled in the namespace of the token or lease that this field names."""
-
-_NAMING_PREFIXES: Final = ("sys/leases/renew/", "sys/leases/revoke/", "sys/renew/", "sys/revoke/")
-"""Paths that end in a lease ID."""
-
-_PREFLIGHT: Final = "sys/internal/ui/mounts/"
-"""Followed by a path whose mount the caller looks up. That path may start with the home of the caller's token."""
-
-_REROUTED: Final = _CALLER_PATHS.union(_NAMING_FIELDS)
 
 
 class Boundary:
-    """Implements `core.pipeline.NamespaceBoundary`, and selects the node that should handle a request."""
+    """Passes each request to the pipeline of one namespace, and selects the node that should handle a request."""
 
     def __init__(self, tree: "NamespaceTree") -> None:
         self._tree = tree
         self._store = tree.store
+        self._barrier = tree.node.barrier
+        self._site = tree.node.site
 
-    def applies(self, request: Request) -> bool:
+    def handle(self, request: Request) -> Awaitable[Response | None]:
+        """Handle a request on this node: check the seal and the site's role, select a namespace, and run its pipeline.
+
+        Raises RequestError or StorageError. This is no coroutine function, which saves each request a frame.
+        """
+        if self._barrier.is_sealed:
+            raise Sealed
+        if self._site.is_restricted:
+            return self._admit_and_start(request)
+        return self._start(request)
+
+    async def _admit_and_start(self, request: Request) -> Response | None:
+        await self._site.admit(request)
+        return await self._start(request)
+
+    def _start(self, request: Request) -> Awaitable[Response | None]:
+        """Start the root namespace's pipeline at once, unless another namespace may have to handle the request."""
+        if not request.namespace:
+            root = self._tree.root
+            route = root.components.router.find(request.path)
+            is_ordinary_mount = route is not None and not route.type.built_in_mount_only
+            if is_ordinary_mount or not self._may_leave_root(request, route):
+                return root.pipeline.handle(request, route)
+        return self._handle_in_namespace(request)
+
+    def _may_leave_root(self, request: Request, route: Route | None) -> bool:
         """Return whether another namespace may have to handle a request that no ordinary mount of root serves."""
-        if request.namespace:
+        if not self._store.is_in_use:
+            return False
+        if route is None:
             return True
-        path = request.path
-        if path in _CALLER_PATHS or path.startswith(_PREFLIGHT):
+        declaration = self._tree.root.components.router.find_built_in(request.path, request.operation)
+        source = None if declaration is None else declaration.namespace_from
+        if source is NamespaceFrom.CALLER or source is NamespaceFrom.MOUNT_PATH:
             return request.token.count(".") > 1
-        is_candidate = request.mount is None or path in _NAMING_FIELDS or path.startswith(_NAMING_PREFIXES)
-        return is_candidate and self._store.is_in_use
+        return source is not None
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
         """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
         home = self._store.find_by_suffix(token)
         return home is not None and not namespace.path.startswith(home.namespace.path)
 
-    async def handle(self, request: Request) -> Response | None:
-        """Handle a request in its namespace. Raises NotFound for an unknown one.
+    async def _handle_in_namespace(self, request: Request) -> Response | None:
+        """Select the namespace of a request, and run its pipeline. Raises NotFound for an unknown namespace.
 
         The request is rewritten to address that namespace by its header, so it can still be forwarded afterwards.
         """
         lineage, path = self._store.resolve(request.namespace, request.path)
         request.namespace, request.path, request.mount, request.declaration = lineage.header, path, None, None
-        if (path in _REROUTED or path.startswith(_NAMING_PREFIXES)) and not lineage.locked_path:
-            lineage = await self._reroute(request)
+        declaration = self._tree.root.components.router.find_built_in(path, request.operation)
+        if declaration is not None and declaration.namespace_from is NamespaceFrom.MOUNT_PATH:
+            endpoint = "sys/" + declaration.pattern.partition("{")[0]
+            if (home := self._find_preflight_home(request, endpoint, lineage)) is not None:
+                return await self._handle_preflight(request, endpoint, lineage, home)
+        elif declaration is not None and declaration.namespace_from is not None and not lineage.locked_path:
+            lineage = await self._select_namespace(request, declaration.namespace_from)
             request.namespace = lineage.header
-        elif path.startswith(_PREFLIGHT) and (home := self._find_preflight_home(request, lineage)) is not None:
-            return await self._handle_preflight(request, lineage, home)
+            if self._barrier.is_sealed:  # while the body was decoded
+                raise Sealed
         request.resolved_namespace = lineage.namespace
         runtime = self._tree.open(lineage.namespace.id)
+        route = runtime.components.router.find(request.path)
         if runtime.guard is None:
-            return await runtime.pipeline.handle(request, True)
+            return await runtime.pipeline.handle(request, route)
         runtime.guard.lineage = lineage
         runtime.users += 1
         before, namespace_before = CURRENT_REQUEST.set(request), CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
         try:
-            return await runtime.pipeline.handle(request, True)
+            return await runtime.pipeline.handle(request, route)
         finally:
             CURRENT_REQUEST.reset(before)
             CURRENT_NAMESPACE_ID.reset(namespace_before)
             runtime.release()
 
-    def _find_preflight_home(self, request: Request, addressed: Lineage) -> Lineage | None:
-        """Return the home of the caller's token if it is a descendant, and the preflight's path leads into it."""
+    def _find_preflight_home(self, request: Request, endpoint: str, addressed: Lineage) -> Lineage | None:
+        """Return the home of the caller's token if it is a descendant, and the path after `endpoint` leads into it."""
         home = self._store.find_by_suffix(request.token)
         if home is None or addressed.namespace not in home.chain[:-1] or request.wrap_ttl:
             return None
-        start = _PREFLIGHT + addressed.namespace.build_prefix(home.namespace)
+        start = endpoint + addressed.namespace.build_prefix(home.namespace)
         return home if request.path.startswith(start) and request.path != start else None
 
-    async def _handle_preflight(self, request: Request, addressed: Lineage, home: Lineage) -> Response | None:
+    async def _handle_preflight(
+        self, request: Request, endpoint: str, addressed: Lineage, home: Lineage
+    ) -> Response | None:
         """Look up a mount in the caller's home, and return its path relative to the namespace that was addressed."""
         path, prefix = request.path, addressed.namespace.build_prefix(home.namespace)
-        request.namespace, request.path = home.header, _PREFLIGHT + path.removeprefix(_PREFLIGHT + prefix)
+        request.namespace, request.path = home.header, endpoint + path.removeprefix(endpoint + prefix)
         try:
-            response = await self.handle(request)
+            response = await self._handle_in_namespace(request)
         except NotActive:
             request.namespace, request.path = addressed.header, path  # the active node has to add the prefix too
             raise
@@ -121,9 +139,9 @@ class Boundary:
             response.data["path"] = prefix + response.data["path"]
         return response
 
-    async def _reroute(self, request: Request) -> Lineage:
+    async def _select_namespace(self, request: Request, source: NamespaceFrom) -> Lineage:
         """Return the namespace for a request that concerns the caller's token, or names a token or a lease."""
-        field = _NAMING_FIELDS.get(request.path)
+        field = _NAMING_FIELDS.get(source)
         if field is not None:
             with suppress(RequestError):  # the pipeline reports a bad body, once it knows the caller
                 await read_body(request)
@@ -134,7 +152,7 @@ class Boundary:
             self._store.find_by_suffix(self._tree.root.components.wrapping.extract_token(request.token)) or ROOT_LINEAGE
         )
         name = request.path if field is None else request.data.get(field)
-        if request.path in _CALLER_PATHS or (request.path == "auth/token/lookup" and not name):
+        if source is NamespaceFrom.CALLER or (source is NamespaceFrom.TOKEN_OR_CALLER and not name):
             return home if home.namespace in addressed.chain or _is_within_chroot(request, home) else addressed
         if not isinstance(name, str) or not name:
             return addressed

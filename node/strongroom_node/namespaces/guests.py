@@ -83,7 +83,8 @@ class TenantACLResolver(ACLResolver):
         nested = self._nested.get(key)
         if nested is None:
             chain = (*self._links.ancestors.values(), self._links.namespace)
-            nested = NestedACL(tuple(self._build_layer(each, rules[each.path]) for each in chain if each.path in rules))
+            layers = tuple(self._build_layer(each, rules[each.path]) for each in chain if each.path in rules)
+            nested = NestedACL(layers, self._links.list_caller_paths())
             # The entry is charged for its layers, because it retains them after their own eviction.
             self._budget.put(self._nested, key, nested, nested.size_bytes, self._links.namespace.tenant)
         return nested

@@ -33,12 +33,6 @@ _HAS_GROWN: Final = Request(Operation.DELETE, "")
 
 _ENGINE_DATA: Final = "logical/"
 
-_FREEING_PATTERNS: Final = ("revoke", "delete/", "destroy/")
-"""Paths that withdraw a secret, and may add a few bytes to record that. The stored secrets bound their growth."""
-
-_FREEING_ENDING: Final = "/revoke"
-"""The same for an issuer or a lease. ACME's `revoke-cert` is not exempt, because each request stores a nonce."""
-
 REVOCATION_RESERVE_BYTES: Final = 1 << 20
 """How far a revocation with `Request.stores_input` may exceed `max_bytes`: enough for about 500 certificates.
 
@@ -201,14 +195,10 @@ def _enforce_limits(record: NamespaceRecord, after: Usage, change: Usage) -> Non
     request = CURRENT_REQUEST.get()
     if request is None or record.limits is None:
         return
-    pattern = "" if request.declaration is None else request.declaration.pattern
+    declaration = request.declaration
     if request.stores_input:
         after = replace(after, size=after.size - REVOCATION_RESERVE_BYTES)
-    elif (
-        request.operation is Operation.DELETE
-        or pattern.startswith(_FREEING_PATTERNS)
-        or pattern.endswith(_FREEING_ENDING)
-    ):
+    elif request.operation is Operation.DELETE or (declaration is not None and declaration.may_exceed_byte_limit):
         change = replace(change, size=0)
     if (exceeded := find_exceeded_limit(record.limits, after, change)) is not None:
         name, limit = exceeded

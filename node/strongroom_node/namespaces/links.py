@@ -41,6 +41,10 @@ class NamespaceLinks:
         """Return the view of a prefix in each ancestor, starting with root."""
         return tuple(self._tree.store.create_scope(ancestor.id).view(prefix) for ancestor in self.ancestors.values())
 
+    def list_caller_paths(self) -> frozenset[str]:
+        """Return the paths that declare `describes_caller`."""
+        return self._tree.root.components.router.list_caller_paths()
+
     def create_token_store(self, index: LeaseIndex) -> TokenStore:
         """Create the namespace's token store."""
         arguments = self.scope, index, self._tree.node.now, self.namespace, self._open_token_tree

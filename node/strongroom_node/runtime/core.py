@@ -115,7 +115,7 @@ class Core:
             None if drill_cluster is None else Drills(drill_cluster, self.mount_manager, components.mounts.get, now)
         )
         self.dispatcher = RequestDispatcher(
-            components, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight
+            components, store.log, self.namespaces.boundary.handle, self.cluster.gateway, host.in_flight
         )
         self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0

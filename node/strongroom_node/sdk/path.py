@@ -10,6 +10,7 @@ from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
 from strongroom_node.sdk.renamed import renamed_fields
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import NamespaceFrom, OnSecondary
 
 Handler = Callable[[Any, Request], Awaitable[Response | None]]
 Exists = Callable[[Any, Request], bool]
@@ -125,6 +126,26 @@ class Path:
     opaque: bool = False
     """Whether usage counters omit the URL captures: they are server-generated, private to a token, or a path in another
     mount, whose own policies decide who may see it."""
+    on_secondary: OnSecondary = OnSecondary.DEFAULT
+    """What a secondary site does with a request."""
+    on_secondary_write: OnSecondary | None = None
+    """Replaces `on_secondary` for operations other than reads."""
+    namespace_from: NamespaceFrom | None = None
+    """What selects the namespace that handles a request; None for the namespace that the request addresses."""
+    describes_caller: bool = False
+    """Whether a path below `sys/` describes only the caller, so that the policies of the caller's home, such as
+    `default`, allow it in every descendant. It must have no placeholder."""
+    takes_wrapping_token: bool = False
+    """Whether a path below `sys/` rejects an invalid wrapping token with a specific error, before authentication."""
+    frees_storage: bool | None = None
+    """Whether a write withdraws a secret, and may therefore exceed a namespace's `max_bytes` to record that.
+
+    Declare it only if the stored secrets bound that growth. For None, see `may_exceed_byte_limit`."""
+    upload: bool = False
+    """Whether a path below `sys/` reads a body of any size from `request.upload`. It must have no placeholder."""
+    streams: bool = False
+    """Whether the request or the response of a path below `sys/` is unbounded in size or duration, so that a worker
+    passes the connection to the core process. It must have no placeholder."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
@@ -144,6 +165,8 @@ class Path:
             raise ValueError(f"{self.pattern} has no list handler, so it cannot declare `listing`")
         if self.sudo and (self.unauthenticated or self.any_token):
             raise ValueError(f"{self.pattern} cannot need sudo and no policy")
+        if (self.upload and not self.streams) or (self.streams and self.captures):
+            raise ValueError(f"{self.pattern} must declare `streams` for an upload, and then have no placeholder")
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))
         if self.setting and not (self.read and self.update):
             raise ValueError(f"{self.pattern} is no setting: it cannot be read and written")
@@ -171,6 +194,13 @@ class Path:
     def handler(self, operation: Operation) -> Handler | None:
         """Return the handler of an operation, or None."""
         return self.handlers.get(operation)
+
+    @property
+    def may_exceed_byte_limit(self) -> bool:
+        """Return `frees_storage`. Without it the pattern decides, as plugins of earlier releases expect."""
+        if self.frees_storage is not None:
+            return self.frees_storage
+        return self.pattern.startswith(("revoke", "delete/", "destroy/")) or self.pattern.endswith("/revoke")
 
     @property
     def verbs(self) -> tuple[str, ...]:

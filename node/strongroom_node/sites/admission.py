@@ -15,6 +15,7 @@ from strongroom_node.sdk.errors import BadRequest, NoActiveNode, RedirectToActiv
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sites.announcer import Announcer
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.gate import POLL_INTERVAL_SECONDS, SiteGate
@@ -30,40 +31,10 @@ OPERATION_TOKEN_TTL_SECONDS: Final = 24 * 3600.0
 
 _OPERATION_TOKEN_HEADER: Final = "X-Vault-DR-Operation-Token"
 
-_OPERATION_PATHS: Final = (
-    "sys/replication/dr/secondary/",
-    "sys/replication/dr/lost",
-    "sys/storage/raft/autopilot/",
-    "sys/storage/raft/configuration",
-    "sys/storage/raft/remove-peer",
-)
-"""The paths on which a DR operation token is always valid, also as `dr_operation_token`."""
-
-_SITE_PATHS: Final = tuple(
-    f"sys/{name}"
-    for name in (
-        *("replication/", "storage/raft/", "ha-status", "step-down", "seal", "key-status", "decode-token"),
-        *("rekey", "rotate/root", "rotate/recovery", "metrics", "monitor", "loggers", "pprof", "host-info"),
-        *("in-flight-req", "config/state/", "audit-find"),
-    )
-)
-"""The paths for a site's own nodes, seal and storage. On a stale site, they need a DR operation token."""
-
-_FAILOVER_PATHS: Final = ("sys/replication/", "sys/metrics")
-"""The paths that accept the primary's tokens however stale this site is. The alert on the lag needs the metrics."""
-
-_CONFIG_PATH: Final = "sys/replication/dr/secondary/config"
-"""Not needed for a failover. A revoked token could otherwise raise `max_staleness`, and so become valid again."""
-
 TOKEN_UNVERIFIABLE: Final = (
     "this site is further behind its primary than max_staleness allows, so it cannot tell whether the token was"
     " revoked; use a DR operation token (operator generate-root -dr-token)"
 )
-
-_NEVER_REDIRECTED: Final = ("sys/storage/", "sys/generate-root", "sys/drill", "sys/rotate")
-"""The paths whose caller means this site. A redirect would restore, or fail over, the primary instead."""
-
-_RESTORE_PATHS: Final = frozenset({"sys/storage/raft/snapshot", "sys/storage/raft/snapshot-force"})
 
 
 class CoreSiteGate(SiteGate):
@@ -107,11 +78,14 @@ class CoreSiteGate(SiteGate):
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         if not self.is_restricted:
             return
-        if _is_site_path(request):
-            await self._use_operation_token(request)
-            await self._reject_stale_token(request)
+        rule = self._find_rule(request)
+        if OnSecondary.LOCAL in rule:
+            if OnSecondary.OPERATION_TOKEN in rule:
+                await self._use_operation_token(request)
+            if OnSecondary.STALE_TOKENS not in rule:
+                await self._reject_stale_token(request)
             return
-        if not self._is_read_replica() or request.path.startswith(_NEVER_REDIRECTED):
+        if not self._is_read_replica() or OnSecondary.NO_REDIRECT in rule:
             raise BadRequest(PATH_DISABLED)
         if not self._is_read(request):
             raise self._build_redirect()
@@ -124,16 +98,16 @@ class CoreSiteGate(SiteGate):
         """Return the error for a request whose write the fence rejected."""
         if request.has_effect:
             return Unavailable("this site stopped being the primary during the request, which may have had an effect")
-        if not _is_site_path(request):
+        if OnSecondary.LOCAL not in self._find_rule(request):
             return self._build_redirect() if self._is_read_replica() else BadRequest(PATH_DISABLED)
         return BadRequest(PATH_DISABLED) if self.store.barrier.fence.prefixes else error
 
     def find_operation_entry(self, request: Request) -> TokenEntry | None:
         """Return the entry of the request's DR operation token, if it is valid for the path."""
         state = self.store.state
-        if not state.is_secondary or not _is_site_path(request):
+        if not state.is_secondary or OnSecondary.LOCAL not in (rule := self._find_rule(request)):
             return None
-        if self._is_fresh and not request.path.startswith(_OPERATION_PATHS):
+        if self._is_fresh and OnSecondary.OPERATION_TOKEN not in rule:
             return None
         is_valid = hmac.compare_digest(_hash_token(request.token), state.operation_token_hash)
         if not is_valid or self._context.core.now() >= state.operation_token_expire_time:
@@ -161,6 +135,18 @@ class CoreSiteGate(SiteGate):
         is_superseded = self._announcer.knows_later_timeline
         self.is_restricted = self.is_starting or is_superseded or self.store.state.is_secondary
 
+    def _find_rule(self, request: Request) -> OnSecondary:
+        """Return what the request's path declares for its operation."""
+        declaration = self._context.core.components.router.find_built_in(request.path, request.operation)
+        is_read = request.operation in READ_OPERATIONS
+        if declaration is None:
+            # A primary with a later version may know the path, and it could be one that must not be redirected.
+            return OnSecondary.NO_REDIRECT if request.path.startswith("sys/") and not is_read else OnSecondary.DEFAULT
+        rule = declaration.on_secondary
+        if not is_read and declaration.on_secondary_write is not None:
+            rule = declaration.on_secondary_write
+        return rule & OnSecondary.NO_REDIRECT if request.namespace else rule  # only root has paths for the site
+
     def _is_read_replica(self) -> bool:
         state = self.store.state
         has_primary_data = bool(state.timelines) and state.timelines[-1].site != self._context.site_id
@@ -172,7 +158,7 @@ class CoreSiteGate(SiteGate):
         A path that needs no token is served as if the request had none.
         """
         has_own_tokens = not self.store.state.timelines  # until its first copy
-        if not request.token or has_own_tokens or _is_failover_request(request) or self.find_operation_entry(request):
+        if not request.token or has_own_tokens or self.find_operation_entry(request):
             return
         deadline = time.monotonic() + INDEX_TIMEOUT_SECONDS
         while self._is_following and not self._is_fresh and time.monotonic() < deadline:  # noqa: ASYNC110 -- for the first pull
@@ -214,8 +200,6 @@ class CoreSiteGate(SiteGate):
 
     async def _use_operation_token(self, request: Request) -> None:
         """Authenticate the request by `dr_operation_token` or its header, as Vault's clients send them."""
-        if not request.path.startswith(_OPERATION_PATHS):
-            return
         await read_body(request)
         token = request.data.get(OPERATION_TOKEN_FIELD) or request.headers.get(_OPERATION_TOKEN_HEADER)
         if isinstance(token, str) and token:
@@ -237,17 +221,6 @@ def require_secondary(state: SiteState) -> None:
     """Raise BadRequest unless the site is a secondary."""
     if not state.is_secondary:
         raise BadRequest(f"this cluster is not a DR secondary; its mode is {state.mode}")
-
-
-def _is_site_path(request: Request) -> bool:
-    if request.path in _RESTORE_PATHS and request.operation not in READ_OPERATIONS:
-        return False
-    return not request.namespace and request.path.startswith(_SITE_PATHS)
-
-
-def _is_failover_request(request: Request) -> bool:
-    is_config_write = request.path.rstrip("/") == _CONFIG_PATH and request.operation not in READ_OPERATIONS
-    return request.path.startswith(_FAILOVER_PATHS) and not is_config_write
 
 
 def _hash_token(token: str) -> bytes:

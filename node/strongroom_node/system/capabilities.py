@@ -108,6 +108,7 @@ PATHS = allow_in_namespaces(
         },
         update=read_self_capabilities,
         where=Where.ANY,
+        describes_caller=True,
         help="List the calling token's capabilities on the given paths.",
     ),
 )

@@ -7,6 +7,7 @@ from strongroom_node.sdk.fields import Bool, StringList, Text, WrittenName
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -175,6 +176,7 @@ PATHS = (
         "config/state/sanitized",
         read=read_sanitized_config,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
         help="Show the configuration of this node without secrets.",
     ),
     Path(

@@ -11,6 +11,7 @@ from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_node.system.mounts.entries import describe_mount
 from strongroom_node.system.openapi.document import list_visible_mounts
 
@@ -119,9 +120,15 @@ PATHS = allow_in_namespaces(
         read=read_ui_mount,
         any_token=True,
         opaque=True,
+        namespace_from=NamespaceFrom.MOUNT_PATH,
         help="Find the mount of a path.",
     ),
-    Path("internal/ui/resultant-acl", read=read_resultant_acl, help="Show the rules a token's policies come to."),
+    Path(
+        "internal/ui/resultant-acl",
+        read=read_resultant_acl,
+        describes_caller=True,
+        help="Show the rules a token's policies come to.",
+    ),
     Path("internal/counters/tokens", read=count_tokens, help="Count the service tokens."),
     Path("internal/counters/entities", read=count_entities, help="Count the entities."),
     Path(

@@ -11,6 +11,7 @@ from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_node.tokens.engine import TIDY_RUNNING, TIDY_STARTED
 from strongroom_node.tokens.responses import format_timestamp
 from strongroom_node.tokens.ttl import compute_remaining
@@ -189,20 +190,84 @@ _KINDS: Final[dict[str, Field]] = {
 PATHS: Final = allow_in_namespaces(
     Path("leases", fields=_KINDS, read=list_irrevocable, sudo=True, help="List irrevocable leases."),
     Path("leases/count", fields=_KINDS, read=count_irrevocable, help="Count irrevocable leases."),
-    Path("leases/lookup", fields=_LEASE, update=lookup_lease, where=Where.ANY, help="Look up a lease."),
+    Path(
+        "leases/lookup",
+        fields=_LEASE,
+        update=lookup_lease,
+        where=Where.ANY,
+        namespace_from=NamespaceFrom.LEASE,
+        help="Look up a lease.",
+    ),
     Path("leases/lookup", fields=_LIST, list=list_leases, sudo=True, help="List leases."),
     Path("leases/lookup/{prefix+}", fields=_LIST, list=list_leases, sudo=True, help="List leases below a prefix."),
-    Path("leases/renew", fields=_RENEW, update=renew_lease, help="Renew a lease."),
-    Path("leases/renew/{url_lease_id+}", fields=_RENEW, update=renew_lease, opaque=True, help="Renew a lease."),
-    Path("leases/revoke", fields=_REVOKE, update=revoke_lease, help="Revoke a lease."),
-    Path("leases/revoke/{url_lease_id+}", fields=_REVOKE, update=revoke_lease, opaque=True, help="Revoke a lease."),
+    Path("leases/renew", fields=_RENEW, update=renew_lease, namespace_from=NamespaceFrom.LEASE, help="Renew a lease."),
+    Path(
+        "leases/renew/{url_lease_id+}",
+        fields=_RENEW,
+        update=renew_lease,
+        opaque=True,
+        namespace_from=NamespaceFrom.LEASE_IN_URL,
+        help="Renew a lease.",
+    ),
+    Path(
+        "leases/revoke",
+        fields=_REVOKE,
+        update=revoke_lease,
+        namespace_from=NamespaceFrom.LEASE,
+        frees_storage=True,
+        help="Revoke a lease.",
+    ),
+    Path(
+        "leases/revoke/{url_lease_id+}",
+        fields=_REVOKE,
+        update=revoke_lease,
+        opaque=True,
+        namespace_from=NamespaceFrom.LEASE_IN_URL,
+        help="Revoke a lease.",
+    ),
     Path("leases/revoke-prefix/{prefix+}", fields=_PREFIX, update=revoke_prefix, sudo=True, help="Revoke by prefix."),
     Path("leases/revoke-force/{prefix+}", fields=_PREFIX, update=revoke_force, sudo=True, help="Drop by prefix."),
     Path("leases/tidy", update=tidy_leases, help="Clean up after errors of the past."),
-    Path("renew", fields=_RENEW, update=renew_lease, help="Renew a lease."),
-    Path("renew/{url_lease_id+}", fields=_RENEW, update=renew_lease, opaque=True, help="Renew a lease."),
-    Path("revoke", fields=_REVOKE, update=revoke_lease, help="Revoke a lease."),
-    Path("revoke/{url_lease_id+}", fields=_REVOKE, update=revoke_lease, opaque=True, help="Revoke a lease."),
-    Path("revoke-prefix/{prefix+}", fields=_PREFIX, update=revoke_prefix, sudo=True, help="Revoke by prefix."),
-    Path("revoke-force/{prefix+}", fields=_PREFIX, update=revoke_force, sudo=True, help="Drop by prefix."),
+    Path("renew", fields=_RENEW, update=renew_lease, namespace_from=NamespaceFrom.LEASE, help="Renew a lease."),
+    Path(
+        "renew/{url_lease_id+}",
+        fields=_RENEW,
+        update=renew_lease,
+        opaque=True,
+        namespace_from=NamespaceFrom.LEASE_IN_URL,
+        help="Renew a lease.",
+    ),
+    Path(
+        "revoke",
+        fields=_REVOKE,
+        update=revoke_lease,
+        namespace_from=NamespaceFrom.LEASE,
+        frees_storage=True,
+        help="Revoke a lease.",
+    ),
+    Path(
+        "revoke/{url_lease_id+}",
+        fields=_REVOKE,
+        update=revoke_lease,
+        opaque=True,
+        namespace_from=NamespaceFrom.LEASE_IN_URL,
+        frees_storage=True,
+        help="Revoke a lease.",
+    ),
+    Path(
+        "revoke-prefix/{prefix+}",
+        fields=_PREFIX,
+        update=revoke_prefix,
+        sudo=True,
+        frees_storage=True,
+        help="Revoke by prefix.",
+    ),
+    Path(
+        "revoke-force/{prefix+}",
+        fields=_PREFIX,
+        update=revoke_force,
+        sudo=True,
+        frees_storage=True,
+        help="Drop by prefix.",
+    ),
 )

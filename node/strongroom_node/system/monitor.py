@@ -7,6 +7,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.telemetry.log import LEVELS, parse_level
 from strongroom_node.telemetry.log_format import FORMATS
 
@@ -36,6 +37,8 @@ PATHS = (
         },
         read=stream_log,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
+        streams=True,
         help="Follow the log of this node.",
     ),
 )

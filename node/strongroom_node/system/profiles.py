@@ -11,6 +11,7 @@ from strongroom_node.sdk.fields import Int
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.telemetry import profilers
 from strongroom_node.telemetry.pprof import Profile, encode_pprof, format_text
 
@@ -81,10 +82,18 @@ def _declare_path(name: str) -> Path:
     fields = {"debug": Int("1 for text.", query=True)}
     if take is _profile_cpu:
         fields["seconds"] = Int(f"Sampling duration in seconds, at most {PROFILE_SECONDS_MAX}.", query=True)
-    return Path(f"pprof/{name}", fields=fields, read=read, where=Where.OWN, help=summary)
+    return Path(
+        f"pprof/{name}", fields=fields, read=read, where=Where.OWN, on_secondary=OnSecondary.LOCAL, help=summary
+    )
 
 
 PATHS = (
-    Path("pprof", read=list_profiles, where=Where.OWN, help="List the available profiles."),
+    Path(
+        "pprof",
+        read=list_profiles,
+        where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
+        help="List the available profiles.",
+    ),
     *map(_declare_path, _KINDS),
 )

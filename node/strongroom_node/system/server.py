@@ -13,6 +13,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, plain
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.telemetry.log import LEVELS, parse_level
 
 if TYPE_CHECKING:
@@ -103,6 +104,7 @@ PATHS = (
         update=set_log_level,
         delete=reset_log_level,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
         help="Levels of all loggers of this node.",
     ),
     Path(
@@ -112,6 +114,7 @@ PATHS = (
         update=set_log_level,
         delete=reset_log_level,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
         help="Level of one logger of this node.",
     ),
     Path(
@@ -119,9 +122,28 @@ PATHS = (
         fields={"format": Text("prometheus, or nothing for JSON.", query=True)},
         read=read_metrics,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.STALE_TOKENS,
         help="Metrics of this node.",
     ),
-    Path("in-flight-req", read=list_in_flight_requests, where=Where.OWN, help="Requests in flight on this node."),
-    Path("seal-backend-status", read=read_seal_backend_status, where=Where.OWN, help="Health of this node's seal."),
-    Path("host-info", read=read_host_info, where=Where.OWN, help="Describe the machine of this node."),
+    Path(
+        "in-flight-req",
+        read=list_in_flight_requests,
+        where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
+        help="Requests in flight on this node.",
+    ),
+    Path(
+        "seal-backend-status",
+        read=read_seal_backend_status,
+        where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
+        help="Health of this node's seal.",
+    ),
+    Path(
+        "host-info",
+        read=read_host_info,
+        where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL,
+        help="Describe the machine of this node.",
+    ),
 )

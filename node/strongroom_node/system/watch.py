@@ -253,6 +253,7 @@ PATHS = (
             "refused": Map("The reason for each rejected path or lease: permission denied, or cannot be watched."),
             "ended": Text("What to do if the node ended the watch early."),
         },
+        streams=True,
         help="Wait for a change of secrets, listings or leases.",
         description="Responses hold no values. Each path needs `read`, and each listing `list`, for as long as the "
         "watch lasts. A `deny` on this path forbids watching.",

@@ -10,6 +10,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.sdk.treatment import NamespaceFrom
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -58,17 +59,27 @@ async def read_public_key(engine: "SystemEngine", request: Request) -> Response:
 _TOKEN: Final[dict[str, Field]] = {"token": Text("The wrapping token; else the request's own.", secret=True)}
 
 PATHS: Final = allow_in_namespaces(
-    Path("wrapping/wrap", update=echo_data_for_wrapping, arbitrary=True, help="Wrap any JSON object."),
+    Path(
+        "wrapping/wrap",
+        update=echo_data_for_wrapping,
+        arbitrary=True,
+        namespace_from=NamespaceFrom.CALLER,
+        help="Wrap any JSON object.",
+    ),
     Path(
         "wrapping/unwrap",
         fields=_TOKEN,
         update=unwrap_response,
+        namespace_from=NamespaceFrom.CALLER,
+        takes_wrapping_token=True,
         help="Return the wrapped response and revoke the wrapping token.",
     ),
     Path(
         "wrapping/rewrap",
         fields=_TOKEN,
         update=rewrap_response,
+        namespace_from=NamespaceFrom.CALLER,
+        takes_wrapping_token=True,
         help="Move a wrapped response to a new wrapping token.",
     ),
     Path(
@@ -78,6 +89,7 @@ PATHS: Final = allow_in_namespaces(
         update=lookup_wrapping_token,
         where=Where.ANY,
         unauthenticated=True,
+        takes_wrapping_token=True,
         help="Look up a wrapping token.",
     ),
     Path("wrapping/pubkey", read=read_public_key, unauthenticated=True, help="The key of wrapping tokens in JWT form."),

@@ -12,6 +12,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_node.tokens import creation, responses
 from strongroom_node.tokens.mount import TokenEngine
 from strongroom_node.tokens.responses import TOKEN_DETAILS
@@ -296,6 +297,7 @@ PATHS: Final = (
         update=lookup_token,
         where=Where.ANY,
         response_fields=TOKEN_DETAILS,
+        namespace_from=NamespaceFrom.TOKEN_OR_CALLER,
         help="Show a token's properties.",
     ),
     Path(
@@ -305,6 +307,7 @@ PATHS: Final = (
         update=lookup_self,
         where=Where.ANY,
         response_fields=TOKEN_DETAILS,
+        namespace_from=NamespaceFrom.CALLER,
         help="Show the caller's properties.",
     ),
     Path(
@@ -322,13 +325,45 @@ PATHS: Final = (
         sudo=True,
         help="List the accessors of all tokens.",
     ),
-    Path("renew", fields={**_TOKEN, **_INCREMENT}, update=renew_token, help="Renew a token."),
-    Path("renew-self", fields={**_TOKEN, **_INCREMENT}, update=renew_self, help="Renew the caller's token."),
+    Path(
+        "renew",
+        fields={**_TOKEN, **_INCREMENT},
+        update=renew_token,
+        namespace_from=NamespaceFrom.TOKEN,
+        help="Renew a token.",
+    ),
+    Path(
+        "renew-self",
+        fields={**_TOKEN, **_INCREMENT},
+        update=renew_self,
+        namespace_from=NamespaceFrom.CALLER,
+        help="Renew the caller's token.",
+    ),
     Path("renew-accessor", fields={**_ACCESSOR, **_INCREMENT}, update=renew_accessor, help="Renew by accessor."),
-    Path("revoke", fields=_TOKEN, update=revoke_token, help="Revoke a token and its children."),
-    Path("revoke-self", update=revoke_self, help="Revoke the caller's token and its children."),
-    Path("revoke-accessor", fields=_ACCESSOR, update=revoke_accessor, help="Revoke by accessor."),
-    Path("revoke-orphan", fields=_TOKEN, update=revoke_orphan, help="Revoke a token, sparing its children."),
+    Path(
+        "revoke",
+        fields=_TOKEN,
+        update=revoke_token,
+        namespace_from=NamespaceFrom.TOKEN,
+        frees_storage=True,
+        help="Revoke a token and its children.",
+    ),
+    Path(
+        "revoke-self",
+        update=revoke_self,
+        namespace_from=NamespaceFrom.CALLER,
+        frees_storage=True,
+        help="Revoke the caller's token and its children.",
+    ),
+    Path("revoke-accessor", fields=_ACCESSOR, update=revoke_accessor, frees_storage=True, help="Revoke by accessor."),
+    Path(
+        "revoke-orphan",
+        fields=_TOKEN,
+        update=revoke_orphan,
+        namespace_from=NamespaceFrom.TOKEN,
+        frees_storage=True,
+        help="Revoke a token, sparing its children.",
+    ),
     Path("tidy", update=tidy_tokens, help="Clean up after errors of the past."),
     *ROLE_PATHS,
 )

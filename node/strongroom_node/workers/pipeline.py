@@ -29,7 +29,6 @@ from strongroom_node.http.server.acceptor import DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.relay import relay_connection, serialize_request
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.upload import UPLOAD_PATHS as SNAPSHOTS
 from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.namespaces.names import normalize_header
@@ -48,9 +47,11 @@ from strongroom_node.workers.channel import create_socket_pair
 from strongroom_node.workers.messages import LOST, NODE_REQUEST, RECORDS, WorkerReport
 from strongroom_storage.errors import NotActive, StorageError
 
-WATCH_PATH: Final = "sys/watch"
-PASSED_THROUGH: Final = SNAPSHOTS | {"/v1/sys/monitor", API_PREFIX + WATCH_PATH}
-"""Paths whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
+_STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path in PATHS if path.streams)
+"""The URLs whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
+
+_TENANT_STREAMING_ENDINGS: Final = tuple(f"/sys/{path.pattern}" for path in TENANT_PATHS if path.streams)
+"""The endings of such URLs if they start with a namespace."""
 
 AUDIT_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
@@ -131,8 +132,8 @@ def build_pipeline(
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
     namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
     namespaces.register(partial(_declare_worker_system_type, SharedSystemState(mirror.barrier)))
-    components, pipeline = namespaces.root.components, namespaces.root.pipeline
-    gateway = WorkerGateway(mirror.log, pipeline.handle, namespaces, partial(sender.forward, "", ""))
+    components = namespaces.root.components
+    gateway = WorkerGateway(mirror.log, namespaces.boundary.handle, namespaces, partial(sender.forward, "", ""))
     site = namespaces.node.site
     gateway.wait_for_foreign_index = site.wait_for_foreign_index
     site.store.reload()
@@ -141,7 +142,7 @@ def build_pipeline(
     mirror.log.on_replaced.append(namespaces.close_engines)
     return WorkerPipeline(
         components,
-        RequestDispatcher(components, mirror.log, pipeline.handle, gateway),
+        RequestDispatcher(components, mirror.log, namespaces.boundary.handle, gateway),
         gateway,
         mirror.log.poll_changes,
         namespaces,
@@ -184,9 +185,11 @@ class WorkerResponder(Responder):
     def start_response(
         self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: IncomingUpload | None = None
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
-        """Start handling a request. Relay the connection to the core process for a path in `PASSED_THROUGH`."""
+        """Start handling a request. Relay the connection to the core process for a path that declares `streams`."""
         path = head.target.partition("?")[0]
-        if path in PASSED_THROUGH or (path.endswith("/" + WATCH_PATH) and self._is_tenant_watch(head, path)):
+        if path in _STREAMING_TARGETS or (
+            path.endswith(_TENANT_STREAMING_ENDINGS) and self._is_tenant_stream(head, path)
+        ):
             if not head.knows_chunks:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
             start = serialize_request(head, body if upload is None else None)
@@ -195,15 +198,16 @@ class WorkerResponder(Responder):
             self._look()
         return super().start_response(head, body, connection, upload)
 
-    def _is_tenant_watch(self, head: RequestHead, path: str) -> bool:
-        """Return whether the segments before `sys/watch` are namespaces, rather than a mount and a folder."""
+    def _is_tenant_stream(self, head: RequestHead, path: str) -> bool:
+        """Return whether the segments before `sys/` are namespaces, rather than a mount and a folder."""
         self._look()
         named = normalize_header(head.headers.get(NAMESPACE_HEADER, ""))
         header = f"{self.settings.chroot_namespace}/{named}".strip("/")
         try:
-            return self._namespaces.resolve(header, unquote(path).removeprefix(API_PREFIX))[1] == WATCH_PATH
+            _, relative = self._namespaces.resolve(header, unquote(path).removeprefix(API_PREFIX))
         except (NotFound, StorageError):  # the pipeline reports it
             return False
+        return f"/{relative}" in _TENANT_STREAMING_ENDINGS
 
     async def _pass_through(self, connection: HTTPConnection, arrived: bytes) -> EncodedResponse:
         ours, theirs = create_socket_pair(socket.SOCK_STREAM)

@@ -4,61 +4,31 @@ A new route fails here until it has a row. Before you add the row, read the decl
 them the route needs. A changed row is a change of behaviour.
 """
 
-import re
 from pathlib import Path
 
 from strongroom_node.auth import registry as auth_registry
-from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines import registry as engine_registry
-from strongroom_node.http.upload import UPLOAD_PATHS
-from strongroom_node.namespaces import acl, boundary, ledger
-from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sites import admission
-from strongroom_node.workers.pipeline import PASSED_THROUGH
+from strongroom_node.sdk.request import Operation
 
 PINNED = Path(__file__).parents[2] / "vectors" / "route_treatment.txt"
 
 
-def describe_secondary(url, operation):
-    request = Request(operation, url)
-    is_local = admission._is_site_path(request)
-    rules = {
-        "local": is_local,
-        "operation_token": is_local and url.startswith(admission._OPERATION_PATHS),
-        "stale_tokens": is_local and admission._is_failover_request(request),
-        "no_redirect": url.startswith(admission._NEVER_REDIRECTED),
-    }
-    return "+".join(name for name, applies in rules.items() if applies)
-
-
-def describe_namespace(url, path):
-    if set(path.handlers) == {Operation.LIST}:  # a list has a trailing slash
-        url += "/"
-    if url in boundary._CALLER_PATHS:
-        return "caller"
-    if url.startswith(boundary._PREFLIGHT):
-        return "mount_path"
-    if url.startswith(boundary._NAMING_PREFIXES):
-        return "lease_in_url"
-    if url == "auth/token/lookup":
-        return "token_or_caller"
-    return {"token": "token", "lease_id": "lease", None: ""}[boundary._NAMING_FIELDS.get(url)]
+def format_rule(rule):
+    return "" if rule is None else "+".join(flag.name.lower() for flag in rule)
 
 
 def describe_treatment(mount_path, path):
-    url = mount_path + re.sub(r"\{\w+[+*]?\}", "x", path.pattern)
-    on_read, on_write = describe_secondary(url, Operation.READ), describe_secondary(url, Operation.UPDATE)
+    assert path.may_exceed_byte_limit == bool(path.frees_storage), f"{path.pattern} must declare frees_storage"
     return {
-        "secondary": on_read,
-        "secondary_write": on_write if on_write != on_read else "",
-        "namespace_from": describe_namespace(url, path),
+        "secondary": format_rule(path.on_secondary),
+        "secondary_write": format_rule(path.on_secondary_write),
+        "namespace_from": path.namespace_from and path.namespace_from.value,
         "root_only": mount_path == "sys/" and not path.in_namespaces,
-        "describes_caller": url in acl.SELF_PATHS,
-        "takes_wrapping_token": url in ResponseWrapper.PATHS,
-        "frees_storage": path.pattern.startswith(ledger._FREEING_PATTERNS)
-        or path.pattern.endswith(ledger._FREEING_ENDING),
-        "upload": "/v1/" + url in UPLOAD_PATHS,
-        "streams": "/v1/" + url in PASSED_THROUGH,
+        "describes_caller": path.describes_caller,
+        "takes_wrapping_token": path.takes_wrapping_token,
+        "frees_storage": path.frees_storage,
+        "upload": path.upload,
+        "streams": path.streams,
     }
 
 

@@ -50,7 +50,7 @@ class Standby:
         self.traceable_term = self._log.active_term
         router = node.core.namespaces.boundary
         self.gateway = Gateway(
-            self, node.core.pipeline.handle, router.select_node, self._forward, str, str, node.store.traces, router.is_replayable
+            self, router.handle, router.select_node, self._forward, str, str, node.store.traces, router.is_replayable
         )  # fmt: skip
         self.asked = 0
 

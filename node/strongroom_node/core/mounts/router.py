@@ -121,6 +121,21 @@ class Router:
         with_slash = path + "/"
         return self._create_route(mounts[with_slash]) if with_slash in mounts else None
 
+    def find_built_in(self, path: str, operation: Operation) -> Path | None:
+        """Return the declaration of a path below `sys/` or `auth/token/`, or None.
+
+        Only these mounts may declare what happens before a request reaches a pipeline. Every namespace has them.
+        """
+        route = self.find(path) if path.startswith(("sys/", "auth/token/")) else None
+        matched = None if route is None else route.match(path[len(route.mount.path) :], operation)
+        return None if matched is None else matched[0]
+
+    def list_caller_paths(self) -> frozenset[str]:
+        """Return the paths that declare `describes_caller`."""
+        route = self.find("sys/")
+        paths = () if route is None else route.table.paths
+        return frozenset(f"sys/{path.pattern}" for path in paths if path.describes_caller)
+
     def find_spelling(self, path: str) -> Spelling | None:
         """Return `Route.find_spelling` for a full path, outside of a request."""
         route = self.find(path)

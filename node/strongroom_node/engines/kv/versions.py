@@ -99,6 +99,7 @@ PATHS = (
         fields=_FIELDS,
         update=require_upgraded(delete),
         rebuild_response=_REBUILD_RESPONSE,
+        frees_storage=True,
         help="Delete versions; they can be undeleted.",
     ),
     Path(
@@ -113,6 +114,7 @@ PATHS = (
         fields=_FIELDS,
         update=require_upgraded(destroy),
         rebuild_response=_REBUILD_RESPONSE,
+        frees_storage=True,
         help="Destroy versions permanently.",
     ),
 )

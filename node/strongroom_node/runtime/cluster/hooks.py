@@ -21,7 +21,7 @@ def build_hooks(core: "Core") -> CoreHooks:
     """Return the parts of a core that its cluster calls."""
     components, boundary = core.components, core.namespaces.boundary
     return CoreHooks(
-        run=core.pipeline.handle,
+        run=boundary.handle,
         where=boundary.select_node,
         answers_again=boundary.is_replayable,
         cluster_id=components.settings.cluster_id,

@@ -22,6 +22,7 @@ from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.audit.deny_filter import AuditFilter
 from strongroom_node.system.usage.lease_owners import describe_owner
 from strongroom_node.system.usage.query import iter_in_slices
@@ -219,6 +220,7 @@ PATHS: Final = (
             "remaining_bytes": Int("The size of the parts of the files that are still to be searched."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
+        on_secondary=OnSecondary.LOCAL,
         help="Find the audited requests to a path.",
         description="Searches the current file of a file audit device on every node, backwards. Entries contain no "
         "request or response data. Paths start at the root namespace.",

@@ -9,6 +9,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.cluster.snapshots import require_snapshot_support
 
 if TYPE_CHECKING:
@@ -84,6 +85,7 @@ PATHS = (
         "storage/raft/snapshot-auto/config",
         list=list_configs,
         sudo=True,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         help="List the schedules of automatic snapshots.",
     ),
     Path(
@@ -106,6 +108,7 @@ PATHS = (
         update=write_config,
         delete=delete_config,
         sudo=True,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         help="Configure automatic snapshots.",
     ),
     Path(
@@ -114,6 +117,7 @@ PATHS = (
         read=read_status,
         sudo=True,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         help="Status of automatic snapshots.",
     ),
 )

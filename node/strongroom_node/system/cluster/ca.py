@@ -7,6 +7,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.cluster.raft import require_raft_cluster
 
 if TYPE_CHECKING:
@@ -38,6 +39,7 @@ PATHS = (
         update=rotate_cluster_ca,
         sudo=True,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         help="The CA that signs the cluster port's certificates. A write rotates it, as a rekey does.",
     ),
 )

@@ -19,6 +19,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.mounts.entries import build_mount_entry
 
 if TYPE_CHECKING:
@@ -104,6 +105,7 @@ PATHS = (
         delete=clean_up_drill,
         sudo=True,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.NO_REDIRECT,
         help="Rehearse a failover.",
         description=f"A write enables a temporary KV mount at {MOUNT_PATH} for test load, and causes the fault two "
         "seconds later. A read reports readiness and the latest drill. A delete removes the mount, which otherwise "

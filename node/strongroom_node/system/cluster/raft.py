@@ -11,6 +11,7 @@ from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -122,11 +123,40 @@ _SETTINGS = {
 _SERVER = {"server_id": Text("Id of the node.")}
 
 PATHS = (
-    Path("ha-status", read=read_ha_status, where=Where.ACTIVE, help="List the nodes of the cluster."),
-    Path("storage/raft/configuration", read=read_configuration, help="List the members of the cluster."),
-    Path("storage/raft/remove-peer", fields=_SERVER, update=remove_peer, help="Remove a node from the cluster."),
-    Path("storage/raft/promote", fields=_SERVER, update=promote_peer, help="Let a node have a vote again."),
-    Path("storage/raft/demote", fields=_SERVER, update=demote_peer, help="Make a node a permanent non-voter."),
+    Path(
+        "ha-status",
+        read=read_ha_status,
+        where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL,
+        help="List the nodes of the cluster.",
+    ),
+    Path(
+        "storage/raft/configuration",
+        read=read_configuration,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT | OnSecondary.OPERATION_TOKEN,
+        help="List the members of the cluster.",
+    ),
+    Path(
+        "storage/raft/remove-peer",
+        fields=_SERVER,
+        update=remove_peer,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT | OnSecondary.OPERATION_TOKEN,
+        help="Remove a node from the cluster.",
+    ),
+    Path(
+        "storage/raft/promote",
+        fields=_SERVER,
+        update=promote_peer,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        help="Let a node have a vote again.",
+    ),
+    Path(
+        "storage/raft/demote",
+        fields=_SERVER,
+        update=demote_peer,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        help="Make a node a permanent non-voter.",
+    ),
     Path(
         "storage/raft/autopilot/configuration",
         fields={
@@ -144,12 +174,14 @@ PATHS = (
         },
         read=read_autopilot_config,
         update=configure_autopilot,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT | OnSecondary.OPERATION_TOKEN,
         help="Autopilot configuration.",
     ),
     Path(
         "storage/raft/autopilot/state",
         read=read_autopilot_state,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT | OnSecondary.OPERATION_TOKEN,
         help="Autopilot's view of the members' health.",
     ),
     Path(
@@ -158,6 +190,7 @@ PATHS = (
         update=issue_join_challenge,
         unauthenticated=True,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         help="Issue a challenge to a joining node.",
     ),
     Path(
@@ -173,6 +206,7 @@ PATHS = (
         update=verify_join_answer,
         unauthenticated=True,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         help="Admit a node that has decrypted its challenge.",
     ),
 )

@@ -15,6 +15,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sdk.web import create_tls_context, parse_base_url
 from strongroom_node.sites import activation, loss_report, roles
 from strongroom_node.sites.activation import PeerAccess
@@ -228,6 +229,9 @@ _ACTIVATION: Final[dict[str, Field]] = {
 _ID: Final[dict[str, Field]] = {"id": Text("Name of the secondary.", required=True)}
 
 
+_FAILOVER: Final = OnSecondary.LOCAL | OnSecondary.STALE_TOKENS
+
+
 def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[str, Field] | None = None) -> Path:
     needs_sudo = name.startswith("primary/") or name.endswith("/enable")
     return Path(
@@ -236,6 +240,7 @@ def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[st
         update=handler,
         sudo=needs_sudo,
         where=Where.ACTIVE,
+        on_secondary=_FAILOVER if name.startswith("primary/") else _FAILOVER | OnSecondary.OPERATION_TOKEN,
         help=help_text,
     )
 
@@ -246,6 +251,7 @@ PATHS: Final = (
         read=read_combined_status,
         unauthenticated=True,
         where=Where.OWN,
+        on_secondary=_FAILOVER,
         help="Show the status of replication.",
     ),
     Path(
@@ -253,9 +259,15 @@ PATHS: Final = (
         read=read_status,
         unauthenticated=True,
         where=Where.OWN,
+        on_secondary=_FAILOVER,
         help="Show the status of disaster recovery replication.",
     ),
-    Path("replication/dr/lost", read=read_lost, help="List the writes that the last promotion lost."),
+    Path(
+        "replication/dr/lost",
+        read=read_lost,
+        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
+        help="List the writes that the last promotion lost.",
+    ),
     _declare_action(
         "primary/enable",
         enable_primary,
@@ -309,6 +321,9 @@ PATHS: Final = (
         },
         read=read_config,
         update=write_config,
+        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
+        # A revoked token could otherwise raise `max_staleness`, and so become valid again.
+        on_secondary_write=OnSecondary.LOCAL | OnSecondary.OPERATION_TOKEN,
         help="Configure reads on this secondary.",
     ),
     Path(
@@ -321,6 +336,7 @@ PATHS: Final = (
         arbitrary=True,
         unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
+        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
         help="Start, show or cancel the generation of a DR operation token.",
     ),
     Path(
@@ -331,6 +347,7 @@ PATHS: Final = (
         arbitrary=True,
         unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
+        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
         help="Submit a key share of this site for a DR operation token.",
     ),
 )

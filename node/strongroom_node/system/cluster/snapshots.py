@@ -9,6 +9,7 @@ from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream
+from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -60,6 +61,10 @@ PATHS = (
         read=save_snapshot,
         update=restore_snapshot,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        on_secondary_write=OnSecondary.NO_REDIRECT,
+        upload=True,
+        streams=True,
         help="Save a snapshot of the cluster, or restore one.",
         description=(
             "A read returns the full state, encrypted as stored, as a gzipped tar archive; any node serves it. A "
@@ -70,6 +75,10 @@ PATHS = (
         "storage/raft/snapshot-force",
         update=force_restore_snapshot,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        on_secondary_write=OnSecondary.NO_REDIRECT,
+        upload=True,
+        streams=True,
         help="Restore a snapshot that was taken under different keys.",
         description="Afterwards every node is sealed, until it is opened with the keys of the snapshot.",
     ),
@@ -77,6 +86,9 @@ PATHS = (
         "storage/raft/snapshot-verify",
         update=verify_snapshot,
         where=Where.OWN,
+        on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        upload=True,
+        streams=True,
         help="Check that a snapshot can be restored.",
         description=(
             "Any node decrypts the archive in the request body and checks its contents, without changing the "

@@ -89,6 +89,8 @@ PATHS: Final = (
         sudo=True,
         response_fields=RESPONSE_FIELDS,
         unrecorded=UNRECORDED,
+        upload=True,
+        streams=True,
         help="Return KV v2 secrets to their state in a snapshot.",
         description="The request body is the snapshot, and the fields of `sys/undo` are query parameters. With `to`, "
         "the snapshot supplies only what the history lacks. It needs sudo, because it can bring back destroyed values.",

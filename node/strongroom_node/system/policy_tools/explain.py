@@ -111,14 +111,17 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
         viewer = None if has_sudo else (await load_caller(opened, request)).acl
         target = route_query(opened, replace(query, path=path), viewer)
         subject = _resolve_subject(opened, entry, _parse_address(request))
+        caller_paths = opened.router.list_caller_paths()
     if proposed:
         subject = _add_policies(subject, components.namespace, proposed)
     size = sum(len(stored.text) for layer in subject.layers for stored in layer.policies.values())
     try:
         if size > INLINE_CHARACTERS_MAX:
-            data = await engine.system.run_blocking(_compile_and_explain, subject, target, components.now())
+            data = await engine.system.run_blocking(
+                _compile_and_explain, subject, target, caller_paths, components.now()
+            )
         else:
-            data = _compile_and_explain(subject, target, components.now())
+            data = _compile_and_explain(subject, target, caller_paths, components.now())
     except PolicyInvalid as error:
         raise BadRequest(str(error)) from None
     if has_api_prefix(target):
@@ -243,7 +246,9 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
     return proposed
 
 
-def _explain_layers(subject: _Subject, query: Query, now: float) -> tuple[ACL, Explanation, Namespace]:
+def _explain_layers(
+    subject: _Subject, query: Query, caller_paths: frozenset[str], now: float
+) -> tuple[ACL, Explanation, Namespace]:
     """Return the subject's ACL, and the explanation and the namespace of the policies that decide."""
     parsed = [[stored.parse() for stored in layer.policies.values()] for layer in subject.layers]
     nested = NestedACL(
@@ -254,7 +259,8 @@ def _explain_layers(subject: _Subject, query: Query, now: float) -> tuple[ACL, E
                 compile_policies(policies, now, layer.identity),
             )
             for layer, policies in zip(subject.layers, parsed, strict=True)
-        )
+        ),
+        caller_paths,
     )
     home = nested.layers[0]
     if home.acl.is_root or (len(nested.layers) == 1 and not home.prefix):
@@ -271,10 +277,10 @@ def _explain_layers(subject: _Subject, query: Query, now: float) -> tuple[ACL, E
     return nested, explanation, namespace
 
 
-def _compile_and_explain(subject: _Subject, target: Target, now: float) -> dict[str, Any]:
+def _compile_and_explain(subject: _Subject, target: Target, caller_paths: frozenset[str], now: float) -> dict[str, Any]:
     """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
     query, declaration = target.query, target.declaration
-    acl, explanation, namespace = _explain_layers(subject, query, now)
+    acl, explanation, namespace = _explain_layers(subject, query, caller_paths, now)
     operations = query.operations
     if operations[0] in _WRITE and (declaration is None or declaration.exists is not None):
         operations = _WRITE

@@ -14,6 +14,7 @@ from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -87,7 +88,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
     return ask
 
 
-def _declare_path(endpoint: str, pattern: str, help_text: str, *, is_open: bool) -> Path:
+def _declare_path(endpoint: str, pattern: str, help_text: str, on_secondary: OnSecondary, *, is_open: bool) -> Path:
     name = endpoint.rpartition("/")[2]
     return Path(
         pattern,
@@ -102,15 +103,25 @@ def _declare_path(endpoint: str, pattern: str, help_text: str, *, is_open: bool)
         arbitrary=True,
         unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
+        on_secondary=on_secondary,
         help=help_text,
     )
 
 
 def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
-    what = "root token generation" if "root" in endpoint else "replacing the key shares"
+    if "root" in endpoint:
+        what, rule = "root token generation", OnSecondary.NO_REDIRECT  # a secondary has a DR operation token instead
+    else:
+        what, rule = "replacing the key shares", OnSecondary.LOCAL
     return (
-        _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {what}.", is_open=True),
-        _declare_path(endpoint, _WITH_TOKEN[endpoint], f"A step of {what}, for holders of a token.", is_open=False),
+        _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {what}.", rule, is_open=True),
+        _declare_path(
+            endpoint,
+            _WITH_TOKEN[endpoint],
+            f"A step of {what}, for holders of a token.",
+            rule | OnSecondary.NO_REDIRECT,
+            is_open=False,
+        ),
     )
 
 

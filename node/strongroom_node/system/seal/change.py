@@ -11,6 +11,7 @@ from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.seal.ceremonies import SECRET_FIELDS
 from strongroom_storage.seal.shares import decode_share
 
@@ -52,6 +53,7 @@ PATHS: Final = (
         delete=cancel_change,
         sudo=True,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL,
         help="Start, inspect or cancel a change to the seal in the reloaded configuration.",
     ),
     Path(
@@ -64,6 +66,7 @@ PATHS: Final = (
         sudo=True,
         unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL,
         help="Submit a key share to a seal change.",
     ),
 )

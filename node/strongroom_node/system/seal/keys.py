@@ -9,6 +9,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.seal.ceremonies import SECRET_FIELDS
 
 if TYPE_CHECKING:
@@ -96,25 +97,45 @@ _ROTATION = {
     "interval": Duration("Longest time one key is used; 0 for no limit."),
 }
 
+_LOCAL_ONLY = OnSecondary.LOCAL | OnSecondary.NO_REDIRECT
+
 PATHS = (
     Path(
-        "key-status", read=read_key_status, where=Where.ACTIVE, help="Show the status of the barrier's encryption key."
+        "key-status",
+        read=read_key_status,
+        where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL,
+        help="Show the status of the barrier's encryption key.",
     ),
-    Path("rotate", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
+    Path(
+        "rotate",
+        update=rotate_key,
+        sudo=True,
+        on_secondary=OnSecondary.NO_REDIRECT,
+        help="Rotate the barrier's encryption key.",
+    ),
     Path(
         "rotate/config",
         fields=_ROTATION,
         read=read_rotation_config,
         update=write_rotation_config,
         setting=True,
+        on_secondary=OnSecondary.NO_REDIRECT,
         help="Automatic rotation.",
     ),
-    Path("rotate/keyring", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
+    Path(
+        "rotate/keyring",
+        update=rotate_key,
+        sudo=True,
+        on_secondary=OnSecondary.NO_REDIRECT,
+        help="Rotate the barrier's encryption key.",
+    ),
     Path(
         "rotate/keyring/config",
         fields=_ROTATION,
         read=read_rotation_config,
         update=write_rotation_config,
+        on_secondary=OnSecondary.NO_REDIRECT,
         help="Automatic rotation.",
     ),
     *(
@@ -122,18 +143,20 @@ PATHS = (
             pattern,
             read=read_unseal_key_backup,
             delete=delete_unseal_key_backup,
+            on_secondary=rule,
             help="Backup of the unseal keys from the last rekey.",
         )
-        for pattern in ("rekey/backup", "rotate/root/backup")
+        for pattern, rule in (("rekey/backup", OnSecondary.LOCAL), ("rotate/root/backup", _LOCAL_ONLY))
     ),
     *(
         Path(
             pattern,
             read=read_recovery_backup,
             delete=delete_recovery_backup,
+            on_secondary=rule,
             help="Backup of the recovery keys from the last rekey.",
         )
-        for pattern in ("rekey/recovery-key-backup", "rotate/recovery/backup")
+        for pattern, rule in (("rekey/recovery-key-backup", OnSecondary.LOCAL), ("rotate/recovery/backup", _LOCAL_ONLY))
     ),
     Path(
         "decode-token",
@@ -145,8 +168,16 @@ PATHS = (
         where=Where.ANY,
         unauthenticated=True,
         unrecorded=SECRET_FIELDS,
+        on_secondary=OnSecondary.LOCAL,
         help="Decode a generated root token.",
     ),
-    Path("seal", update=seal_node, sudo=True, where=Where.OWN, help="Seal the node."),
-    Path("step-down", update=step_down, sudo=True, where=Where.ACTIVE, help="Make the active node step down."),
+    Path("seal", update=seal_node, sudo=True, where=Where.OWN, on_secondary=OnSecondary.LOCAL, help="Seal the node."),
+    Path(
+        "step-down",
+        update=step_down,
+        sudo=True,
+        where=Where.ACTIVE,
+        on_secondary=OnSecondary.LOCAL,
+        help="Make the active node step down.",
+    ),
 )

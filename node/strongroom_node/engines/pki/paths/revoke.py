@@ -301,12 +301,20 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("revoke", fields=_FIELDS, update=revoke, response_fields=responses.REVOCATION, help="Revoke a certificate."),
+    Path(
+        "revoke",
+        fields=_FIELDS,
+        update=revoke,
+        response_fields=responses.REVOCATION,
+        frees_storage=True,
+        help="Revoke a certificate.",
+    ),
     Path(
         "revoke-with-key",
         fields={**_FIELDS, "private_key": Text("The certificate's private key in PEM.", secret=True)},
         update=revoke_with_key,
         response_fields=responses.REVOCATION,
+        frees_storage=True,
         help="Revoke a certificate with its private key.",
     ),
     Path(
@@ -314,6 +322,7 @@ PATHS = (
         fields={"issuer_ref": Text("`default`, or the issuer's id or name.")},
         update=revoke_issuer,
         response_fields=responses.ISSUER,
+        frees_storage=True,
         help="Revoke an issuer.",
     ),
 )

@@ -1,0 +1,38 @@
+"""The values with which a `Path` declares its treatment on a secondary site, and the namespace that handles it.
+
+They take effect only below `sys/` and `auth/token/`: a plugin cannot select a namespace, or bypass a secondary's rules.
+"""
+
+from enum import Enum, Flag, auto
+
+
+class OnSecondary(Flag):
+    """What a secondary site does with a request."""
+
+    DEFAULT = 0
+    """With `serve_reads`, serve a read and redirect anything else to the primary. Without it, reject the request."""
+    LOCAL = auto()
+    """Handle it on this site, whose own nodes, seal or storage it concerns. A stale site needs a DR operation token."""
+    OPERATION_TOKEN = auto()
+    """With `LOCAL`: accept a DR operation token even on a fresh site, and also in the field `dr_operation_token`."""
+    STALE_TOKENS = auto()
+    """With `LOCAL`: accept the primary's tokens however stale this site is. Only for what a failover needs."""
+    NO_REDIRECT = auto()
+    """Reject it unless it is handled locally. The caller means this site, and a redirect would act on the primary."""
+
+
+class NamespaceFrom(Enum):
+    """What selects the namespace that handles a request, in place of the one that the request addresses."""
+
+    CALLER = "caller"
+    """The home of the caller's token."""
+    TOKEN = "token"
+    """The home of the token in the field `token`."""
+    TOKEN_OR_CALLER = "token_or_caller"
+    """Like `TOKEN`, or like `CALLER` if the field is empty."""
+    LEASE = "lease"
+    """The namespace of the lease in the field `lease_id`."""
+    LEASE_IN_URL = "lease_in_url"
+    """The namespace of the lease whose ID ends the URL."""
+    MOUNT_PATH = "mount_path"
+    """The home of the caller's token, if the mount's path that ends the URL leads into it."""
