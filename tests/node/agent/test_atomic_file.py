@@ -1,4 +1,4 @@
-"""A file is replaced whole, with its owner and mode, or not at all."""
+"""A file is replaced atomically, with its owner and mode."""
 
 import errno
 import os

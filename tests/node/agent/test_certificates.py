@@ -1,4 +1,4 @@
-"""Which certificate `pkiCert` gives each file, before and after a restart."""
+"""`pkiCert` writes the right certificate to each file, before and after a restart."""
 
 import base64
 import itertools

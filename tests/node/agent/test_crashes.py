@@ -31,7 +31,7 @@ def read_version(app, copies) -> str:
     return text[:9]
 
 
-def test_thirty_kills_during_writes(app):
+def test_destination_stays_complete_through_thirty_kills_during_writes(app):
     copies, disk, interrupted = 1_000_000, app.directory / "disk", 0
     config = configure(app, copies)
     app.put("a", "MARKED-00")
@@ -58,7 +58,7 @@ def test_thirty_kills_during_writes(app):
     assert (os.listdir(disk), read_version(app, copies)) == (["out"], "MARKED-30")
 
 
-def test_a_full_disk_and_an_unwritable_directory(app):
+def test_destination_survives_a_full_disk_and_an_unwritable_directory(app):
     copies = 10_000
     app.put("a", "MARKED-01")
     with tiny_disks(app.directory / "disk", mebibytes=1) as (disk,), agent_process(configure(app, copies)) as agent:

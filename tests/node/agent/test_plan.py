@@ -1,4 +1,4 @@
-"""What the agent reports before it starts."""
+"""The warnings and errors that the agent reports before it starts."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Templates reach their files, and no failure damages a file or affects another template."""
+"""Templates are rendered to their files, and no failure corrupts a file or affects another template."""
 
 import errno
 import os
@@ -85,7 +85,7 @@ async def test_a_command_gets_the_filtered_environment(app):
     assert app.read("env") == "1,,a=b\n"
 
 
-async def test_wait_holds_a_change_back(app):
+async def test_wait_delays_rendering_a_change(app):
     app.put("a", "1")
     clock = ManualClock()
     config = app.configure(

@@ -23,7 +23,7 @@ OPTIONAL_MODULES = re.compile(
 """What structlog, msgspec and Python's startup look for. The server's package installs none of them."""
 
 
-def test_signals_pid_file_and_log(app):
+def test_agent_handles_signals_and_writes_its_pid_file_and_log(app):
     app.put("a", "MARKED")
     blocks = app.template("out", app.value_of("a")), 'pid_file = "pid"', 'log_level = "error"'
     config = app.configure(*blocks, address=f"http://127.0.0.1:{free_port()}")
@@ -43,8 +43,8 @@ def test_signals_pid_file_and_log(app):
     assert "MARKED" not in agent.log
 
 
-def test_the_agent_of_the_operators_guide_starts_and_imports_little(app):
-    """The guide runs `vault agent -config=.../agent.hcl`, with the server's address only in VAULT_ADDR."""
+def test_agent_starts_with_only_vault_addr_and_imports_few_modules(app):
+    """The agent runs as `vault agent -config=.../agent.hcl`, with the server's address only in VAULT_ADDR."""
     (vault := app.directory / "vault").symlink_to(BINARY)
     app.put("a", "1")
     config = app.directory / "agent.hcl"
@@ -72,7 +72,7 @@ def test_the_child_gets_signals_and_is_stopped_with_the_agent(app):
 
 
 @pytest.mark.parametrize(("contents", "code"), [("fine", 0), ('MARKED {{ index "MARKED" 99 }}', 1)])
-def test_exit_after_auth(app, contents, code):
+def test_exit_after_auth_ends_the_process_with_the_right_code(app, contents, code):
     config = app.configure(app.template("out", contents), "template_config { exit_on_retry_failure = true }")
     with agent_process(config, "-exit-after-auth") as agent:
         assert agent.wait() == code

@@ -30,7 +30,7 @@ NOW = 1_000_000.0
         ({"data": {"name": "a role", "client_id": "a", "ttl": 5}}, "poll", 255, 285),
     ],
 )
-def test_refresh_rule(body, kind, earliest, latest):
+def test_each_kind_of_secret_is_refreshed_within_its_interval(body, kind, earliest, latest):
     plans = [plan_refresh(parse_envelope(body), TemplateSettings(), NOW, jitter) for jitter in (0, 1)]
     assert [plan.kind for plan in plans] == [kind, kind]
     assert [plan.delay for plan in plans] == pytest.approx([earliest, latest])

@@ -6,12 +6,12 @@ from support.harness.node import running_node
 @pytest.fixture(params=[1024, 2], ids=["open", "evicted"])
 async def node(request):
     """A node with the namespaces a, a/c and b, each with `kv/` and `accounts/`. One variant keeps only two open."""
-    async with running_node() as made:
-        made.core.namespaces.open_max = request.param
-        made.accounts = Accounts().install(made)
-        made.ids = dict(zip(("a", "a/c", "b"), await create_namespaces(made, "a", "a/c", "b"), strict=True))
+    async with running_node() as running:
+        running.core.namespaces.open_max = request.param
+        running.accounts = Accounts().install(running)
+        running.ids = dict(zip(("a", "a/c", "b"), await create_namespaces(running, "a", "a/c", "b"), strict=True))
         for prefix in ("", "a/", "a/c/", "b/"):
-            await made.request("update", f"{prefix}sys/mounts/kv", type="kv")
-            await made.request("update", f"{prefix}sys/mounts/accounts", type="accounts")
-            await made.request("update", f"{prefix}kv/x", owner=prefix)
-        yield made
+            await running.request("update", f"{prefix}sys/mounts/kv", type="kv")
+            await running.request("update", f"{prefix}sys/mounts/accounts", type="accounts")
+            await running.request("update", f"{prefix}kv/x", owner=prefix)
+        yield running

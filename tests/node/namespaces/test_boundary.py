@@ -1,4 +1,4 @@
-"""Which namespace handles a request, and which tokens are valid there."""
+"""Selection of the namespace that handles a request, and the validity of tokens in it."""
 
 import msgspec
 import pytest
@@ -79,7 +79,7 @@ async def test_requests_in_a_descendant_count_against_the_uses_of_a_token(node):
     assert not list_keys(node, f"ns/{node.ids['a']}/token/accessor")
 
 
-async def test_requests_about_the_caller_go_to_its_home(node):
+async def test_self_paths_are_handled_in_the_home_of_the_token(node):
     token = await create_token(node, "a/", f'path "kv/x" {READ}')
     for prefix in ("", "a/", "a/c/", "b/"):
         data = (await node.request("read", f"{prefix}auth/token/lookup-self", token)).data

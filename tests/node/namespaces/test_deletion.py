@@ -27,7 +27,7 @@ def list_traces(node) -> list[str]:
     return [key for key in list_keys(node) if node.ids["a/c"] in key or key.endswith(f"{node.ids['a']}/c")]
 
 
-async def test_a_deletion_leaves_nothing_and_frees_the_name(node):
+async def test_deletion_removes_all_records_and_frees_the_name(node):
     token = await fill(node)
     assert "containing child namespaces" in (await node.expect_error("delete", "sys/namespaces/a")).messages[0]
     assert (await node.request("delete", "a/sys/namespaces/c")).data == {"status": "in-progress"}

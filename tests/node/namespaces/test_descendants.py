@@ -90,7 +90,7 @@ async def test_a_lock_stops_all_requests_to_the_subtree_but_not_expiry(node):
     await node.request("read", "a/c/kv/x", token)
 
 
-async def test_a_lock_from_above_needs_its_key(node):
+async def test_lock_set_by_an_ancestor_needs_its_unlock_key(node):
     admin = await create_token(node, "a/")
     await node.request("update", f"a/{LOCK}/c", admin)
     await node.request("update", f"a/{UNLOCK}/c", admin)
@@ -106,7 +106,7 @@ async def test_a_lock_from_above_needs_its_key(node):
     await node.request("update", f"a/{UNLOCK}/c", admin, unlock_key=key)
 
 
-async def test_the_placeholder_of_vaults_cli_is_no_unlock_key(node):
+async def test_placeholder_of_vaults_cli_counts_as_an_omitted_unlock_key(node):
     await node.request("update", f"{LOCK}/a")
     await node.request("update", f"{UNLOCK}/a", unlock_key="(not set)")
     assert not (await node.request("read", "sys/namespaces/a")).data["locked"]

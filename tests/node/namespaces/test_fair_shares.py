@@ -68,7 +68,7 @@ async def test_tenant_and_its_children_leave_threads_and_queue_to_others(node, r
     assert all(await asyncio.gather(*calls))
 
 
-async def test_all_tenants_leave_a_thread_to_root_even_if_their_callers_give_up(release):
+async def test_all_tenants_leave_a_thread_to_root_even_if_their_requests_are_canceled(release):
     pool, started = ThreadPool("long", ENGINE_THREADS), threading.Semaphore(0)
     for _ in range(2):
         calls = [

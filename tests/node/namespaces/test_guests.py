@@ -85,7 +85,7 @@ async def test_templates_see_the_entity_of_the_home(node):
     assert await list_readable(node, ann.client_token) == ["b/"]
 
 
-async def test_members_and_aliases_cannot_come_from_below_or_aside(node):
+async def test_members_and_aliases_cannot_come_from_a_descendant_or_sibling(node):
     entity_id = (await log_in(node, "a/c/")).entity_id
     assert (await node.request("read", f"a/c/identity/entity/id/{entity_id}")).data["namespace_id"] == node.ids["a/c"]
     group_id = await write_group(node, "a/c/", "team")

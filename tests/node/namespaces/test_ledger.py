@@ -77,7 +77,7 @@ async def test_usage_equals_a_recount_after_random_requests_and_failovers(node, 
     assert {key.split("/")[0] for key in list_keys(node, "ns")} == {record["id"] for record in records.values()}
 
 
-async def test_deleting_a_value_restores_the_previous_figure(node):
+async def test_deleting_a_value_restores_the_previous_byte_count(node):
     await node.request("update", "a/c/sys/mounts/v2", type="kv-v2")
     await node.request("update", "a/c/v2/data/first", data={})
     before = await read_usage(node, "a/")

@@ -1,4 +1,4 @@
-"""What requests in a namespace record and return, and what its engines may not use."""
+"""Audit entries, responses, host restrictions and chroot listeners in a namespace."""
 
 import json
 
@@ -39,7 +39,7 @@ async def test_audit_entries_name_the_namespaces_of_the_request_and_of_its_polic
     assert "locked" in writer.entries[-1]["error"]
 
 
-async def test_the_oidc_issuer_leads_into_the_namespace(node):
+async def test_oidc_issuer_url_includes_the_namespace(node):
     document = json.loads((await node.request("read", "a/c/identity/oidc/.well-known/openid-configuration")).raw.body)
     assert document["issuer"].endswith("/v1/a/c/identity/oidc")
 

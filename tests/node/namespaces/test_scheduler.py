@@ -62,7 +62,7 @@ async def test_a_lease_expires_after_a_failover_while_another_tenant_has_many_du
 
 
 @pytest.mark.integration
-async def test_a_namespace_falls_asleep_with_every_engine_that_has_periodic_work(node):
+async def test_idle_namespace_has_no_due_work_with_any_periodic_engine(node):
     for kind in ("kv-v2", "transit", "pki", "database"):
         await node.request("update", f"b/sys/mounts/{kind}", type=kind)
     for kind in ("approle", "aws", "cert", "jwt"):
@@ -72,7 +72,7 @@ async def test_a_namespace_falls_asleep_with_every_engine_that_has_periodic_work
 
 
 @pytest.mark.integration
-async def test_periodic_work_wakes_a_closed_namespace_when_it_is_due(node):
+async def test_periodic_work_opens_a_closed_namespace_when_it_is_due(node):
     await node.request("update", "b/sys/mounts/transit", type="transit")
     await node.request("update", "b/transit/keys/k", auto_rotate_period="24h")
     await node.request("update", "b/sys/auth/approle", type="approle")

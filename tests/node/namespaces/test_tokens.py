@@ -1,4 +1,4 @@
-"""What an ancestor's token may create in a descendant, and how that ends with the token."""
+"""An ancestor's token can own tokens, leases and a cubbyhole in a descendant, which are revoked with it."""
 
 import pytest
 from support.harness.namespaces import create_token, list_keys, run_due_work
@@ -6,7 +6,7 @@ from support.harness.namespaces import create_token, list_keys, run_due_work
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
 
 
-async def test_a_token_created_from_above_inherits_nothing(node):
+async def test_token_created_by_an_ancestors_token_inherits_no_policy_or_entity(node):
     created = (await node.request("update", "a/auth/token/create")).auth
     assert (created.policies, created.entity_id, created.orphan) == (["default"], "", False)
     assert created.lease_duration > 0
@@ -26,7 +26,7 @@ async def test_a_token_created_from_above_inherits_nothing(node):
 
 
 @pytest.mark.parametrize("ending", ["revoked", "expired"])
-async def test_what_a_token_created_two_levels_down_ends_with_it(node, ending):
+async def test_tokens_leases_and_cubbyholes_in_descendants_are_revoked_with_their_owner(node, ending):
     owner = await create_token(node, "", ttl="5m")
     child = (await node.request("update", "a/auth/token/create", owner)).auth.client_token
     batch = (await node.request("update", "a/c/auth/token/create", owner, type="batch")).auth.client_token

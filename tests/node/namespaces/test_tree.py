@@ -1,4 +1,4 @@
-"""What an open namespace holds, and what outlives its eviction."""
+"""The cache of open namespaces, and the state that outlives an eviction."""
 
 import gc
 import weakref

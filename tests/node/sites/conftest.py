@@ -140,11 +140,11 @@ class Pair:
 
 @pytest.fixture
 async def pair(tmp_path, monkeypatch):
-    made, post = Pair(tmp_path), LinkClient._post
+    site_pair, post = Pair(tmp_path), LinkClient._post
 
     async def post_unless_partitioned(client, *arguments):
-        response = None if made.is_partitioned else await post(client, *arguments)
-        if made.is_partitioned:
+        response = None if site_pair.is_partitioned else await post(client, *arguments)
+        if site_pair.is_partitioned:
             raise LinkFailed("the sites are partitioned")
         return response
 
@@ -153,10 +153,10 @@ async def pair(tmp_path, monkeypatch):
     monkeypatch.setattr(receiver, "PULL_INTERVAL_SECONDS", 0.02)
     monkeypatch.setattr(announcer, "ANNOUNCE_INTERVAL_SECONDS", 0.1)
     try:
-        for site in made.sites:
+        for site in site_pair.sites:
             await site.start()
-        await made.east.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
-        yield made
+        await site_pair.east.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+        yield site_pair
     finally:
-        for site in made.sites:
+        for site in site_pair.sites:
             await site.stop()

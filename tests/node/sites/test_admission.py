@@ -63,7 +63,7 @@ async def test_a_new_token_works_at_once_also_in_a_namespace(pair):
         assert (await pair.west.read(prefix + "auth/token/lookup-self", token=token))["policies"] == ["default"]
 
 
-async def test_reads_stop_at_the_bound_and_after_a_restart_until_a_pull_returns(pair):
+async def test_reads_are_rejected_after_max_staleness_and_after_a_restart_until_a_pull_returns(pair):
     east, west = pair.east, pair.west
     await pair.link()
     await west.dr("secondary/config", max_staleness=2)
@@ -196,7 +196,7 @@ CHANGES_THE_NODE = (
 )
 
 
-async def test_only_the_primary_runs_the_work_that_acts_on_external_systems(pair):
+async def test_only_the_primary_runs_the_duties_that_act_on_external_systems(pair):
     await pair.link()
     duties = ("expiration", "namespaces", "periodic", "maintenance", "usage")
     for primary, secondary in ((pair.east, pair.west), (pair.west, pair.east)):

@@ -1,4 +1,4 @@
-"""A node that syncs the mount `secret/` to fake clouds."""
+"""A node that syncs the mount `kv/` to fake clouds."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-"""Sync as its users meet it: the manual's example, Azure's own client library, and a start without the clouds."""
+"""The manual's example of sync, compatibility with Azure's client library, and lazy imports of the cloud clients."""
 
 import os
 import subprocess

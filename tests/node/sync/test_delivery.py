@@ -72,7 +72,7 @@ async def test_a_secret_that_is_too_large_names_the_limit(synced, node, store):
 @pytest.mark.parametrize(
     ("fault", "value", "cause"), [("is_down", True, "unreachable"), ("throttle_every", 1, "throttled")]
 )
-async def test_an_outage_is_named_and_retried(synced, store, fault, value, cause):
+async def test_outage_is_reported_and_the_delivery_is_retried(synced, store, fault, value, cause):
     setattr(synced.cloud, fault, value)
     await synced.write("app", n=2)
     assert await synced.settle() == ["EXTERNAL_SERVICE_ERROR"]
@@ -82,7 +82,7 @@ async def test_an_outage_is_named_and_retried(synced, store, fault, value, cause
     assert "error" not in (await synced.read_entries())[0]
 
 
-async def test_a_write_with_an_unknown_outcome_is_followed_by_one_more(synced, store):
+async def test_write_with_an_unknown_outcome_is_resent_once(synced, store):
     synced.cloud.inject(store.write_call, status=500, is_after=True)
     await synced.write("app", n=2)
     assert await synced.settle() == ["EXTERNAL_SERVICE_ERROR"]
@@ -95,7 +95,7 @@ async def test_a_write_with_an_unknown_outcome_is_followed_by_one_more(synced, s
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
-async def test_a_creation_whose_response_is_lost_is_found_again(sync, store, is_removed):
+async def test_secret_is_still_managed_if_the_response_to_its_creation_is_lost(sync, store, is_removed):
     if store.type == "gcp-sm":
         store.allow_reading_tags()
     sync.cloud.inject(store.create_call, status=500, is_after=True)
@@ -118,7 +118,7 @@ async def test_a_foreign_secret_is_neither_overwritten_nor_deleted(sync, store, 
     assert store.read_values() == {"app": "theirs"}
 
 
-async def test_a_foreign_secret_that_replaces_ours_stays(synced, store):
+async def test_foreign_secret_that_replaces_ours_is_neither_overwritten_nor_deleted(synced, store):
     store.erase("app")
     store.create_foreign("app", "theirs")
     await synced.write("app", n=2)

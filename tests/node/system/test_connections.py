@@ -1,4 +1,4 @@
-"""`sys/connections`, with the example engine as the one that speaks to a system outside."""
+"""`sys/connections`, with the example engine as the client of an external system."""
 
 from dataclasses import replace
 
@@ -16,26 +16,26 @@ from strongroom_storage.errors import FrameInvalid
 
 @pytest.fixture
 async def server():
-    async with FakeAccounts() as made:
-        yield made
+    async with FakeAccounts() as accounts:
+        yield accounts
 
 
 @pytest.fixture
 async def node(server):
-    async with running_node() as made:
-        made.core.components.plugins.register(ENGINE)
-        await made.request("update", "sys/mounts/accounts", type="example")
-        await made.request("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
-        await made.request("update", "accounts/roles/dev", group="people", ttl="1s")
-        yield made
+    async with running_node() as running:
+        running.core.components.plugins.register(ENGINE)
+        await running.request("update", "sys/mounts/accounts", type="example")
+        await running.request("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
+        await running.request("update", "accounts/roles/dev", group="people", ttl="1s")
+        yield running
 
 
-async def shown(node):
-    (found,) = (await node.request("read", "sys/connections")).data["connections"]
-    return found
+async def read_connection(node):
+    (connection,) = (await node.request("read", "sys/connections")).data["connections"]
+    return connection
 
 
-def gauges(readings):
+def select_gauges(readings):
     return {
         reading.name.removeprefix("connections."): reading.value
         for reading in readings
@@ -43,15 +43,15 @@ def gauges(readings):
     }
 
 
-async def counted(node):
-    """What is counted from time to time: there may be a million leases."""
+async def collect_periodic_gauges(node):
+    """Return the gauges that are collected only periodically, because there may be a million leases."""
     metrics = Metrics()
     await UsageCollector(node.core, metrics).count()
-    return gauges(metrics.usage)
+    return select_gauges(metrics.usage)
 
 
-async def test_a_system_is_shown_before_it_was_asked(node):
-    assert await shown(node) == {
+async def test_connection_is_unused_before_the_first_call(node):
+    assert await read_connection(node) == {
         "mount": "accounts/",
         "connection": "",
         "state": "unused",
@@ -61,63 +61,63 @@ async def test_a_system_is_shown_before_it_was_asked(node):
         "requests_waiting": 0,
         "leases_waiting": 0,
     }
-    assert not gauges(collect_cheap_readings(node.core))
+    assert not select_gauges(collect_cheap_readings(node.core))
 
 
-async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
+async def test_outage_is_reported_with_the_number_of_waiting_leases(node, server):
     await node.request("read", "accounts/creds/dev")
-    assert (await shown(node))["state"] == "ok"
-    assert gauges(collect_cheap_readings(node.core)) == {"up": 1}
-    assert await counted(node) == {"held_leases": 0}
+    assert (await read_connection(node))["state"] == "ok"
+    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 1}
+    assert await collect_periodic_gauges(node) == {"held_leases": 0}
     await server.close()
     node.time += 10
     await node.core.components.expiration.revoke_all_due()
-    found = await shown(node)
-    assert (found["state"], found["leases_waiting"]) == ("away", 1)
-    assert found["since"] == "2023-11-14T22:13:30Z"
-    assert found["next_try"] == "2023-11-14T22:13:31Z"
-    assert gauges(collect_cheap_readings(node.core)) == {"up": 0}
-    assert await counted(node) == {"held_leases": 1}
+    connection = await read_connection(node)
+    assert (connection["state"], connection["leases_waiting"]) == ("away", 1)
+    assert connection["since"] == "2023-11-14T22:13:30Z"
+    assert connection["next_try"] == "2023-11-14T22:13:31Z"
+    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 0}
+    assert await collect_periodic_gauges(node) == {"held_leases": 1}
     await node.expect_error("read", "accounts/creds/dev")
     await server.open()
     await node.request("update", "accounts/config", key=KEY)
-    await node.request("read", "accounts/creds/dev")  # at once, since the settings were written
-    assert (await shown(node))["state"] == "ok"
+    await node.request("read", "accounts/creds/dev")  # no backoff, because the configuration was written
+    assert (await read_connection(node))["state"] == "ok"
 
 
-async def test_a_system_that_refuses_the_engine_is_told_from_one_that_is_away(node):
+async def test_rejected_credentials_are_distinguished_from_an_outage(node):
     await node.request("update", "accounts/config", key="other")
     assert isinstance(await node.expect_error("read", "accounts/creds/dev"), SystemRejected)
-    found = await shown(node)
-    assert (found["state"], found["error"]) == ("refused", "wrong key")
-    assert gauges(collect_cheap_readings(node.core)) == {"up": 0}
+    connection = await read_connection(node)
+    assert (connection["state"], connection["error"]) == ("refused", "wrong key")
+    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 0}
 
 
-async def test_what_was_known_ends_with_the_mount(node):
+async def test_connection_is_removed_with_its_mount(node):
     await node.request("read", "accounts/creds/dev")
     await node.request("delete", "sys/mounts/accounts")
     assert (await node.request("read", "sys/connections")).data == {"connections": []}
 
 
 @pytest.mark.parametrize(
-    ("fails", "error"),
+    ("failing_hook", "error"),
     [
         ("create", BadRequest("plugin not found")),
         ("connections", FrameInvalid()),
         ("connections", msgspec.DecodeError()),
     ],
 )
-async def test_a_mount_that_cannot_be_read_hides_no_other(node, fails, error):
-    """Its plugin was uninstalled, or its configuration damaged; the metrics go on."""
+async def test_unreadable_mount_does_not_hide_the_others(node, failing_hook, error):
+    """Its plugin was uninstalled, or its configuration is corrupt. The metrics are still collected."""
 
     def fail(_engine):
         raise error
 
     node.core.components.plugins.register(replace(ENGINE, name="broken"))
     await node.request("update", "sys/mounts/a", type="broken")
-    node.core.components.plugins.register(replace(ENGINE, name="broken", **{fails: fail}))
-    await node.request("update", "sys/mounts/a/tune", description="made anew")
+    node.core.components.plugins.register(replace(ENGINE, name="broken", **{failing_hook: fail}))
+    await node.request("update", "sys/mounts/a/tune", description="reloaded")
     await node.request("read", "accounts/creds/dev")
-    assert (await shown(node))["mount"] == "accounts/"
-    assert gauges(collect_cheap_readings(node.core)) == {"up": 1}
-    assert await counted(node) == {"held_leases": 0}
+    assert (await read_connection(node))["mount"] == "accounts/"
+    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 1}
+    assert await collect_periodic_gauges(node) == {"held_leases": 0}

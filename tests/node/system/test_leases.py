@@ -1,4 +1,4 @@
-"""`sys/leases/`, beyond what the recorded answers tell."""
+"""`sys/leases/`: behavior that the conformance recordings do not cover."""
 
 import pytest
 from support.harness.node import running_node
@@ -9,15 +9,15 @@ from strongroom_node.system.leases import PATHS
 pytestmark = pytest.mark.integration
 
 
-async def ordinary(node, *policies):
-    """A token with the default policy and these."""
+async def create_token(node, *policies):
+    """Create a token with these policies and `default`."""
     return (await node.request("update", "auth/token/create", policies=["default", *policies])).auth.client_token
 
 
 @pytest.fixture
 async def node():
-    async with running_node() as made:
-        yield made
+    async with running_node() as running:
+        yield running
 
 
 async def login(node, user="ann"):
@@ -33,16 +33,16 @@ async def users(node):
     return node
 
 
-async def lease_of(node, user="ann"):
+async def find_lease_id(node, user="ann"):
     return (
         f"auth/up/login/{user}/"
         + (await node.request("list", f"sys/leases/lookup/auth/up/login/{user}")).data["keys"][0]
     )
 
 
-async def test_a_login_shows_its_times(users):
+async def test_lookup_of_a_login_lease_returns_its_times(users):
     await login(users)
-    lease_id = await lease_of(users)
+    lease_id = await find_lease_id(users)
     users.time += 600
     data = (await users.request("update", "sys/leases/lookup", lease_id=lease_id)).data
     assert data == {
@@ -56,7 +56,7 @@ async def test_a_login_shows_its_times(users):
     }
 
 
-async def test_a_prefix_spares_a_longer_name(users):
+async def test_revoke_prefix_matches_whole_segments(users):
     ann, anna = await login(users), await login(users, "anna")
     await users.request("update", "sys/leases/revoke-prefix/auth/up/login/ann")
     assert isinstance(await users.expect_error("read", "auth/token/lookup-self", ann), errors.PermissionDenied)
@@ -66,26 +66,26 @@ async def test_a_prefix_spares_a_longer_name(users):
 
 
 @pytest.mark.parametrize("path", ["leases/revoke", "revoke", "leases/revoke/{0}", "revoke/{0}"])
-async def test_every_spelling_of_revoke(users, path):
+async def test_every_revoke_path_revokes_the_lease(users, path):
     token = await login(users)
-    lease_id = await lease_of(users)
+    lease_id = await find_lease_id(users)
     data = {} if "{" in path else {"lease_id": lease_id}
     await users.request("update", "sys/" + path.format(lease_id), **data)
     assert isinstance(await users.expect_error("read", "auth/token/lookup-self", token), errors.PermissionDenied)
 
 
 @pytest.mark.parametrize("path", ["leases/renew", "renew", "leases/renew/{0}", "renew/{0}"])
-async def test_tokens_are_renewed_elsewhere(users, path):
+async def test_lease_renewal_rejects_a_token_lease(users, path):
     await login(users)
-    lease_id = await lease_of(users)
+    lease_id = await find_lease_id(users)
     data = {} if "{" in path else {"lease_id": lease_id}
-    refused = await users.expect_error("update", "sys/" + path.format(lease_id), **data)
-    assert refused.messages == ("tokens cannot be renewed through this endpoint",)
+    error = await users.expect_error("update", "sys/" + path.format(lease_id), **data)
+    assert error.messages == ("tokens cannot be renewed through this endpoint",)
 
 
-async def test_what_needs_sudo(users):
+async def test_prefix_revocation_and_listing_need_sudo(users):
     await users.policy("p", 'path "sys/*" { capabilities = ["create", "read", "update", "list"] }')
-    token = await ordinary(users, "p")
+    token = await create_token(users, "p")
     for operation, path in (
         ("update", "sys/leases/revoke-prefix/auth/up"),
         ("update", "sys/leases/revoke-force/auth/up"),
@@ -95,16 +95,16 @@ async def test_what_needs_sudo(users):
         ("read", "sys/leases"),
     ):
         assert isinstance(await users.expect_error(operation, path, token), errors.PolicyDenied)
-    refused = await users.expect_error("update", "sys/leases/lookup", token, lease_id="x/y")
-    assert refused.messages == ("invalid lease",)
+    error = await users.expect_error("update", "sys/leases/lookup", token, lease_id="x/y")
+    assert error.messages == ("invalid lease",)
 
 
-async def test_limits_and_kinds_of_irrevocable_leases(node):
+async def test_irrevocable_lease_listing_validates_its_limit_and_type(node):
     assert (await node.request("read", "sys/leases", type="irrevocable")).data == {"lease_count": 0, "leases": []}
     assert (await node.request("read", "sys/leases", type="irrevocable", limit="none")).data["leases"] == []
     for limit in ("x", "-1", "0", "9" * 20):
-        refused = await node.expect_error("read", "sys/leases", type="irrevocable", limit=limit)
-        assert refused.messages == ("invalid 'limit' value",)
+        error = await node.expect_error("read", "sys/leases", type="irrevocable", limit=limit)
+        assert error.messages == ("invalid 'limit' value",)
     assert isinstance(await node.expect_error("read", "sys/leases/count"), errors.NotFound)
 
 
@@ -112,7 +112,7 @@ def test_every_path_has_help():
     assert all(path.help for path in PATHS)
 
 
-async def test_a_prefix_in_the_query_is_the_one_in_the_path_to_policies(users):
+async def test_prefix_in_the_query_is_authorized_like_one_in_the_path(users):
     await login(users)
     everything = 'path "sys/leases/lookup*" { capabilities = ["list", "sudo"] }'
     await users.policy("p", everything + 'path "sys/leases/lookup/auth/up/*" { capabilities = ["deny"] }')
@@ -126,9 +126,9 @@ async def test_a_prefix_in_the_query_is_the_one_in_the_path_to_policies(users):
 
 
 @pytest.mark.parametrize("path", ["sys/leases/revoke/auth/up/login/anna/x", "sys/revoke/auth/up/login/anna/x"])
-async def test_who_may_revoke_below_a_prefix_revokes_nothing_else(users, path):
-    token, lease_id = await login(users), await lease_of(users)
-    folder = path.removesuffix("x")
-    await users.policy("anna", f'path "{folder}*" {{ capabilities = ["update"] }}')
+async def test_lease_id_in_the_body_cannot_override_the_authorized_path(users, path):
+    token, lease_id = await login(users), await find_lease_id(users)
+    prefix = path.removesuffix("x")
+    await users.policy("anna", f'path "{prefix}*" {{ capabilities = ["update"] }}')
     await users.request("update", path, await users.token("anna"), lease_id=lease_id)
     await users.request("read", "auth/token/lookup-self", token)

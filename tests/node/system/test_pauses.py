@@ -1,7 +1,7 @@
-"""No request holds the event loop for long, whatever it asks for: the same loop sends a leader's heartbeats.
+"""No request blocks the event loop for long, because that loop also sends a leader's heartbeats.
 
-Every operation of every declared path is asked with each field a hundred times as large as usual. What answers is set up
-first, as far as that needs nobody outside.
+Every operation of every declared path is sent with each field a hundred times its usual size. The objects that the
+paths need are created first, unless that requires an external system.
 """
 
 import asyncio
@@ -20,15 +20,15 @@ from strongroom_storage.errors import StorageError
 pytestmark = pytest.mark.integration
 
 SECONDS_MAX = 0.15
-"""Three times what is aimed at, for busy machines. A leader is replaced that is silent for 0.3 to 0.6 s."""
+"""Three times the target, for busy machines. A leader that is silent for 0.3 to 0.6 s is replaced."""
 
 MANY = 10_000
 TEXT = "a.b " * 25_000
 POLICY = "".join(f'path "secret/data/{number}/*" {{ capabilities = ["read"] }}\n' for number in range(MANY))
 ENGINES = ("kv-v1", "kv-v2", "ssh", "totp", "transit")
 METHODS = ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "oidc", "okta", "radius", "userpass")
-ENDS_IT_ALL = re.compile(r"sys/(seal|step-down|storage/raft/.*)|auth/token/revoke-self")
-"""What would leave nobody to ask, or nobody who may ask."""
+DISRUPTIVE_PATHS = re.compile(r"sys/(seal|step-down|storage/raft/.*)|auth/token/revoke-self")
+"""Paths that would stop the node or revoke the test's token."""
 
 PREPARED = (
     ("auth/approle/role/x", {"secret_id_num_uses": 0}),
@@ -46,8 +46,8 @@ PREPARED = (
 )
 
 
-def large(name, field):
-    """A value that fits the field and is a hundred times as large as most."""
+def build_large_value(name, field):
+    """Return a valid value for a field, at a hundred times its usual size."""
     if name == "policy":
         return POLICY
     match field:
@@ -62,51 +62,53 @@ def large(name, field):
     return TEXT
 
 
-def questions(core):
-    """Operation, path and fields of everything that can be asked."""
+def iter_requests(core):
+    """Yield the operation, path and fields of requests to every declared path."""
     for mount in list(core.components.mounts.all().values()):
         for path in core.components.router.get_route(mount).table.paths:
-            where = mount.path + re.sub(r"\{\w+[+*]?\}", "x", path.pattern)
-            if ENDS_IT_ALL.fullmatch(where) is not None:
+            url = mount.path + re.sub(r"\{\w+[+*]?\}", "x", path.pattern)
+            if DISRUPTIVE_PATHS.fullmatch(url) is not None:
                 continue
-            given = {name: large(name, field) for name, field in path.fields.items() if name not in path.captures}
-            given = {name: value for name, value in given.items() if value is not None}
+            values = {
+                name: build_large_value(name, field) for name, field in path.fields.items() if name not in path.captures
+            }
+            values = {name: value for name, value in values.items() if value is not None}
             for operation in path.handlers:
-                yield operation, where, {}
+                yield operation, url, {}
                 if operation in {Operation.UPDATE, Operation.PATCH}:
-                    yield from ((operation, where, {name: value}) for name, value in given.items())
-                    yield operation, where, given
+                    yield from ((operation, url, {name: value}) for name, value in values.items())
+                    yield operation, url, values
 
 
-async def held(core, operation, path, data):
-    """Seconds for which one request held the loop at most."""
+async def measure_stall(core, operation, path, data):
+    """Return the longest time, in seconds, for which one request blocked the event loop."""
     slash = "/" if operation in {Operation.LIST, Operation.SCAN} and not path.endswith("/") else ""
     request = Request(operation, path + slash, dict(data), id="r", token="root", remote_address="127.0.0.1", headers={})
-    with pauses() as found:
+    with pauses() as stalls:
         try:
             async with asyncio.timeout(60):
                 await core.dispatcher.handle(request)
         except (RequestError, StorageError, TimeoutError):
             pass
-    return found.longest
+    return stalls.longest
 
 
 @pytest.fixture
-def nobody_outside(monkeypatch):
-    """Nothing leaves the process."""
+def offline(monkeypatch):
+    """Fail every connection and name lookup."""
 
-    def refuse(*_args, **_more):
-        raise OSError("a test asks nobody outside")
+    def reject(*_args, **_more):
+        raise OSError("this test allows no connection")
 
     for name in ("connect", "connect_ex", "sendto"):
-        monkeypatch.setattr(socket.socket, name, refuse)
-    monkeypatch.setattr(socket, "getaddrinfo", refuse)
+        monkeypatch.setattr(socket.socket, name, reject)
+    monkeypatch.setattr(socket, "getaddrinfo", reject)
     for name in ("create_connection", "create_datagram_endpoint"):
-        monkeypatch.setattr(asyncio.base_events.BaseEventLoop, name, refuse)
+        monkeypatch.setattr(asyncio.base_events.BaseEventLoop, name, reject)
 
 
-@pytest.mark.usefixtures("nobody_outside")
-async def test_no_request_holds_the_loop_for_long():
+@pytest.mark.usefixtures("offline")
+async def test_no_request_blocks_the_event_loop_for_long():
     async with running_node() as node:
         core = node.core
         for name in ENGINES:
@@ -116,10 +118,10 @@ async def test_no_request_holds_the_loop_for_long():
         for path, data in PREPARED:
             await node.request("update", path, **data)
         slow = []
-        for operation, path, data in sorted(questions(core), key=lambda asked: asked[0] is Operation.DELETE):
-            seconds = await held(core, operation, path, data)
-            if seconds > SECONDS_MAX:  # once may be chance
-                seconds = min(seconds, await held(core, operation, path, data))
+        for operation, path, data in sorted(iter_requests(core), key=lambda request: request[0] is Operation.DELETE):
+            seconds = await measure_stall(core, operation, path, data)
+            if seconds > SECONDS_MAX:  # a single measurement may be noise
+                seconds = min(seconds, await measure_stall(core, operation, path, data))
             if seconds > SECONDS_MAX:
                 slow.append(f"{operation} {path} {sorted(data)[:3]} {seconds * 1000:.0f} ms")
         assert slow == []
@@ -133,40 +135,42 @@ async def test_no_request_holds_the_loop_for_long():
         ("sys/watch", {"paths": {"a/" * 1000 + str(number): 0 for number in range(256)}, "wait": 0}),
     ],
 )
-async def test_paths_in_a_body_may_have_very_many_segments(path, data):
+async def test_paths_with_many_segments_in_a_body_do_not_block_the_event_loop(path, data):
     async with running_node() as node:
         token = (await node.request("update", "auth/token/create", policies=["default"])).auth.client_token
-        with pauses() as found:
+        with pauses() as stalls:
             response = await node.request("update", path, token, **data)
             if response.stream is not None:
-                assert [piece async for piece in response.stream.pieces]
-        assert found.longest < SECONDS_MAX
+                assert [chunk async for chunk in response.stream.pieces]
+        assert stalls.longest < SECONDS_MAX
 
 
-async def test_a_thousand_paths_are_looked_up_in_turns():
+async def test_capabilities_of_a_thousand_paths_are_checked_in_slices():
     rules = "".join(f'path "{"a/" * (each % 40)}+/{"+/" * (each // 40)}x*" {{}}\n' for each in range(400))
     async with running_node() as node:
         await node.policy("deep", rules + 'path "sys/capabilities-self" { capabilities = ["update"] }')
         token = await node.token("deep")
-        with pauses() as found:
+        with pauses() as stalls:
             await node.request(
                 "update", "sys/capabilities-self", token, paths=["a/" * 60 + str(n) for n in range(1000)]
             )
-        assert found.longest < SECONDS_MAX
+        assert stalls.longest < SECONDS_MAX
 
 
-async def test_long_policies_are_not_compiled_anew_for_names_in_any_case():
-    """That happens when a mount is first asked for such a name, and nobody can wait for it elsewhere."""
+async def test_long_policy_is_not_recompiled_for_case_insensitive_names():
+    """The first request for such a name needs the rules synchronously, so they cannot be compiled on a thread."""
     async with running_node() as node:
         await node.request("update", "sys/auth/up", type="userpass")
-        own = "".join(f'path "{where}/Boss" {{ capabilities = ["deny"] }}' for where in ("auth/up/users", "sys/policy"))
+        own = "".join(
+            f'path "{prefix}/Boss" {{ capabilities = ["deny"] }}' for prefix in ("auth/up/users", "sys/policy")
+        )
         await node.policy("long", f'{POLICY} path "*" {{ capabilities = ["read"] }} {own}')
         token = await node.token("long")
         await node.request("read", "sys/mounts", token)
         for path in ("auth/up/users", "sys/policy"):
-            with pauses() as found:
+            with pauses() as stalls:
                 assert isinstance(await node.expect_error("read", f"{path}/boss", token), PolicyDenied)
-            assert found.longest < SECONDS_MAX / 3
+            assert stalls.longest < SECONDS_MAX / 3
 
 
 @pytest.mark.parametrize(
@@ -180,17 +184,17 @@ async def test_long_policies_are_not_compiled_anew_for_names_in_any_case():
         ("update", "sys/capabilities", {"paths": ["secret/data/1/a"]}),
     ],
 )
-async def test_long_policies_are_read_aside_also_where_no_policy_is_asked(operation, path, data):
+async def test_long_policy_is_compiled_off_the_event_loop_on_paths_without_an_acl_check(operation, path, data):
     async with running_node() as node:
         await node.policy("long", POLICY)
-        token, asking = await node.token("long"), None
+        token, chunks = await node.token("long"), None
         if path == "sys/capabilities":
             token, data = "root", {**data, "token": token}
         if path == "sys/internal/specs/openapi":
             await node.request(operation, path)  # to load its modules
-        with pauses() as found:
+        with pauses() as stalls:
             response = await node.request(operation, path, token, **data)
             if response.stream is not None:
-                asking = [piece async for piece in response.stream.pieces]
-        assert found.longest < SECONDS_MAX
-        assert asking is None or b"permission" not in b"".join(asking)
+                chunks = [chunk async for chunk in response.stream.pieces]
+        assert stalls.longest < SECONDS_MAX
+        assert chunks is None or b"permission" not in b"".join(chunks)

@@ -1,4 +1,4 @@
-"""`sys/settings`, and what it means that a path is one: whatever is read there can be written back."""
+"""`sys/settings` exports the paths that are declared as settings, and each can be written back."""
 
 import threading
 
@@ -19,17 +19,17 @@ SYSTEM = {
 }
 
 BUILT_IN = {"sys/policies/acl/root", "identity/oidc/assignment/allow_all"}
-"""Shown like others, and nobody may change them."""
+"""Settings that are exported but read-only."""
 
 
 @pytest.fixture
 async def node():
-    async with running_node() as made:
-        yield made
+    async with running_node() as running:
+        yield running
 
 
 @pytest.mark.integration
-async def test_every_setting_is_shown_and_may_be_written_back(node):
+async def test_every_setting_is_exported_and_can_be_written_back(node):
     for path, values in SYSTEM.items():
         await node.request("update", path, **values)
     written = {*SYSTEM}
@@ -37,20 +37,20 @@ async def test_every_setting_is_shown_and_may_be_written_back(node):
         mount = {"identity": "identity/", "token": "auth/token/"}.get(kind)
         if mount is None:
             name = kind.removeprefix("secrets/")
-            where, mount = ("sys/auth", f"auth/{name}/") if kind in auth.BUILTIN else ("sys/mounts", f"{name}/")
-            await node.request("update", f"{where}/{name}", type=name)
+            table_path, mount = ("sys/auth", f"auth/{name}/") if kind in auth.BUILTIN else ("sys/mounts", f"{name}/")
+            await node.request("update", f"{table_path}/{name}", type=name)
         declared = {path.pattern: path for path in node.core.components.router.find(mount).table.paths if path.setting}
         for pattern, values in examples.items():
             if pattern in declared and isinstance(values, dict):
-                folder, brace, _ = pattern.partition("{")
-                path = mount + (folder + NAMES.get(pattern, ("a",))[0] if brace else pattern)
+                prefix, brace, _ = pattern.partition("{")
+                path = mount + (prefix + NAMES.get(pattern, ("a",))[0] if brace else pattern)
                 await node.request("update", path, **values)
                 written.add(path)
     before = (await node.request("read", "sys/settings")).data["settings"]
     assert before.keys() >= written
     assert "s3cret" not in str(before)
     for path, values in before.items():
-        assert (await node.request("read", path)).data == values, "all that is read is declared"
+        assert (await node.request("read", path)).data == values, "every field of the response is declared"
         if path in BUILT_IN:
             assert isinstance(await node.expect_error("update", path, **values), BadRequest)
         else:
@@ -59,7 +59,7 @@ async def test_every_setting_is_shown_and_may_be_written_back(node):
     assert after == before
 
 
-async def test_who_asks_sees_what_he_may_read_in_pages(node):
+async def test_export_is_paginated_and_has_only_the_settings_that_the_caller_may_read(node):
     for name in ("a", "b", "c", "d"):
         await node.policy(name, f'path "{name}" {{ capabilities = ["read"] }}')
     rules = ("a", "c", "d")
@@ -68,31 +68,31 @@ async def test_who_asks_sees_what_he_may_read_in_pages(node):
         "".join(f'path "sys/policies/acl/{name}" {{ capabilities = ["read"] }} ' for name in rules)
         + 'path "sys/settings" { capabilities = ["read"] }',
     )
-    token, found, after = await node.token("reader"), [], ""
+    token, exported, after = await node.token("reader"), [], ""
     while True:
         data = (await node.request("read", "sys/settings", token, after=after, limit=2)).data
         assert len(data["settings"]) <= 2
-        found += data["settings"]
+        exported += data["settings"]
         after = data.get("after")
         if not after:
             break
-        assert after in found, "the name of another setting is none of his business"
+        assert after in exported, "the cursor must not reveal an unreadable setting"
         if after == "sys/policies/acl/c":
-            await node.request("delete", after)  # what was the last may be gone
-    assert found == [f"sys/policies/acl/{name}" for name in rules]
+            await node.request("delete", after)  # the cursor's record may be deleted between pages
+    assert exported == [f"sys/policies/acl/{name}" for name in rules]
     assert isinstance(await node.expect_error("read", "sys/settings", after="sys/health"), BadRequest)
 
 
-async def test_a_damaged_record_hides_no_other(node):
+async def test_corrupt_record_does_not_hide_the_others(node):
     await node.request("update", "sys/mounts/database", type="database")
     for name in ("a", "b"):
         await node.request("update", f"database/roles/{name}", db_name="pg")
     with node.core.components.router.find("database/").engine.view.transaction() as tx:
         tx.put("role/a", b"\xc1")
     await tx.commit()
-    answer = await node.request("read", "sys/settings")
-    assert "database/roles/b" in answer.data["settings"]
-    assert list(answer.warnings) == ["database/roles/a is omitted: its record is corrupt"]
+    response = await node.request("read", "sys/settings")
+    assert "database/roles/b" in response.data["settings"]
+    assert list(response.warnings) == ["database/roles/a is omitted: its record is corrupt"]
 
 
 async def test_export_compiles_a_large_policy_for_each_mount_off_the_event_loop(monkeypatch):

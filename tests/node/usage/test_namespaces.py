@@ -1,4 +1,4 @@
-"""A namespace's usage tools see only that namespace, and its counters go with it."""
+"""A namespace's usage tools see only that namespace, and its counters are deleted with it."""
 
 import pytest
 from support.harness.namespaces import Accounts, create_namespaces, create_token, list_keys, run_due_work

@@ -42,7 +42,7 @@ def test_a_missing_file_is_an_error(tmp_path):
     assert load_config([str(tmp_path / "a.hcl")], {}).errors == (f"{tmp_path}/a.hcl: No such file or directory",)
 
 
-def test_the_json_of_the_kubernetes_injector(load):
+def test_json_of_the_kubernetes_injector_is_loaded(load):
     document = {
         "auto_auth": {
             "method": {"type": "kubernetes", "mount_path": "auth/k8s/", "config": {"role": "app"}},
@@ -65,7 +65,7 @@ def test_the_json_of_the_kubernetes_injector(load):
     assert config.cache.persist.path == "/vault/agent-cache"
 
 
-def test_the_json_notations_of_the_manual(load):
+def test_json_notations_of_the_manual_are_accepted(load):
     sink = {"type": "file", "config": {"path": "a"}}
     method = [{"type": "token_file", "config": {"token_file_path": "t"}}]
     loaded = load(json.dumps({"auto_auth": {"method": method, "sinks": [{"sink": sink}, sink]}}), suffix="json")
@@ -83,12 +83,12 @@ def test_templates_accumulate_and_other_blocks_are_replaced(load):
 
 
 @pytest.mark.parametrize(("written", "retries"), [(0, 12), (-1, 0), (3, 3)])
-def test_num_retries(load, written, retries):
+def test_num_retries_sets_the_retry_limit(load, written, retries):
     assert load(f"{AUTH}vault {{ retry {{ num_retries = {written} }} }}").config.vault.retries_max == retries
 
 
 @pytest.mark.parametrize("mode", ["0600", '"0600"', '"600"', "384", "600"])
-def test_notations_of_a_file_mode(load, mode):
+def test_file_mode_is_accepted_in_each_notation(load, mode):
     config = load(with_sink(f'config = {{\n path = "a"\n mode = {mode}\n}}')).config
     assert config.auto_auth.sinks[0].file.mode == 0o600
 
@@ -101,17 +101,17 @@ def test_notations_of_a_file_mode(load, mode):
         ('exec {\n command = ["a", "b c"]\n timeout = "1m"\n}', ("a", "b c"), 60),
     ],
 )
-def test_notations_of_a_command(load, settings, command, timeout):
+def test_command_is_accepted_in_each_notation(load, settings, command, timeout):
     (template,) = load(with_template(f'contents = "a"\n {settings}')).config.templates
     assert (template.command.command, template.command.timeout) == (command, timeout)
 
 
 @pytest.mark.parametrize("wait", ['wait = "2s:8s"', 'wait = "2s"', 'wait {\n min = "2s"\n max = "8s"\n}'])
-def test_notations_of_wait(load, wait):
+def test_wait_is_accepted_in_each_notation(load, wait):
     assert load(with_template(f'contents = "a"\n {wait}')).config.templates[0].wait == Wait(2, 8)
 
 
-def test_exec_defaults(load):
+def test_exec_block_has_defaults(load):
     config = load(AUTH + EXEC + VARIABLE).config
     assert (config.exec.restart_on_secret_changes, config.exec.restart_stop_signal) == ("always", signal.SIGTERM)
     assert config.env_templates[0].variable == "A"

@@ -27,7 +27,7 @@ async def test_headers_and_bodies_are_forwarded_unchanged(app, upstream):
 @pytest.mark.parametrize(
     ("block", "without", "with_own"), [("", None, "root"), (AUTO_TOKEN, "app", "root"), (FORCE, "app", "app")]
 )
-async def test_which_token_a_request_uses(app, block, without, with_own):
+async def test_use_auto_auth_token_selects_the_token_of_a_request(app, block, without, with_own):
     async def identify(**headers):
         response = await proxy.get("auth/token/lookup-self", **headers)
         return None if response.status == 403 else "root" if "root" in response.data()["policies"] else "app"
@@ -95,7 +95,7 @@ async def test_an_unreachable_server_is_reported_as_a_rejection(app, upstream):
         assert proxy.running.metric("proxy.error") == 1
 
 
-async def test_consistency_and_namespace_settings(app, upstream):
+async def test_requests_carry_the_latest_index_and_the_configured_namespace(app, upstream):
     newer, older = (base64.b64encode(b"v1:cluster:%d:0:00" % index).decode() for index in (10, 9))
     upstream.script("write", respond(X_Vault_Index=newer), respond(X_Vault_Index=older))
     upstream.script("read", fail(412), respond())

@@ -11,7 +11,7 @@ BAO = BINARY.with_name("bao")
 
 
 @pytest.mark.parametrize("binary", [BINARY, BAO], ids=["strongroom", "bao"])
-async def test_the_scenario_against_our_server(app, rabbit, binary):
+async def test_scenario_gives_the_expected_results_against_our_server(app, rabbit, binary):
     assert await run_scenario(app, rabbit, binary) == EXPECTED_RESULTS
 
 

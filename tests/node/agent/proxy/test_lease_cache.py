@@ -70,7 +70,7 @@ async def list_hits(proxy):
     ],
     ids=lambda value: str(sorted(value) if isinstance(value, set) else value),
 )
-async def test_a_revocation_evicts_what_it_revokes(proxy, upstream, request_, survivors):
+async def test_revocation_evicts_exactly_the_revoked_entries(proxy, upstream, request_, survivors):
     assert not await list_hits(proxy)
     upstream.script(request_[1], respond())
     assert (await proxy.call(*request_)).status == 200
@@ -106,7 +106,7 @@ async def test_an_entry_is_served_only_for_the_same_credentials(proxy):
     ],
     ids=["not renewable", "limited uses", "token renewal", "unwrap", "lease renewal", "lease not renewable"],
 )
-async def test_what_is_never_cached(proxy, upstream, path, response):
+async def test_response_without_a_new_renewable_token_or_lease_is_not_cached(proxy, upstream, path, response):
     await list_hits(proxy)
     upstream.script(path, response)
     assert [is_hit(await proxy.call("PUT", path, {}, "parent")) for _ in range(2)] == [False, False]

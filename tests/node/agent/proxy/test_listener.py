@@ -119,7 +119,7 @@ async def test_an_invalid_request_is_rejected_and_not_forwarded(app, upstream, r
     assert not upstream.sent_to("a")
 
 
-async def test_pipelined_chunked_and_continued_requests(app, upstream):
+async def test_pipelined_chunked_and_100_continue_requests_are_forwarded(app, upstream):
     upstream.script("a", lambda request: respond(200, b"<" + request.body + b">"))
     requests = (
         b"PUT /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\none\r\n0\r\n\r\n"
@@ -143,7 +143,7 @@ async def test_silent_and_surplus_connections_are_closed(app, monkeypatch):
         first.close()
 
 
-async def test_metrics_and_quit(app):
+async def test_metrics_and_quit_are_handled_by_the_agent(app):
     async with running_proxy(app) as proxy:
         assert (await proxy.call("POST", "/agent/v1/quit")).status == 404
         assert (await proxy.call("HEAD", "sys/health")).status == 200

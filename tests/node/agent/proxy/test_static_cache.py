@@ -59,7 +59,7 @@ async def test_another_token_is_never_served_the_entry(app, path):
 
 
 @pytest.mark.parametrize("change", ["policy", "revocation"])
-async def test_losing_access_at_the_server_ends_the_entry(app, path, change):
+async def test_entry_is_invalidated_when_the_token_loses_access_at_the_server(app, path, change):
     token = create_token(app)
     async with running_proxy(app, STATIC) as proxy:
         await proxy.get_until(path, is_hit, token)
@@ -83,7 +83,7 @@ async def test_nothing_is_served_without_the_server(app, path, relay):
         assert get_value(await proxy.get_until(path, is_hit)) == "new"
 
 
-async def test_what_a_watch_cannot_vouch_for_is_not_cached(app, path):
+async def test_response_that_a_watch_does_not_cover_is_not_cached(app, path):
     expiring = f"secret/data/{app.name}/b"
     app.write(f"secret/metadata/{app.name}/b", delete_version_after="1h")
     app.put("b", "1")

@@ -1,4 +1,4 @@
-"""What the encoders write reads back as the same value."""
+"""The output of each encoder decodes to the original value."""
 
 import json
 import tomllib
@@ -18,7 +18,7 @@ VALUES = st.recursive(SCALARS, lambda inner: st.lists(inner) | st.dictionaries(K
 
 @pytest.mark.integration
 @given(st.dictionaries(KEYS, VALUES, max_size=3))
-def test_every_format_reads_back(document):
+def test_every_format_round_trips(document):
     assert json.loads(encode_json(document, "  ", escape_html=True)) == document
     assert tomllib.loads(encode_toml(document)) == document
     assert parse_yaml(encode_yaml(document)) == document

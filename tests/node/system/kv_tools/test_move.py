@@ -287,7 +287,7 @@ async def test_no_concurrent_write_is_lost(node, team, path, delay):
 
 
 @pytest.mark.parametrize("guess", ["a", "z"])
-async def test_the_error_does_not_tell_where_a_hidden_name_sorts(node, team, guess):
+async def test_error_does_not_reveal_where_a_hidden_name_sorts(node, team, guess):
     await put(node, "secret/team/sub/m/private", "hidden")
     await put(node, f"secret/team/sub/{guess}/x", "probe")
     await put(node, f"secret/shop/sub/{guess}/x", "taken")
@@ -296,7 +296,7 @@ async def test_the_error_does_not_tell_where_a_hidden_name_sorts(node, team, gue
 
 
 @pytest.mark.parametrize("guess", ["a", "z"])
-async def test_a_cursor_does_not_tell_where_a_hidden_name_sorts(node, team, small_limits, guess):
+async def test_cursor_does_not_reveal_where_a_hidden_name_sorts(node, team, small_limits, guess):
     token = await create_token(node, MOVER | {"secret/metadata/team/e/+/private": "deny"})
     cursor = (await move(node, token=token, batched=True))["next"]
     for name in ("m/private", f"{guess}/x", f"{guess}/y"):

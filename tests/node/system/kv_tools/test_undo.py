@@ -124,7 +124,7 @@ async def test_a_folder_that_no_listing_leads_to_is_not_named(node, mistake):
     assert (await undo(node, mistake, "secret/team/hr/layoffs/public/", token))["changes"]
 
 
-async def test_a_plan_does_not_tell_whether_a_written_value_equals_the_old_one(node):
+async def test_plan_does_not_reveal_whether_a_written_value_equals_the_old_one(node):
     await put(node, "secret/team/db", "password")
     before = mark(node)
     await put(node, "secret/team/db", "password")

@@ -108,7 +108,7 @@ async def test_an_unusable_request_names_its_cause_and_changes_nothing(node, mon
     assert await dump_folder(node, "secret/") == before
 
 
-async def test_it_needs_sudo_and_the_policies_of_each_secret(node):
+async def test_undo_from_a_snapshot_needs_sudo_and_the_policies_of_each_secret(node):
     archive = await save_snapshot(node)
     await make_mistakes(node)
     rules = {"sys/undo/snapshot": "update", "secret/+/team/*": "create read update delete list"}

@@ -1,15 +1,15 @@
-"""`sys/plugins/`, beyond what the recorded answers tell."""
+"""`sys/plugins/`: behavior that the conformance recordings do not cover."""
 
 from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest
 
 
-async def test_only_mounts_that_there_are_can_be_made_anew():
+async def test_reload_rejects_an_unknown_mount():
     async with running_node() as node:
-        refusal = await node.expect_error("update", "sys/plugins/reload/backend", mounts=["sys/", "nowhere/"])
-        assert isinstance(refusal, BadRequest)
-        assert refusal.messages == ('cannot fetch mount entry on "nowhere/"',)
+        error = await node.expect_error("update", "sys/plugins/reload/backend", mounts=["sys/", "nowhere/"])
+        assert isinstance(error, BadRequest)
+        assert error.messages == ('cannot fetch mount entry on "nowhere/"',)
         for mounts in ("cubbyhole/", "auth/token"):
             assert (await node.request("update", "sys/plugins/reload/backend", mounts=mounts)).data["reload_id"]
 

@@ -1,4 +1,4 @@
-"""The description of the API, as programs are generated from it."""
+"""The OpenAPI document, from which clients are generated."""
 
 import asyncio
 import re
@@ -16,7 +16,7 @@ from strongroom_node.system.operation_names import get_operation_id
 VERBS = {"get", "post", "patch", "delete"}
 
 
-async def made():
+async def build_documents():
     async with running_node() as node:
         for kind in ("transit", "ssh", "totp"):
             await node.request("update", f"sys/mounts/{kind}", type=kind)
@@ -25,19 +25,19 @@ async def made():
         for kind in ("approle", "userpass"):
             await node.request("update", f"sys/auth/{kind}", type=kind)
 
-        async def read(**given):
-            return msgspec.json.decode((await node.request("read", "sys/internal/specs/openapi", **given)).raw.body)
+        async def read(**query):
+            return msgspec.json.decode((await node.request("read", "sys/internal/specs/openapi", **query)).raw.body)
 
         return await read(), await read(generic_mount_paths=True)
 
 
 @pytest.fixture(scope="module")
 def documents():
-    """With the paths of mounts, and with parameters in their place."""
-    return asyncio.run(made())
+    """The document with actual mount paths, and the one with `generic_mount_paths`."""
+    return asyncio.run(build_documents())
 
 
-def operations(document):
+def index_operations(document):
     return {
         (verb, path): operation
         for path, item in document["paths"].items()
@@ -47,31 +47,33 @@ def operations(document):
 
 
 @pytest.mark.integration
-def test_the_command_line_knows_which_paths_need_sudo(documents):
-    """`-output-policy` asks no server."""
+def test_cli_knows_which_paths_need_sudo(documents):
+    """`-output-policy` sends no request to a server."""
     for path, item in documents[0]["paths"].items():
         if path.startswith("/sys/"):
-            written = re.sub(r"\{\w+\}", "x", path.strip("/"))
-            assert is_sudo_path(written) == item.get("x-vault-sudo", False), path
+            concrete_path = re.sub(r"\{\w+\}", "x", path.strip("/"))
+            assert is_sudo_path(concrete_path) == item.get("x-vault-sudo", False), path
 
 
-def test_names_are_vaults_and_each_is_there_once(documents):
+def test_operation_ids_match_vaults_and_are_unique(documents):
     for document in documents:
-        found = operations(document)
-        names = [operation["operationId"] for operation in found.values()]
+        operations = index_operations(document)
+        names = [operation["operationId"] for operation in operations.values()]
         assert len(set(names)) == len(names)
-        assert found["post", "/sys/policies/acl/{name}"]["operationId"] == "policies-write-acl-policy"
-        assert found["delete", "/sys/generate-root/attempt"]["operationId"] == "root-token-generation-cancel"
-        assert found["post", "/sys/rekey/init"]["operationId"] == "rekey-attempt-initialize"
-        assert found["post", "/sys/policies/acl/{name}"]["x-strongroom-id"] == "sys-policies-acl-name-update"
-    by_name = {operation["operationId"]: (verb, path) for (verb, path), operation in operations(documents[1]).items()}
+        assert operations["post", "/sys/policies/acl/{name}"]["operationId"] == "policies-write-acl-policy"
+        assert operations["delete", "/sys/generate-root/attempt"]["operationId"] == "root-token-generation-cancel"
+        assert operations["post", "/sys/rekey/init"]["operationId"] == "rekey-attempt-initialize"
+        assert operations["post", "/sys/policies/acl/{name}"]["x-strongroom-id"] == "sys-policies-acl-name-update"
+    by_name = {
+        operation["operationId"]: (verb, path) for (verb, path), operation in index_operations(documents[1]).items()
+    }
     assert by_name["kv-v2-read"] == ("get", "/{kv_v2_mount_path}/data/{path}")
     assert by_name["kv-v1-write"] == ("post", "/{kv_v1_mount_path}/{path}")
     assert by_name["app-role-login"] == ("post", "/auth/{approle_mount_path}/login")
     assert by_name["transit-encrypt"] == ("post", "/{transit_mount_path}/encrypt/{name}")
 
 
-def test_parameters_may_have_other_names_here():
+def test_operation_id_does_not_depend_on_parameter_names():
     mount = a_mount("transit")
     assert (
         get_operation_id(mount, "encrypt/{key+}", "post")
@@ -81,17 +83,17 @@ def test_parameters_may_have_other_names_here():
     assert get_operation_id(mount, "encrypt/{name}", "get") == get_operation_id(mount, "elsewhere", "post") == ""
 
 
-def test_bodies_are_named_and_there(documents):
+def test_every_request_body_refers_to_a_defined_schema(documents):
     for document in documents:
         schemas = document["components"]["schemas"]
-        for operation in operations(document).values():
+        for operation in index_operations(document).values():
             for content in operation.get("requestBody", {}).get("content", {}).values():
                 assert content["schema"]["$ref"].removeprefix("#/components/schemas/") in schemas
         assert "policy" in schemas["PoliciesWriteAclPolicyRequest"]["properties"]
 
 
 @pytest.mark.integration
-def test_what_is_answered_before_routing_is_described_too(documents):
+def test_paths_handled_before_routing_are_described(documents):
     described = {path.removeprefix("/") for path in documents[0]["paths"]}
     assert local.CEREMONY_PATHS | local.STATUS_HANDLERS.keys() <= described
     assert documents[0]["paths"]["/sys/unseal"]["post"]["security"] == []
@@ -99,19 +101,19 @@ def test_what_is_answered_before_routing_is_described_too(documents):
     assert "root_token_pgp_key" in text
 
 
-def test_answers_say_what_they_hold_and_what_of_it_is_secret(documents):
-    found = operations(documents[1])
+def test_response_schemas_list_their_fields_and_mark_secrets(documents):
+    operations = index_operations(documents[1])
 
-    def answer(verb, path):
-        content = found[verb, path]["responses"]["200"]["content"]["application/json"]
+    def get_response_fields(verb, path):
+        content = operations[verb, path]["responses"]["200"]["content"]["application/json"]
         return documents[1]["components"]["schemas"][content["schema"]["$ref"].rpartition("/")[2]]["properties"]
 
-    secret = answer("get", "/{kv_v2_mount_path}/data/{path}")
+    secret = get_response_fields("get", "/{kv_v2_mount_path}/data/{path}")
     assert (secret["data"]["x-strongroom-secret"], "x-strongroom-secret" in secret["metadata"]) == (True, False)
-    role = answer("get", "/auth/{approle_mount_path}/role/{role_name}")
+    role = get_response_fields("get", "/auth/{approle_mount_path}/role/{role_name}")
     assert role["secret_id_ttl"]["type"] == "integer"
     assert documents[1]["paths"]["/auth/{approle_mount_path}/role/{role_name}"]["x-strongroom-setting"]
-    assert "content" not in found["post", "/auth/{approle_mount_path}/role/{role_name}"]["responses"]["200"]
+    assert "content" not in operations["post", "/auth/{approle_mount_path}/role/{role_name}"]["responses"]["200"]
 
 
 @pytest.mark.integration
@@ -130,7 +132,7 @@ async def test_every_default_has_the_type_of_its_schema():
     schemas = [item for body in document["components"]["schemas"].values() for item in body["properties"].items()]
     schemas += [
         (parameter["name"], parameter["schema"])
-        for operation in operations(document).values()
+        for operation in index_operations(document).values()
         for parameter in operation["parameters"]
     ]
     typed = [(name, schema) for name, schema in schemas if {"default", "type"} <= schema.keys()]
@@ -139,11 +141,11 @@ async def test_every_default_has_the_type_of_its_schema():
 
 
 def test_a_read_that_takes_the_fields_of_the_update_declares_them_as_query_parameters(documents):
-    authorize = operations(documents[0])["get", "/identity/oidc/provider/{name}/authorize"]
+    authorize = index_operations(documents[0])["get", "/identity/oidc/provider/{name}/authorize"]
     assert {"client_id", "redirect_uri", "state"} < {parameter["name"] for parameter in authorize["parameters"]}
 
 
 def test_a_patch_declares_its_body(documents):
-    content = operations(documents[0])["patch", "/secret/data/{path}"]["requestBody"]["content"]
+    content = index_operations(documents[0])["patch", "/secret/data/{path}"]["requestBody"]["content"]
     body = content["application/merge-patch+json"]["schema"]["$ref"].rpartition("/")[2]
     assert "data" in documents[0]["components"]["schemas"][body]["properties"]

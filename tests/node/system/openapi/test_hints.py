@@ -1,4 +1,4 @@
-"""What the OpenAPI document tells the web UI: one mount at a time, references, and reads with side effects."""
+"""The OpenAPI document's hints for the web UI: one mount at a time, references, and reads with side effects."""
 
 import json
 

@@ -113,7 +113,7 @@ async def test_sudo_spellings_and_paths_without_a_policy_are_decided_as_in_the_p
     ("text", "effects"),
     [(rule("cubbyhole/*", "read"), []), ("", ["denied"]), (rule("cubbyhole/x", "read"), ["unknown"])],
 )
-async def test_a_path_that_is_recorded_as_a_prefix(node, text, effects):
+async def test_try_evaluates_a_path_that_is_recorded_as_a_prefix(node, text, effects):
     await node.policy("app", rule("cubbyhole/*", "read", "list"))
     await send(node, "read", "cubbyhole/x", await node.token("app"))
     assert list_changes(await try_policy(node, text)) == [(effect, "read", "cubbyhole/*", 1) for effect in effects]
@@ -157,11 +157,11 @@ async def test_try_needs_sudo_and_update_on_the_policy(node):
             await try_policy(node, "", await node.token("operator"))
 
 
-async def test_given_requests_are_evaluated_without_counters():
+async def test_supplied_requests_are_evaluated_without_counters():
     async with running_node(tracks_usage=False) as node:
         await node.policy("app", READ_TEAM)
-        given = {"operation": "read", "path": "secret/data/team/db", "policies": [], "identity_policies": ["app"]}
-        data = await try_policy(node, "", requests=[given | {"requests": 3, "entity_id": "elsewhere"}])
+        supplied = {"operation": "read", "path": "secret/data/team/db", "policies": [], "identity_policies": ["app"]}
+        data = await try_policy(node, "", requests=[supplied | {"requests": 3, "entity_id": "elsewhere"}])
         assert list_changes(data) == [("denied", "read", "secret/data/team/db", 3)]
         with pytest.raises(BadRequest, match="disable_usage_tracking"):
             await try_policy(node, "")
@@ -178,7 +178,7 @@ async def test_given_requests_are_evaluated_without_counters():
         ("", {"requests": [], "since": "1h"}, "either requests or since"),
     ],
 )
-async def test_bad_input_is_named(node, text, fields, message):
+async def test_invalid_input_is_rejected_with_its_cause(node, text, fields, message):
     with pytest.raises(BadRequest, match=message):
         await try_policy(node, text, **fields)
 

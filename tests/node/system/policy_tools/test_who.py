@@ -17,7 +17,7 @@ def index_holders(data):
     return {holder["path"]: (holder["access"], holder["requests"]) for holder in data["holders"]}
 
 
-async def test_policies_with_their_lines_and_kinds_of_access(node):
+async def test_policies_are_listed_with_their_lines_and_kinds_of_access(node):
     await node.policy("plain", rule("sys/x", "read") + rule("secret/data/team/*", "read"))
     await node.policy("narrowed", rule("secret/*", "read") + rule(PATH, "list"))
     await node.policy("wrapped", rule(PATH, "read", extra='min_wrapping_ttl = "1s"'))
@@ -29,7 +29,7 @@ async def test_policies_with_their_lines_and_kinds_of_access(node):
     assert [one["name"] for one in (await find_who(node, operation="write"))["policies"]] == ["writer"]
 
 
-async def test_roles_groups_and_entities_with_their_requests(node):
+async def test_roles_groups_and_entities_are_listed_with_their_requests(node):
     await node.policy("app", rule("secret/data/team/*", "read"))
     await node.policy("block", rule(PATH, "deny"))
     await node.policy("own", rule("secret/data/{{identity.entity.name}}/*", "read"))
@@ -62,7 +62,7 @@ async def test_roles_groups_and_entities_with_their_requests(node):
 
 
 @pytest.mark.integration
-async def test_users_and_group_mappings_of_auth_methods(node):
+async def test_users_and_group_mappings_of_auth_methods_are_listed(node):
     await node.policy("app", rule(PATH, "read"))
     for kind in ("userpass", "ldap", "github"):
         await node.request("update", f"sys/auth/{kind}", type=kind)
@@ -90,7 +90,7 @@ async def test_hidden_paths_show_no_requests_and_hidden_holders_no_names(node):
     assert "marked" not in repr(data)
 
 
-async def test_it_needs_sudo(node):
+async def test_who_needs_sudo(node):
     await node.policy("operator", rule("sys/who", "update"))
     with pytest.raises(PermissionDenied):
         await find_who(node, await node.token("operator"))

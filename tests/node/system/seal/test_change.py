@@ -1,4 +1,4 @@
-"""Who may call `sys/seal-change`, and what a request can decide."""
+"""`sys/seal-change` needs sudo, and takes the new seal only from the configuration."""
 
 import pytest
 from support.harness.ceremonies import STATIC

@@ -25,7 +25,7 @@ async def write_secrets(node, *names):
         await node.request("update", f"secret/data/{name}", data={"password": "marked"})
 
 
-async def test_callers_with_their_requests_logins_and_tokens(node):
+async def test_callers_report_has_requests_logins_and_tokens(node):
     await node.policy("app", rule("secret/*", "read") + rule("auth/token/create", "update"))
     web = await log_in(node, "web", "app")
     await send(node, "read", "secret/data/db", web)
@@ -40,7 +40,7 @@ async def test_callers_with_their_requests_logins_and_tokens(node):
     assert callers["auth/approle/ role batch"]["id"] in (await node.request("list", "sys/leases/owners")).data["keys"]
 
 
-async def test_growth_since_the_census_with_the_main_owner(node):
+async def test_growth_report_compares_with_the_census_and_names_the_main_owner(node):
     await log_in(node, "web")
     await write_secrets(node, "a")
     response = await report(node, "growth")
@@ -63,7 +63,7 @@ async def test_growth_since_the_census_with_the_main_owner(node):
     assert {group["path"] for group in hidden} == {"", "auth/token/"}
 
 
-async def test_a_scan_past_its_deadline_says_so(node, monkeypatch):
+async def test_scan_that_exceeds_its_deadline_is_reported_as_incomplete(node, monkeypatch):
     await log_in(node, "web")
     await pass_time(node, 0)
     monkeypatch.setattr(usage_reports, "LEASE_SCAN_SECONDS_MAX", -1)
