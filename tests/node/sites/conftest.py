@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import time
+from contextlib import contextmanager
 
 import msgspec
 import pytest
@@ -26,7 +27,7 @@ def decode_data(response):
 
 
 class Site:
-    """One node with a listener. `ask` and `refusal` take the arguments of `RaftNode`'s."""
+    """One node with a listener. `request` and `expect_error` take the arguments of `RaftNode`'s."""
 
     def __init__(self, folder, pair):
         self.folder, self.pair, self.port = folder, pair, free_port()
@@ -84,6 +85,26 @@ class Site:
         ]
         return started.get("warnings", [])
 
+    @contextmanager
+    def hold_responses(self, kind):
+        """Delay the responses to this site's link requests of one type. Yield a list of the requests that wait."""
+        client, held, is_released = self.core.replication.client, [], asyncio.Event()
+        call = client.call
+
+        async def call_and_wait(link, body, *arguments):
+            response = await call(link, body, *arguments)
+            if isinstance(body, kind):
+                held.append(body)
+                await is_released.wait()
+            return response
+
+        client.call = call_and_wait
+        try:
+            yield held
+        finally:
+            del client.call
+            is_released.set()
+
     @property
     def phase(self):
         return self.core.replication.store.state.phase
@@ -116,7 +137,7 @@ class Pair:
         return (await primary.dr("primary/secondary-token", id=name, **data)).wrap_info.token
 
     async def follow(self, path, secondary, token, **data):
-        """Call `enable` or `update-primary`, whose field `token` has the name of a keyword of `ask`."""
+        """Call `enable` or `update-primary`, whose field `token` has the name of a keyword of `request`."""
         return await secondary.request("update", DR + "secondary/" + path, body={"token": token}, **data)
 
     async def link(self, *, serve_reads=True):

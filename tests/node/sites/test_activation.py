@@ -1,12 +1,14 @@
 """A link is created once, by the holder of its token. A rejection names its cause and changes nothing."""
 
+import asyncio
+
 import msgspec
 import pytest
 
 from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.messages import Announce, LinkRequest, LinkResponse, decode_token, encode_token
+from strongroom_node.sites.context import LINKS_MAX, SiteContext
+from strongroom_node.sites.messages import Activate, Announce, LinkRequest, LinkResponse, decode_token, encode_token
 
 pytestmark = pytest.mark.integration
 
@@ -109,3 +111,67 @@ async def test_a_secondary_on_an_older_format_holds_back_the_primary(pair, monke
     assert (view.all_read(3), view.all_read(4)) == (True, False)
     monkeypatch.setattr(SiteContext, "cluster_format", 4)
     await pair.until(lambda: view.all_read(4))
+
+
+@pytest.mark.parametrize(("path", "contents"), [("sys/namespaces/own", "namespaces"), ("identity/entity", "entities")])
+async def test_cluster_with_only_a_namespace_or_an_entity_needs_force(pair, path, contents):
+    await pair.east.dr("primary/enable")
+    await pair.west.request("update", path)
+    await assert_rejected(pair, "enable", pair.west, await pair.issue_token(pair.east), f"has {contents}.*force")
+
+
+async def test_secondary_id_stays_taken_until_its_unused_token_expires(pair):
+    east = pair.east
+    await pair.link()
+    await pair.issue_token(east, "unused", ttl=600)
+    for name in ("west", "unused"):
+        assert "already exists" in await east.reject_dr("primary/secondary-token", id=name)
+    east.skew_seconds = 1801
+    assert "already exists" in await east.reject_dr("primary/secondary-token", id="west")
+    for name in ("unused", *map(str, range(LINKS_MAX - 2))):
+        await pair.issue_token(east, name)
+    assert "limit of 16" in await east.reject_dr("primary/secondary-token", id="surplus")
+
+
+async def test_invalid_replication_settings_are_rejected(pair):
+    await pair.east.dr("primary/enable")
+    for path, fields, message in (
+        ("primary/secondary-token", {"id": "a/b"}, "id must be"),
+        ("primary/secondary-token", {"id": "a", "ttl": 7 * 86400 + 1}, "ttl must be"),
+        ("primary/revoke-secondary", {"id": "a"}, "no secondary has this id"),
+        ("primary/enable", {"keep_log_bytes": 1}, "keep_log_bytes must be"),
+        ("secondary/config", {"max_staleness": 1}, "max_staleness must be"),
+    ):
+        assert message in await pair.east.reject_dr(path, **fields)
+
+
+async def test_token_is_rejected_once_its_issuer_is_demoted(pair):
+    await pair.east.dr("primary/enable")
+    token = await pair.issue_token(pair.east)
+    await pair.east.dr("primary/demote")
+    await assert_rejected(pair, "enable", pair.west, token, "no longer the primary")
+    await assert_rejected(pair, "update-primary", pair.east, token, "no longer the primary")
+
+
+async def test_secondary_does_not_follow_a_replaced_primary_without_force(pair):
+    await pair.link()
+    token = await pair.issue_token(pair.east, "again")
+    await pair.partition()
+    await pair.west.dr("secondary/promote", force=True)
+    await pair.west.dr("primary/demote")
+    with pytest.raises(BadRequest, match="a later one replaced"):
+        await pair.follow("update-primary", pair.west, token)
+
+
+@pytest.mark.parametrize("path", ["enable", "update-primary"])
+async def test_site_that_becomes_a_primary_during_its_activation_stays_one(pair, path):
+    east, west = pair.east, pair.west
+    await (east.dr("primary/enable") if path == "enable" else pair.link())
+    token = await pair.issue_token(east, "again")
+    with west.hold_responses(Activate) as held:
+        following = asyncio.create_task(pair.follow(path, west, token))
+        await pair.until(lambda: held)
+        await (west.dr("primary/enable") if path == "enable" else west.dr("secondary/promote", force=True))
+    with pytest.raises(BadRequest, match="mode is primary"):
+        await following
+    assert west.phase == "running"

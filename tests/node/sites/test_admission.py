@@ -8,9 +8,11 @@ from contextlib import suppress
 import pytest
 from support.fakes.rabbitmq import running_rabbitmq
 from support.harness.catalog import list_paths, mount_everything
+from support.harness.namespaces import ask_in
 
 from strongroom_node.ha.index_header import format_index_header
 from strongroom_node.sdk.errors import (
+    BadRequest,
     NoActiveNode,
     PermissionDenied,
     PreconditionFailed,
@@ -18,6 +20,7 @@ from strongroom_node.sdk.errors import (
     RequestError,
 )
 from strongroom_node.sites import admission, gate
+from strongroom_node.sites.messages import Pull
 from strongroom_node.usage.totals import decode_chunk
 from strongroom_storage.errors import WriteFenced
 
@@ -218,3 +221,47 @@ async def test_operation_token_is_rejected_after_24_hours(pair):
     assert await west.read(path, token=token)
     west.skew_seconds = 24 * 3600
     assert isinstance(await west.expect_error("read", path, token=token), PermissionDenied)
+
+
+async def test_operation_token_is_invalid_once_it_is_replaced_or_revoked(pair):
+    west, path = pair.west, "sys/storage/raft/configuration"
+    await pair.link()
+    replaced, current = await west.generate_operation_token(), await west.generate_operation_token()
+    assert isinstance(await west.expect_error("read", path, token=replaced), PermissionDenied)
+    assert await west.read(path, token="", headers={"X-Vault-DR-Operation-Token": current})
+    assert "not the current" in await west.reject_dr("secondary/operation-token/delete")
+    await west.dr("secondary/operation-token/delete", token="", dr_operation_token=current)
+    assert isinstance(await west.expect_error("read", path, token=current), PermissionDenied)
+
+
+async def test_paths_of_the_site_are_disabled_with_a_namespace_header(pair):
+    await pair.east.request("update", "sys/namespaces/team")
+    await pair.link(serve_reads=False)
+    with pytest.raises(BadRequest, match="path disabled"):
+        await ask_in(pair.west, "team", "read", "sys/key-status", pair.east.token)
+
+
+async def test_logins_and_writes_to_unknown_mounts_are_redirected_but_operations_on_the_cluster_are_not(pair):
+    await pair.east.request("update", "sys/auth/userpass", type="userpass")
+    await pair.link()
+    for path in ("auth/userpass/login/ann", "new-mount/a"):
+        assert isinstance(await pair.west.expect_error("update", path, password="x"), RedirectToActive)
+    for path in ("sys/rotate", "sys/drill", "sys/generate-root/attempt", "sys/storage/raft/snapshot-force"):
+        assert "path disabled" in str(await pair.west.expect_error("update", path)), path
+
+
+async def test_pulls_from_a_demoted_primary_do_not_keep_a_secondary_fresh(pair):
+    """Another secondary may have been promoted, and may be acknowledging writes."""
+    west = pair.west
+    await pair.link()
+    await pair.east.dr("primary/demote")
+
+    async def wait_for_pulls():
+        for _ in range(2):
+            with west.hold_responses(Pull) as held:
+                await pair.until(lambda held=held: held)
+
+    await wait_for_pulls()
+    west.core.replication.context.current_at -= 3600
+    await wait_for_pulls()
+    assert isinstance(await west.expect_error("read", "kv/config", token=""), NoActiveNode)

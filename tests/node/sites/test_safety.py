@@ -6,10 +6,10 @@ import pytest
 from support.harness.raft_node import Body
 
 from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import roles
 from strongroom_node.sites.link_client import LinkRejected
-from strongroom_node.sites.messages import Acknowledgment, Activate, Announce, CopyPart, CopyRequest
+from strongroom_node.sites.messages import Acknowledgment, Activate, Announce, CopyPart, CopyRequest, Pull
 from strongroom_storage.barrier.frame import read_frame_term
 
 pytestmark = pytest.mark.integration
@@ -150,3 +150,104 @@ async def test_the_runbook_for_a_compromised_node_locks_out_the_keys_of_either_s
     await pair.converge(east, west)
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
     assert await east.rekey() == [warning]
+
+
+async def test_each_role_rejects_the_actions_of_the_other_roles(pair):
+    await pair.link()
+    north, token = await pair.add_site("north"), await pair.issue_token(pair.east, "unused")
+    of_primary = ("primary/demote", "primary/secondary-token", "primary/revoke-secondary", "primary/disable")
+    of_secondary = ("secondary/promote", "secondary/update-primary", "secondary/disable")
+    before = [site.core.replication.store.state for site in pair.sites]
+    for site, mode, paths in (
+        (north, "disabled", (*of_primary, *of_secondary)),
+        (pair.east, "primary", (*of_secondary, "secondary/enable")),
+        (pair.west, "secondary", (*of_primary, "primary/enable", "secondary/enable")),
+    ):
+        for path in paths:
+            assert f"mode is {mode}" in await site.reject_dr(path, body={"token": token}, id="west", force=True), path
+    assert "already enabled" in await pair.east.reject_dr("primary/enable")
+    await pair.east.dr("primary/enable", keep_log_bytes=before[0].keep_log_bytes)
+    assert [site.core.replication.store.state for site in pair.sites] == before
+
+
+async def test_secondary_neither_serves_reads_nor_is_promoted_before_its_first_copy(pair):
+    east, west = pair.east, pair.west
+    await east.dr("primary/enable")
+    await west.dr("secondary/config", serve_reads=True)
+    with west.hold_responses(CopyRequest) as held:
+        await pair.follow("enable", west, await pair.issue_token(east))
+        await pair.until(lambda: held)
+        assert "path disabled" in str(await west.expect_error("read", "sys/mounts"))
+        assert "first copy" in await west.reject_dr("secondary/promote", force=True)
+        assert await west.read("sys/key-status"), "its own tokens are still valid"
+
+
+async def test_full_copy_is_not_installed_if_the_primary_was_changed_during_its_download(pair):
+    east, west = pair.east, pair.west
+    await east.dr("primary/enable")
+    with west.hold_responses(CopyRequest) as held:
+        await pair.follow("enable", west, await pair.issue_token(east))
+        await pair.until(lambda: held)
+        await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
+        await east.request("update", "kv/data/a", data={"a": "b"})
+        pair.is_partitioned = True
+    await pair.until(lambda: west.core.replication.context.problem)
+    assert west.phase == "copying"
+
+
+async def test_promotion_fails_and_applies_no_shipment_if_replication_is_disabled_while_it_pulls(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    with west.hold_responses(Pull) as held:
+        await pair.until(lambda: held)
+        await east.request("update", "kv/data/late", data={"a": "b"})
+        promoting = asyncio.create_task(west.dr("secondary/promote", force=True))
+        await pair.until(lambda: len(held) == 2)
+        await west.dr("secondary/disable")
+    with pytest.raises(BadRequest, match="mode is disabled"):
+        await promoting
+    assert not any(b"late" in key for key in west.read_records() if key.startswith(b"logical/"))
+
+
+async def test_promotion_without_the_last_writes_of_a_demoted_primary_needs_force(pair, monkeypatch):
+    await pair.link()
+    await pair.east.dr("primary/demote")
+    monkeypatch.setattr(roles, "CATCH_UP_TIMEOUT_SECONDS", 0)
+    with pytest.raises(Unavailable, match="were not received"):
+        await pair.west.dr("secondary/promote")
+    assert not (await pair.west.dr("secondary/promote", force=True)).data["exact"]
+
+
+async def test_forced_promotion_beside_a_writable_primary_is_not_exact(pair):
+    await pair.link()
+    assert not (await pair.west.dr("secondary/promote", force=True)).data["exact"]
+    await pair.until(lambda: pair.east.phase == "fenced")
+
+
+async def test_demoted_primary_with_unshipped_writes_is_fenced_instead_of_following(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    await pair.partition()
+    await east.request("update", "kv/data/lost", data={"a": "b"})
+    await east.dr("primary/demote")
+    await west.dr("secondary/promote", force=True)
+    pair.is_partitioned = False
+    await pair.until(lambda: east.phase != "idle")
+    assert east.phase == "fenced"
+
+
+async def test_secondary_saves_its_state_and_copies_again_when_it_follows_a_promoted_sibling(pair):
+    east, west = pair.east, pair.west
+    await pair.link()
+    north = await pair.add_site("north")
+    await pair.follow("enable", north, await pair.issue_token(east, "north"))
+    north.node.token = east.token
+    await pair.converge(east, north)
+    await east.dr("primary/demote")
+    await west.dr("secondary/promote")
+    token = await pair.issue_token(west, "north")
+    with north.hold_responses(Pull):
+        await pair.follow("update-primary", north, token, dr_operation_token=await north.generate_operation_token())
+    await pair.converge(west, north)
+    assert (await north.read("sys/replication/dr/status"))["copies"] == 2
+    assert (await north.read("sys/replication/dr/lost"))["snapshot"].endswith(".snap")
