@@ -4,6 +4,7 @@ import os
 import ssl
 from typing import Final
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.decoding import decode_document, detect_bom
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings
@@ -14,12 +15,10 @@ _SEQUENCE: Final = b"\x30"
 
 def create_tls_context(settings: Settings) -> ssl.SSLContext:
     """Create a TLS 1.2+ client context. A configured CA replaces the system's CAs. Raises SettingsInvalid."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    if settings.skip_verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    else:
+    verification = Verification.NONE if settings.skip_verify else Verification.FULL
+    has_own_cas = bool(settings.ca_cert or settings.ca_cert_pem or settings.ca_path)
+    context = create_client_context(verification, has_own_cas=has_own_cas)
+    if not settings.skip_verify:
         _load_cas(context, settings)
     if bool(settings.client_cert) != bool(settings.client_key):
         raise SettingsInvalid("both client cert and client key must be provided")
@@ -40,8 +39,6 @@ def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
         for directory, _, names in os.walk(settings.ca_path):
             for name in sorted(names):
                 _load_ca_file(context, os.path.join(directory, name))  # noqa: PTH118  -- pathlib costs 5 ms
-    else:
-        context.load_default_certs()
 
 
 def _load_ca_file(context: ssl.SSLContext, path: str) -> None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import urlsplit
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust
 from strongroom_node.sdk.errors import BadRequest
@@ -47,13 +48,10 @@ class JoinTarget:
 
         Raises BadRequest for unusable certificates.
         """
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
         try:
+            context = create_client_context(Verification.FULL, has_own_cas=bool(self.ca_certificate))
             if self.ca_certificate:
                 trust(context, self.ca_certificate)
-            else:
-                context.load_default_certs()
             if self.client_certificate:
                 load_certificate(context, self.client_certificate, self.client_key.reveal().decode())
         except (OSError, ValueError) as error:  # ssl.SSLError is an OSError; the message holds no secret

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
@@ -125,16 +126,15 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def tls(self) -> ssl.SSLContext:
         """Create the client TLS context for these servers. Raises ValueError for an invalid certificate or key."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version = _VERSIONS[self.tls_min_version]
+        context = create_client_context(
+            Verification.NONE if self.insecure_tls else Verification.FULL,
+            has_own_cas=bool(self.certificate),
+            minimum_version=_VERSIONS[self.tls_min_version],
+        )
         context.maximum_version = _VERSIONS[self.tls_max_version]
-        if self.insecure_tls:
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         try:
             if self.certificate:
                 trust(context, self.certificate)
-            else:
-                context.load_default_certs()
         except ValueError:
             raise ValueError("failed to parse server tls cert: failed to decode PEM block in the certificate") from None
         if self.client_tls_cert:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.sdk.concurrency.loading import load
 from strongroom_node.sdk.crypto.certificates import trust
 from strongroom_node.sdk.deprecation import keep_released_names
@@ -48,16 +49,10 @@ _system_tls_contexts: Final[dict[tuple[str | None, str | None], ssl.SSLContext]]
 
 
 def create_tls_context(pem: str) -> ssl.SSLContext:
-    """Create a client TLS context that trusts these CAs, or the system's if `pem` is empty. Raises ValueError.
-
-    `ssl.create_default_context` is not used: since Python 3.13 it rejects the certificates of many corporate CAs.
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    """Create a client TLS context that trusts these CAs, or the system's if `pem` is empty. Raises ValueError."""
+    context = create_client_context(Verification.FULL, has_own_cas=bool(pem))
     if pem:
         trust(context, pem)
-    else:
-        context.load_default_certs()
     return context
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote, urlsplit
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 from strongroom_node.seals.stanza import SealStanza
 
@@ -73,16 +74,11 @@ def _build_tls_context(stanza: SealStanza) -> ssl.SSLContext:
     ca_file, certificate, key = (stanza.get_string(name) for name in _TLS_FILES)
     if bool(certificate) != bool(key):
         raise stanza.build_error("tls_client_cert and tls_client_key belong together")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    verification = Verification.NONE if stanza.get_boolean("tls_skip_verify") else Verification.FULL
     try:
-        if stanza.get_boolean("tls_skip_verify"):
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
-        elif ca_file:
+        context = create_client_context(verification, has_own_cas=bool(ca_file))
+        if ca_file and verification is Verification.FULL:
             trust_file(context, ca_file)
-        else:
-            context.load_default_certs()
         if certificate:
             load_certificate_files(context, certificate, key)
     except OSError as error:  # includes ssl.SSLError

@@ -3,6 +3,7 @@
 import os
 import ssl
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust
 from strongroom_node.sdk.errors import BadRequest
@@ -15,15 +16,14 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
     """
     if mode == "disable":
         return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = mode == "verify-full"
+    if mode == "verify-full":
+        verification = Verification.FULL
+    else:
+        verification = Verification.CHAIN if mode == "verify-ca" or files.authority else Verification.NONE
+    context = create_client_context(verification, has_own_cas=bool(files.authority), minimum_version=None)
     try:
         if files.authority:
             trust(context, files.authority)
-        elif mode in {"verify-ca", "verify-full"}:
-            context.load_default_certs()
-        else:
-            context.verify_mode = ssl.CERT_NONE
         if files.certificate:
             load_certificate(context, files.certificate, files.key)
     except ValueError:

@@ -1,0 +1,38 @@
+"""The TLS context of every outgoing connection of the client and the node, except ACME validation."""
+
+import ssl
+from enum import Enum, auto
+
+
+class Verification(Enum):
+    """What a client verifies of the server's certificate."""
+
+    NONE = auto()
+    CHAIN = auto()
+    """A trusted CA has issued it, for any name."""
+    FULL = auto()
+    """A trusted CA has issued it for the server's name."""
+
+
+def create_client_context(
+    verification: Verification,
+    *,
+    has_own_cas: bool,
+    minimum_version: ssl.TLSVersion | None = ssl.TLSVersion.TLSv1_2,
+) -> ssl.SSLContext:
+    """Create a client context. The caller then loads its client certificate, with its own error messages.
+
+    With `has_own_cas`, the context trusts nothing until the caller loads its CAs, which thus replace the system's.
+    A `minimum_version` of None keeps the default of this Python.
+
+    `ssl.create_default_context` is not used: since Python 3.13 it rejects the certificates of many corporate CAs.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if minimum_version is not None:
+        context.minimum_version = minimum_version
+    context.check_hostname = verification is Verification.FULL
+    if verification is Verification.NONE:
+        context.verify_mode = ssl.CERT_NONE
+    elif not has_own_cas:
+        context.load_default_certs()
+    return context
