@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import REPORT_INTERVAL_SECONDS, encode_connection
@@ -19,11 +20,8 @@ if TYPE_CHECKING:
 START_DELAY_SECONDS: Final = 0.25
 """Delay after unsealing. Waiting requests are served first, and a node that was just initialized seals again."""
 
-RESTART_DELAY_SECONDS: Final = 1.0
-"""Delay before replacing a worker that has exited."""
-
-RESTART_DELAY_SECONDS_MAX: Final = 60.0
-"""Maximum backoff for workers that keep exiting before they serve. Each start costs half a second of CPU time."""
+RESTART_BACKOFF: Final = Backoff(1.0, 60.0)
+"""Delay before replacing a worker. It grows while workers exit before they serve: each start costs 0.5 s of CPU."""
 
 SILENT_REPORTS_MAX: Final = 30
 """A worker that misses this many reports is considered hung, and is killed because its clients are blocked."""
@@ -70,7 +68,7 @@ class WorkerPool:
         for process in self._processes:
             process.request_shutdown(seconds, idle_seconds)
         if self._tasks:
-            await asyncio.wait(self._tasks, timeout=seconds + idle_seconds + RESTART_DELAY_SECONDS)
+            await asyncio.wait(self._tasks, timeout=seconds + idle_seconds + RESTART_BACKOFF.initial_seconds)
 
     def reload_settings(self) -> None:
         """Tell all workers to reload their settings."""
@@ -100,7 +98,7 @@ class WorkerPool:
 
     async def _supervise_slot(self) -> None:
         """Run one worker, and replace it with backoff whenever it exits."""
-        pause = RESTART_DELAY_SECONDS
+        pause = RESTART_BACKOFF.initial_seconds
         while self.may_begin.is_set():
             try:
                 process = WorkerProcess(self._board.descriptor, self._answers, self._core.store.log)
@@ -108,7 +106,7 @@ class WorkerPool:
                 _log.error("worker not started", reason=error.strerror)
             else:
                 await self._monitor_worker(process)
-                pause = RESTART_DELAY_SECONDS if process.has_served else min(2 * pause, RESTART_DELAY_SECONDS_MAX)
+                pause = RESTART_BACKOFF.initial_seconds if process.has_served else RESTART_BACKOFF.increase_delay(pause)
             if self.may_begin.is_set():
                 await asyncio.sleep(pause)
 

@@ -4,6 +4,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.auth.azure.tenant import TenantVerifier
 from strongroom_node.sdk.cloud.azure.client import AzureClient
 from strongroom_node.sdk.cloud.azure.mount import VARIABLES, AzureConfig, AzureEngine
@@ -24,7 +25,8 @@ class Config(AzureConfig, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def retry_delays(self) -> list[float]:
         """Return the delay before each retry."""
-        return [max(0, min(self.retry_delay * 2**retry, self.max_retry_delay)) for retry in range(self.max_retries)]
+        backoff = Backoff(self.retry_delay, self.max_retry_delay)
+        return [max(0, backoff.compute_delay(failures)) for failures in range(1, self.max_retries + 1)]
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

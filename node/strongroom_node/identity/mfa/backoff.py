@@ -6,11 +6,11 @@ be throttled (RFC 4226, section 7.3). A user who receives push notifications rep
 
 from typing import Final
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.identity.mfa.records import MFAAttempts
 
 BACKOFF_SECONDS_MAX: Final = 900.0
 """Same as the default user lockout. It allows about 100 attempts a day: one correct 6-digit guess in ten years."""
-_DOUBLINGS_MAX: Final = 16
 
 
 def compute_remaining_backoff(tries: MFAAttempts, allowed: int, pause: float, now: float) -> float:
@@ -21,5 +21,5 @@ def compute_remaining_backoff(tries: MFAAttempts, allowed: int, pause: float, no
     over = tries.failures - allowed
     if over < 0:
         return 0.0
-    backoff = min(BACKOFF_SECONDS_MAX, pause * (1 << min(over, _DOUBLINGS_MAX)))
+    backoff = Backoff(pause, BACKOFF_SECONDS_MAX).compute_delay(over + 1)
     return max(0.0, tries.last + backoff - now)

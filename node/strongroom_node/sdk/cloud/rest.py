@@ -23,6 +23,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
@@ -39,7 +40,7 @@ RATE_LIMIT_DELAY_FACTOR: Final = 2
 
 CONSISTENCY_TIMEOUT_SECONDS: Final = 80.0
 """Both clouds may take over 60 s to replicate a new object, and a request lasts at most 90 s."""
-CONSISTENCY_DELAY_SECONDS_MAX: Final = 5.0
+CONSISTENCY_BACKOFF: Final = Backoff(0.5, 5.0)
 
 PAGES_MAX: Final = 1000
 """Pages hold at least 20 items by default, and the largest quota of anything that we list is 10,000."""
@@ -235,7 +236,7 @@ class RESTClient:
         Steps that depend on each other share one `deadline` from `compute_deadline`.
         """
         deadline = self.compute_deadline() if deadline is None else deadline
-        delay = 0.5
+        delay = CONSISTENCY_BACKOFF.initial_seconds
         while True:
             try:
                 return await call()
@@ -244,7 +245,7 @@ class RESTClient:
                 if remaining <= 0 or not is_pending(error):
                     raise
             await self.clock.sleep(min(delay, remaining))
-            delay = min(delay * 2, CONSISTENCY_DELAY_SECONDS_MAX)
+            delay = CONSISTENCY_BACKOFF.increase_delay(delay)
 
     def compute_deadline(self, seconds: float = CONSISTENCY_TIMEOUT_SECONDS) -> float:
         """Return a deadline for `retry_until_consistent`."""

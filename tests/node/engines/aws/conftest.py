@@ -7,6 +7,7 @@ from support.fakes.strict_aws import running_strict_aws
 from support.harness.node import running_node
 from support.servers.moto import running_moto
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.engines.aws import ENGINE
 from strongroom_node.sdk import web
 
@@ -52,7 +53,7 @@ def elsewhere(monkeypatch):
 async def node(aws, monkeypatch):
     """A node with the engine at `aws/`, configured."""
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)
-    monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client.RETRY_DELAY_SECONDS", 0.001)
+    monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client.RETRY_BACKOFF", Backoff(0.001))
     async with running_node() as made:
         made.core.components.plugins.register(ENGINE)
         await made.request("update", "sys/mounts/aws", type="aws")

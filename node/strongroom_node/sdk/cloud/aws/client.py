@@ -11,6 +11,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from strongroom_client.common.aws_signature import AWSKeys, sign_request
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
 from strongroom_node.sdk.deprecation import keep_released_names
@@ -29,8 +30,7 @@ PAGES_MAX: Final = 100
 
 DEFAULT_RETRIES: Final = 3
 """The number of retries if `max_retries` is negative, as in the AWS SDK."""
-RETRY_DELAY_SECONDS: Final = 0.25
-"""The delay before the first retry. Each further delay is twice as long."""
+RETRY_BACKOFF: Final = Backoff(0.25)
 RETRIES_MAX: Final = 5
 """Five delays add up to 7.75 s, while a client waits."""
 
@@ -215,7 +215,7 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
         except AWSUnavailable as error:
             if not (error.is_throttled or (error.status >= 500 and not action.startswith("Create"))):
                 raise
-        await asyncio.sleep(RETRY_DELAY_SECONDS * 2**retry)
+        await asyncio.sleep(RETRY_BACKOFF.compute_delay(retry + 1))
     return await _send_once(url, headers, body, action)
 
 
