@@ -1,4 +1,4 @@
-"""Atomic replacement of a user's file."""
+"""Atomic and durable replacement of a user's file."""
 
 import contextlib
 import os
@@ -23,3 +23,12 @@ def write_atomically(path: str, content: bytes, mode: int) -> None:
     except BaseException:
         os.unlink(temporary)  # noqa: PTH108
         raise
+
+
+def sync_directory(directory: str | os.PathLike[str]) -> None:
+    """Make the creations and renames in a directory durable. Raises OSError."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.files import sync_directory
+
 DIRECTORY_MODE: Final = 0o755
 _NAME_BYTES_MAX: Final = 200
 """Leaves room for the temporary file's suffix within the 255 bytes of a file name."""
@@ -120,7 +122,8 @@ def _stage_file(
         with suppress(OSError):
             temporary.unlink()
         raise
-    _sync_directory(path.parent)
+    with suppress(OSError):  # not every file system can sync a directory, and the file is in place either way
+        sync_directory(path.parent)
 
 
 def _stat_regular_file(path: Path) -> os.stat_result | None:
@@ -184,13 +187,3 @@ def _build_temporary_prefix(path: Path) -> str:
 
 def _choose_temporary_path(path: Path) -> Path:
     return build_hidden_path(path, f"{secrets.token_hex(8)}.tmp")
-
-
-def _sync_directory(directory: Path) -> None:
-    """Make the rename durable where the file system supports it. The file is in place either way."""
-    with suppress(OSError):
-        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)

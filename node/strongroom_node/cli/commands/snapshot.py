@@ -5,6 +5,7 @@ import os
 from http.client import HTTPResponse
 from typing import Any, Final
 
+from strongroom_client.common.files import sync_directory
 from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.sync_client import DryRun, iter_chunks
 from strongroom_node.cli.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
@@ -53,7 +54,7 @@ def _save_snapshot(context: Context) -> int:
             progress.start_step(2, 2)
             _verify_snapshot_file(partial, progress)
         os.replace(partial, path)  # noqa: PTH105
-        _sync_directory(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
+        sync_directory(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
     except DryRun:
         raise
     except CorruptArchive as error:
@@ -99,14 +100,6 @@ def _verify_snapshot_file(path: str, progress: ProgressLine, counter: KeyCounter
     with open(path, "rb") as file:  # noqa: PTH123
         take_state = counter.count_chunk if counter else lambda _chunk: None
         return read_archive(file, lambda done: progress.show_bytes("Checking", done, total_bytes), take_state)
-
-
-def _sync_directory(directory: str) -> None:
-    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
 
 
 def _restore_snapshot(context: Context) -> int:
