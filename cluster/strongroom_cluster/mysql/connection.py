@@ -15,10 +15,10 @@ from strongroom_cluster.database.port import (
     DatabaseRejected,
     DatabaseUnreachable,
 )
-from strongroom_cluster.database.statement_timer import StatementTimer
 from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.schema import quote_text
 from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off
+from strongroom_cluster.stalls.timer import SteppedTimer
 from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, GuardedConnection
 
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
@@ -113,7 +113,7 @@ class MySQLConnection:
         A statement that times out is not killed, and may still commit; only its connection is closed.
         """
         self._is_idle = False
-        timer = StatementTimer(seconds, self.terminate)
+        timer = SteppedTimer(seconds, self.terminate)
         try:
             return int(await self._driver.query(statement))
         except Error as error:

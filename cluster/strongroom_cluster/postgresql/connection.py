@@ -14,8 +14,8 @@ from strongroom_cluster.database.port import (
     DatabaseUnreachable,
     DatabaseUnsupported,
 )
-from strongroom_cluster.database.statement_timer import StatementTimer
 from strongroom_cluster.postgresql.address import DatabaseAddress
+from strongroom_cluster.stalls.timer import SteppedTimer
 
 # The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
 # node that has vanished. A setting that the server does not know is skipped.
@@ -79,7 +79,7 @@ class PostgresqlConnection:
         A query is never canceled, because the server would then report a commit that its standby may not have. The
         connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
         """
-        timer = StatementTimer(seconds, self.terminate)
+        timer = SteppedTimer(seconds, self.terminate)
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
         except asyncpg.PostgresError as error:

@@ -11,6 +11,7 @@ import structlog
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
+from strongroom_cluster.stalls.timer import SteppedTimer
 
 _log = structlog.get_logger("core.ha")
 
@@ -81,9 +82,13 @@ class ReadinessProbe:
 
     async def _wait_for_read(self, reading: asyncio.Future[None]) -> bool:
         """Return whether the read completes in time, not counting a stall of this node or of a peer."""
-        for _ in range(_TIMEOUT_STEPS):
-            if not reading.done():
-                await asyncio.wait([reading], timeout=PROBE_TIMEOUT_SECONDS / _TIMEOUT_STEPS)
+        timed_out: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        step_seconds = PROBE_TIMEOUT_SECONDS / _TIMEOUT_STEPS
+        timer = SteppedTimer(PROBE_TIMEOUT_SECONDS, lambda: timed_out.set_result(None), step_seconds=step_seconds)
+        try:
+            await asyncio.wait([reading, timed_out], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            timer.cancel()
         if not reading.done() and self._log.has_stalled_peer:
             # Otherwise a load balancer would remove all nodes while the leader is stalled.
             await asyncio.wait([reading], timeout=STALL_SECONDS_MAX)

@@ -1,13 +1,10 @@
 """A leader whose event loop stalls keeps its session and its role."""
 
 import asyncio
-import time
 
 import pytest
 
-from strongroom_cluster.database import statement_timer
 from strongroom_cluster.database.decision import NOTICE_TTL_SECONDS, LeaderRow, StallNotice, excuse_stall
-from strongroom_cluster.database.statement_timer import StatementTimer
 
 EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_connected=True, last_index=1)
 
@@ -24,28 +21,6 @@ EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_c
 )
 def test_only_a_fresh_notice_of_the_holder_extends_the_lease(notice, silence_seconds):
     assert excuse_stall(EXPIRED, notice, 100.0).silence_seconds == silence_seconds
-
-
-async def test_statement_timeout_fires_unless_it_is_cancelled(monkeypatch):
-    monkeypatch.setattr(statement_timer, "STEP_SECONDS", 0.002)
-    cancelled, fired = asyncio.Event(), asyncio.Event()
-    StatementTimer(0.001, cancelled.set).cancel()
-    began = time.monotonic()
-    StatementTimer(0.01, fired.set)
-    await fired.wait()
-    assert time.monotonic() - began > 0.005
-    assert not cancelled.is_set()
-
-
-async def test_stall_uses_up_one_step_of_a_statement_timeout(monkeypatch):
-    monkeypatch.setattr(statement_timer, "STEP_SECONDS", 0.001)
-    fired = asyncio.Event()
-    timer = StatementTimer(0.02, fired.set)
-    time.sleep(0.03)
-    for _ in range(5):
-        await asyncio.sleep(0)
-    timer.cancel()
-    assert not fired.is_set()
 
 
 @pytest.mark.integration

@@ -1,4 +1,4 @@
-"""The timeout of a database statement."""
+"""A timeout that a stall of this process does not use up."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,14 +7,15 @@ from typing import Final
 STEP_SECONDS: Final = 0.5
 
 
-class StatementTimer:
+class SteppedTimer:
     """Calls `on_timeout` after `seconds`, of which a stall of the event loop uses up at most one step.
 
-    A plain timer would fire after a stall before the response is read. Closing the leader's session for that could
-    cause a failover.
+    A plain timer would fire after a stall before the response is read. Closing the leader's database session for that
+    could cause a failover, and failing the readiness probe could remove a healthy node from its load balancer.
     """
 
-    def __init__(self, seconds: float, on_timeout: Callable[[], None]) -> None:
+    def __init__(self, seconds: float, on_timeout: Callable[[], None], *, step_seconds: float = STEP_SECONDS) -> None:
+        self._step_seconds = step_seconds
         self._remaining_seconds = seconds
         self._on_timeout = on_timeout
         self._start_step()
@@ -24,7 +25,7 @@ class StatementTimer:
         self._handle.cancel()
 
     def _start_step(self) -> None:
-        step = min(self._remaining_seconds, STEP_SECONDS)
+        step = min(self._remaining_seconds, self._step_seconds)
         self._remaining_seconds -= step
         callback = self._start_step if self._remaining_seconds > 0 else self._on_timeout
         self._handle: asyncio.TimerHandle = asyncio.get_running_loop().call_later(step, callback)

@@ -1,0 +1,26 @@
+"""A stepped timeout fires on time, and a stall uses up only one of its steps."""
+
+import asyncio
+import time
+
+from strongroom_cluster.stalls.timer import SteppedTimer
+
+
+async def test_timeout_fires_unless_it_is_cancelled():
+    cancelled, fired = asyncio.Event(), asyncio.Event()
+    SteppedTimer(0.001, cancelled.set).cancel()
+    began = time.monotonic()
+    SteppedTimer(0.01, fired.set, step_seconds=0.002)
+    await fired.wait()
+    assert time.monotonic() - began > 0.005
+    assert not cancelled.is_set()
+
+
+async def test_stall_uses_up_one_step_of_a_timeout():
+    fired = asyncio.Event()
+    timer = SteppedTimer(0.02, fired.set, step_seconds=0.001)
+    time.sleep(0.03)
+    for _ in range(5):
+        await asyncio.sleep(0)
+    timer.cancel()
+    assert not fired.is_set()
