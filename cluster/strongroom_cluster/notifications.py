@@ -1,6 +1,7 @@
 """Notifications about a node's log: changes of leader, leadership state and applied index."""
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 
 from strongroom_cluster.port import LeadershipState
@@ -86,3 +87,43 @@ class LogNotifier:
         if not applied.done():
             self._indexes.remove(waiting)
             applied.cancel()
+
+
+class NotifyingLog(ABC):
+    """The base of the clustered logs: their listeners and waits. A subclass reports its changes to `_notifier`."""
+
+    def __init__(self) -> None:
+        self._notifier = LogNotifier()
+
+    @property
+    @abstractmethod
+    def applied_index(self) -> int:
+        """Return the index of the last entry applied on this node."""
+
+    @property
+    def state(self) -> LeadershipState:
+        """Return this node's leadership state."""
+        return self._notifier.state
+
+    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
+        """Call `listener` with the state now and whenever it changes."""
+        self._notifier.on_state.append(listener)
+        listener(self.state)
+
+    def watch_leader(self, listener: Callable[[str | None], None]) -> None:
+        """Call `listener` with the leader's ID, or None if no leader is known, whenever it changes."""
+        self._notifier.on_leader.append(listener)
+
+    def after_apply(self, listener: Callable[[int], None]) -> None:
+        """Call `listener` with the applied index whenever it advances, for housekeeping."""
+        self._notifier.on_applied.append(listener)
+
+    async def wait_for_change(self, seconds: float) -> None:
+        """Wait up to `seconds` for the leader or this node's state to change."""
+        await self._notifier.wait_for_change(seconds)
+
+    async def wait_until_applied(self, index: int, seconds: float) -> bool:
+        """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
+        if self.applied_index < index:
+            await self._notifier.wait_for_index(index, seconds)
+        return self.applied_index >= index

@@ -18,7 +18,7 @@ from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.membership import Members
-from strongroom_cluster.notifications import LogNotifier
+from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.stats import ObservationRing
 from strongroom_storage.errors import StoreFull
@@ -36,7 +36,7 @@ _OUTAGE_REASONS_MAX: Final = 16  # warnings per outage, in case each error messa
 _Readers = list["asyncio.Future[int | None]"]
 
 
-class DatabaseLog:
+class DatabaseLog(NotifyingLog):
     """An `OrderedLog` over a database. `load` replaces this node's local copy with the latest snapshot.
 
     `load` is called without a session for a snapshot that this node has restored. The log follows from `start` to
@@ -58,6 +58,7 @@ class DatabaseLog:
         load: Callable[[DatabaseSession | None], Awaitable[None]],
         cleaning: LogCompactor,
     ) -> None:
+        super().__init__()
         self.is_blocked_by_full_disk = False
         """Whether this node lacks the disk space to apply new entries."""
         self.leader: str | None = None
@@ -78,7 +79,6 @@ class DatabaseLog:
         self._lead = lead
         self._node_id = node_id
         self._on_failure = on_failure
-        self._watchers = LogNotifier()
         self._cleaning = cleaning
         self._follower = DatabaseFollower(database, copy, self._on_applied, load)
         self._appends = AppendQueue(lead, copy, self._on_applied, self.wait_until_applied, partial(load, None))
@@ -93,11 +93,6 @@ class DatabaseLog:
         self._is_closing = False
 
     # The OrderedLog interface
-
-    @property
-    def state(self) -> LeadershipState:
-        """Return this node's leadership state."""
-        return self._watchers.state
 
     @property
     def is_active(self) -> bool:
@@ -196,29 +191,6 @@ class DatabaseLog:
         else:
             proved.set_result(None)
         return proved
-
-    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
-        """Call `listener` with the state now and whenever it changes."""
-        self._watchers.on_state.append(listener)
-        listener(self.state)
-
-    def watch_leader(self, listener: Callable[[str | None], None]) -> None:
-        """Call `listener` with the leader's ID, or None, whenever the known leader changes."""
-        self._watchers.on_leader.append(listener)
-
-    def after_apply(self, listener: Callable[[int], None]) -> None:
-        """Call `listener` with the applied index after it grew, for housekeeping."""
-        self._watchers.on_applied.append(listener)
-
-    async def wait_for_change(self, seconds: float) -> None:
-        """Wait up to `seconds` for a change of the leader or of this node's state."""
-        await self._watchers.wait_for_change(seconds)
-
-    async def wait_until_applied(self, index: int, seconds: float) -> bool:
-        """Wait up to `seconds` until this node has applied `index`, and return whether it has."""
-        if self.applied_index < index:
-            await self._watchers.wait_for_index(index, seconds)
-        return self.applied_index >= index
 
     # The StallParticipant interface
 
@@ -377,7 +349,7 @@ class DatabaseLog:
             if self._leading is None:
                 await self._lead.release()
         _log.info("leadership acquired", node=self._node_id, term=term, index=index)
-        self._watchers.set_state(LeadershipState.ACTIVE)
+        self._notifier.set_state(LeadershipState.ACTIVE)
         self._set_leader(self._node_id)
 
     async def _serve_as_leader(self) -> None:
@@ -389,7 +361,7 @@ class DatabaseLog:
             _log.warning("leadership released: no disk space for the local copy", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
             self._fail_log(error)
-        self._watchers.set_state(LeadershipState.STANDBY)
+        self._notifier.set_state(LeadershipState.STANDBY)
         self._set_leader(None)
         self._cleaning.stop()
         await self._lead.release()
@@ -405,13 +377,13 @@ class DatabaseLog:
 
     def _set_leader(self, leader: str | None) -> None:
         self.leader = leader
-        self._watchers.set_leader(leader)
+        self._notifier.set_leader(leader)
 
     def _on_applied(self) -> None:
-        self._watchers.set_applied_index(self.applied_index, self._fail_log)
+        self._notifier.set_applied_index(self.applied_index, self._fail_log)
 
     def _fail_log(self, error: BaseException) -> None:
         if self.state is not LeadershipState.FAILED:
             _log.error("log failed", error=type(error).__name__, reason=str(error), applied_index=self.applied_index)
-            self._watchers.set_state(LeadershipState.FAILED)
+            self._notifier.set_state(LeadershipState.FAILED)
             self._on_failure(error)

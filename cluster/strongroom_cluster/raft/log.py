@@ -9,7 +9,7 @@ import structlog
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.membership import Members
-from strongroom_cluster.notifications import LogNotifier
+from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
@@ -24,7 +24,7 @@ from strongroom_cluster.traces import FIRST_TAGGING_FORMAT
 _log = structlog.get_logger("strongroom.raft")
 
 
-class RaftLog:
+class RaftLog(NotifyingLog):
     """The Raft implementation of `OrderedLog`. `on_failure` is called once if this node must stop.
 
     `free_bytes` returns the free disk space. Most members only delegate to a component; they form the entire interface
@@ -40,6 +40,7 @@ class RaftLog:
         on_failure: Callable[[BaseException], None],
         free_bytes: Callable[[], int] = lambda: sys.maxsize,
     ) -> None:
+        super().__init__()
         self._timings = place.timings
         self._journal = place.journal
         self._machine = place.machine
@@ -54,7 +55,6 @@ class RaftLog:
         self.core = RaftCore(place, self._wake)
         self._proposals = InFlightProposals(place, self.core)
         self._questions = ReadIndexBatcher(place, self.core)
-        self._watchers = LogNotifier()
         self._writer = JournalWriter(place, self.core)
 
     # The `OrderedLog` interface
@@ -83,11 +83,6 @@ class RaftLog:
     def is_blocked_by_full_disk(self) -> bool:
         """Return whether this node is a follower with no disk space for committed entries."""
         return self.core.space.is_full and not self.core.raft.is_leader
-
-    @property
-    def state(self) -> LeadershipState:
-        """Return this node's leadership state."""
-        return self._watchers.state
 
     @property
     def applied_index(self) -> int:
@@ -151,22 +146,9 @@ class RaftLog:
             self.core.rejoin()
             self._tick()
 
-    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
-        """Call `listener` with the state now and whenever it changes."""
-        self._watchers.on_state.append(listener)
-        listener(self.state)
-
-    def watch_leader(self, listener: Callable[[str | None], None]) -> None:
-        """Call `listener` with the leader's ID, or None if there is no leader, whenever it changes."""
-        self._watchers.on_leader.append(listener)
-
-    def after_apply(self, listener: Callable[[int], None]) -> None:
-        """Call `listener` with the applied index whenever it advances, for housekeeping."""
-        self._watchers.on_applied.append(listener)
-
     def watch_disk_full(self, listener: Callable[[], None]) -> None:
         """Call `listener` when disk space runs out, so that queued proposals can fail instead of waiting."""
-        self._watchers.on_full.append(listener)
+        self._notifier.on_full.append(listener)
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command; see `OrderedLog`. The outcome is reported as unknown after `commit_seconds_max`."""
@@ -217,16 +199,6 @@ class RaftLog:
             return refused
         return None if self.core.is_sole_leader else self._questions.request_read_index()
 
-    async def wait_for_change(self, seconds: float) -> None:
-        """Wait up to `seconds` for the leader or this node's state to change."""
-        await self._watchers.wait_for_change(seconds)
-
-    async def wait_until_applied(self, index: int, seconds: float) -> bool:
-        """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
-        if self.core.raft.applied_index < index:
-            await self._watchers.wait_for_index(index, seconds)
-        return self.core.raft.applied_index >= index
-
     async def stop(self) -> None:
         """Transfer leadership, finish the journal write, and stop participating until `start`. Idempotent."""
         if not self._is_running:
@@ -239,7 +211,7 @@ class RaftLog:
         await self._writer.finish()
         self._proposals.fail_all(ProposalTimedOut, "the node stops")
         self.core.withdraw()
-        self._watchers.set_state(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
+        self._notifier.set_state(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
 
     async def close(self) -> None:
         """Stop and release all resources. Idempotent."""
@@ -350,7 +322,7 @@ class RaftLog:
                 if self.core.raft.is_leader:
                     self.core.followers.record_last_contact()
             self._pump()
-            self._proposals.expire(current_time, is_full=self._watchers.is_full or self.core.space.is_full)
+            self._proposals.expire(current_time, is_full=self._notifier.is_full or self.core.space.is_full)
             pause = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._ticking = self._loop.call_later(pause, self._tick)
 
@@ -368,10 +340,10 @@ class RaftLog:
         self.core.pump()
         self._writer.write()
         self._publish_state()
-        self._watchers.set_applied_index(self.core.raft.applied_index, self.core.fail)
+        self._notifier.set_applied_index(self.core.raft.applied_index, self.core.fail)
 
     def _publish_state(self) -> None:
-        watchers, failure = self._watchers, self.core.failure
+        watchers, failure = self._notifier, self.core.failure
         if failure is not None:
             if watchers.state is not LeadershipState.FAILED:
                 watchers.set_state(LeadershipState.FAILED)
