@@ -3,14 +3,17 @@
 from collections.abc import Callable, Collection
 from typing import Any, Final
 
-from strongroom_node.identity.keys import lowercase_name
+from strongroom_node.identity.keys import encode_name, lowercase_name, unpack_pair
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.timestamps import format_micros
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token_fields import sanitize_policies
 
 METADATA_KEYS_MAX: Final = 64
@@ -86,6 +89,26 @@ def parse_policy_changes(names: list[str]) -> dict[str, Any]:
     """Return the fields of an entity or group that a request's `policies` set. Raises BadRequest."""
     policies, given = normalize_policies(names), tuple(sorted(set(names) - {""}))
     return {"policies": policies, "policies_as_given": () if given == policies else given}
+
+
+def parse_record_changes(request: Request) -> dict[str, Any]:
+    """Return the name, metadata and policies that a request sets on an entity or group. Raises BadRequest."""
+    changes: dict[str, Any] = {}
+    if request.get("name"):
+        changes["name"] = validate_name(request.fields["name"])
+    if request.has("metadata"):
+        changes["metadata"] = validate_metadata(request.fields["metadata"])
+    if request.has("policies"):
+        changes |= parse_policy_changes(request.fields["policies"])
+    return changes
+
+
+async def list_record_names(engine: IdentityEngine, request: Request, index_prefix: str) -> Response | None:
+    """List a page of the name index of entities or groups, with the names in their original case."""
+    view = engine.store.view
+    after, limit = request.page
+    page = view.list_page(index_prefix, encode_name(after) if after else "", limit)
+    return listing([unpack_pair(value)[1] async for key in pace(page) if (value := view.get(index_prefix + key))])
 
 
 def describe_policies(record: Entity | Group) -> list[str]:

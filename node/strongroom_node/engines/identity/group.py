@@ -11,10 +11,9 @@ from strongroom_node.engines.identity.engine import (
     IdentityName,
     describe_alias,
     describe_policies,
-    parse_policy_changes,
+    list_record_names,
+    parse_record_changes,
     summarize_alias,
-    validate_metadata,
-    validate_name,
 )
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
@@ -85,13 +84,7 @@ async def read_by_name(engine: IdentityEngine, request: Request) -> Response | N
 
 
 def _parse_changes(request: Request) -> dict[str, Any]:
-    changes: dict[str, Any] = {}
-    if request.get("name"):
-        changes["name"] = validate_name(request.fields["name"])
-    if request.has("metadata"):
-        changes["metadata"] = validate_metadata(request.fields["metadata"])
-    if request.has("policies"):
-        changes |= parse_policy_changes(request.fields["policies"])
+    changes = parse_record_changes(request)
     if request.has("member_entity_ids"):
         changes["members_given"] = True
     if request.has("member_group_ids"):
@@ -231,13 +224,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:
     """List group names in their original case."""
-    view = engine.store.view
-    after, limit = request.page
-    start = keys.encode_name(after) if after else ""
-    page = view.list_page(keys.GROUP_NAME, start, limit)
-    return listing(
-        [keys.unpack_pair(value)[1] async for key in pace(page) if (value := view.get(keys.GROUP_NAME + key))]
-    )
+    return await list_record_names(engine, request, keys.GROUP_NAME)
 
 
 _FIELDS: Final[dict[str, Field]] = {
