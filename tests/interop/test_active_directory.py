@@ -4,6 +4,7 @@ import asyncio
 import uuid
 
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 from support.servers.managed_directory import move_entry
 from support.servers.samba import BASE, LOCKOUT_THRESHOLD, PASSWORD, Unit, running_samba
@@ -167,7 +168,7 @@ async def test_rejected_rotations_cause_no_failed_login(node, unit):
     for _ in range(8):
         assert "0000052D" in str(await node.expect_error("update", "ldap/rotate-role/app"))
         node.time += 61
-        await node.core.components.expiration.revoke_all_due()
+        await revoke_all_due(node.core.components.expiration)
     assert (await unit.read("app")).texts("badPwdCount") == ["0"]
     assert await unit.accepts("app", await read_static_password(node))
     await node.request("update", "ldap/config", password_policy="")

@@ -19,6 +19,7 @@ from contextlib import AsyncExitStack, suppress
 
 import structlog
 from sim.outside import Outside, leases_of, running_outsides
+from support.harness.due_work import revoke_all_due
 from support.harness.node import Node, running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
@@ -61,7 +62,7 @@ class World:
         await asyncio.gather(*self._going)
         for seconds in (120, 600, 660):
             self.node.time += seconds
-            await self.node.core.components.expiration.revoke_all_due()
+            await revoke_all_due(self.node.core.components.expiration)
 
     async def disturb(self, what: str) -> None:
         self.done[what] += 1

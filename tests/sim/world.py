@@ -18,8 +18,8 @@ from sim.replacement import Replacement
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members, MembershipChangeRejected
+from strongroom_cluster.raft import clock as raft_clock
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.clock import use_clock
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.journal import RaftJournal
@@ -380,7 +380,7 @@ class World:
         self._configurations: list[Members] = [Members()]
         self._cut: set[frozenset[str] | tuple[str, str]] = set()
         self._value = 0
-        use_clock(lambda: self.clock)
+        raft_clock.source = lambda: self.clock
         names = [f"n{number}" for number in range(self.plan.nodes)]
         self.nodes: dict[str, SimNode] = {}
         for name in names:

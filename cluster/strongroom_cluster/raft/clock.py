@@ -3,14 +3,10 @@
 import time
 from collections.abc import Callable
 
-_clock: list[Callable[[], float]] = [time.monotonic]
+source: Callable[[], float] = time.monotonic
+"""What `now` reads. A simulator replaces it."""
 
 
 def now() -> float:
     """Return the monotonic time in seconds."""
-    return _clock[0]()
-
-
-def use_clock(clock: Callable[[], float]) -> None:
-    """Replace the clock, for example in a simulator."""
-    _clock[0] = clock
+    return source()

@@ -131,16 +131,6 @@ class ExpirationWorker:
         self.wake()
         return True
 
-    async def revoke_all_due(self) -> float | None:
-        """Revoke everything that is due and wait for completion. Return the next due time, or None.
-
-        Unlike this method, `run` does not wait for external systems.
-        """
-        while True:
-            next_at = await self.scan_due()
-            if not (await self.systems.running.join() or await self._tasks.running.join()):
-                return next_at
-
     async def scan_due(self, *, with_tasks: bool = True) -> float | None:
         """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
         first, next_at = "", None

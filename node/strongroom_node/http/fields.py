@@ -47,13 +47,6 @@ _decode_small: Final = msgspec.json.Decoder(float_hook=str).decode
 """No unauthenticated path has a float field, so floats stay strings, which costs nothing."""
 
 
-def decode_body(body: bytes, content_type: str, limits: JSONLimits) -> dict[str, Any]:
-    """Decode the body of a request with a valid token. Raises WireError 400 or 413."""
-    for _ in check_body_limits(body, content_type, limits):
-        pass
-    return decode_checked_body(body, content_type)
-
-
 def decode_small_body(body: bytes, content_type: str) -> dict[str, Any]:
     """Decode a small body, which needs no token. Raises WireError 400 or 413."""
     if is_form(body, content_type):

@@ -73,12 +73,6 @@ class NamespaceScheduler:
             await self._visits.stop()
             self._running.clear()
 
-    async def visit_all_due(self) -> None:
-        """Do all work that is due, and wait for it. Unlike this method, `run` does not wait for external systems."""
-        await self.start_due_visits()
-        while await self._visits.join():
-            await self.start_due_visits()
-
     def request_visit(self, namespace_id: str) -> None:
         """Visit a namespace for work that is only in its memory, such as a tidy."""
         self._requested.add(namespace_id)

@@ -3,6 +3,7 @@
 import msgpack
 import pytest
 from sim.calm import calm, elected, leader
+from support.harness.simulated import get_match_index
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members, MembershipChangeRejected, encode_members
@@ -142,7 +143,7 @@ def test_a_node_that_comes_back_begins_at_nothing() -> None:
     assert first.configuration.progress[away].acked
     first.change_members(first.configuration.members.with_learner(away, "h:1"), lambda _index: None)
     assert first.configuration.progress[away].acked == 0
-    assert first.raft.get_match_index(away) == 0
+    assert get_match_index(first.raft, away) == 0
 
 
 def test_a_configuration_is_in_force_after_a_restart() -> None:

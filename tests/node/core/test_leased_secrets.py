@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from msgspec.structs import replace
+from support.harness.due_work import revoke_all_due
 from support.harness.namespaces import Accounts
 
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
@@ -135,5 +136,5 @@ async def test_lease_that_expires_on_a_full_disk_is_revoked_once_there_is_space(
             await node.core.components.expiration.scan_due()
         await node.core.components.expiration.systems.running.join()
         assert accounts.existing == {lease_id}
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert accounts.existing == set()

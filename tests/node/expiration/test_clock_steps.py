@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.harness.due_work import revoke_all_due, visit_all_due
 from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
@@ -39,8 +40,8 @@ class Rotations:
 
     async def count_after(self, seconds):
         self.node.time += seconds
-        await self.node.core.components.expiration.revoke_all_due()
-        await self.node.core.namespaces.scheduler.visit_all_due()
+        await revoke_all_due(self.node.core.components.expiration)
+        await visit_all_due(self.node.core.namespaces.scheduler)
         return self.count
 
 

@@ -1,6 +1,7 @@
 """Secrets that are noted before they are made."""
 
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.tokens import DAY, LIMITS, MOUNT
 
 from strongroom_node.expiration.intents import IntentStore
@@ -42,7 +43,7 @@ async def test_all_of_a_lease_is_known_before_the_secret_is_made(harness, owner)
     assert harness.leases.get(intent.lease_id).expire_time == intent.expire_time
     assert own_records(harness) == ["user/ann"]
     harness.clock.pass_(95)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
     assert harness.records() == before
     assert not is_stored(harness, intent.lease_id)
@@ -59,11 +60,11 @@ async def test_what_was_begun_and_not_settled_is_removed_a_minute_later(harness,
     intent = harness.intend(owner, pending_creation=SLOW, internal={"user": "ann"})
     await intent.begin()
     harness.clock.pass_(59)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == []
     harness.clock.pass_(2)
     harness.attach()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
     assert harness.pauses == [10.0]
     with pytest.raises(Unavailable):
@@ -95,12 +96,12 @@ async def test_a_removal_that_may_come_too_early_runs_twice(harness, owner):
     intent = harness.intend(owner, pending_creation=PendingCreation(again_seconds=600.0))
     await intent.begin()
     harness.clock.pass_(61)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     harness.clock.pass_(599)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
     harness.clock.pass_(2)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id] * 2
     assert harness.leases.get_stored(intent.lease_id) is None
 
@@ -120,7 +121,7 @@ async def test_an_intent_goes_with_its_token(harness, owner):
     await harness.tokens.revoke(owner.key)
     with pytest.raises(PermissionDenied):
         await intent.settle({})
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
     assert harness.records() == []
 

@@ -2,6 +2,7 @@ import asyncio
 import hashlib
 
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.tokens import LIMITS, Stretches
 
 from strongroom_node.expiration import intents
@@ -83,7 +84,7 @@ async def test_a_batch_tokens_secret_does_not_outlive_it_nor_its_parent(harness)
     renewed = await harness.leases.renew(response.secret.lease_id, 600, renewing, lambda _: LIMITS)
     assert renewed.secret.ttl == 50
     await harness.tokens.revoke(parent.key)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [response.secret.lease_id]
 
 
@@ -167,7 +168,7 @@ async def test_a_revocation_that_nobody_finished_is_done_again(harness):
     del harness.revoke_secret
     assert harness.leases.get(lease_id).due < before.due
     harness.clock.pass_(70)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id, lease_id]
     assert harness.leases.get(lease_id) is None
 
@@ -180,7 +181,7 @@ async def test_a_revocation_whose_answer_was_lost_is_done_again(harness):
         await harness.leases.revoke(lease_id)
     del harness.failing[lease_id]
     harness.clock.pass_(70)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id]
     assert harness.leases.get(lease_id) is None
 
@@ -229,7 +230,7 @@ async def test_a_prefix_takes_tokens_and_secrets_a_page_at_a_time(harness, monke
     assert all(harness.tokens.lookup(token) is None for token, _ in logins)
     await harness.leases.revoke_prefix("db", sync=False)
     assert harness.revoked == []
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)
 
 
@@ -253,7 +254,7 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
     harness.failing |= dict.fromkeys((*mine, theirs), RuntimeError("x" * 10_000))
     harness.clock.pass_(601)
     for _ in range(6):
-        harness.clock.at = await harness.worker.revoke_all_due()
+        harness.clock.at = await revoke_all_due(harness.worker)
     assert harness.leases.count_irrevocable() == {"fake_1234": 2, "pki_1": 1}
     assert {lease.id for lease in harness.leases.list_irrevocable()} == {*mine, theirs}
     assert len(harness.leases.list_irrevocable(1)) == 1
@@ -262,7 +263,7 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
     await harness.leases.revoke_prefix("db", force=True)
     harness.failing.clear()
     await harness.leases.schedule_revocation(theirs)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.leases.count_irrevocable() == {}
     assert theirs in harness.revoked
     assert harness.records() == []
@@ -277,7 +278,7 @@ async def test_requests_have_their_turn_while_many_leases_are_to_be_revoked_late
     await harness.leases.revoke_prefix("db", sync=False)
     assert sum(stretches.counts) == len(leases)
     assert max(stretches.counts) <= SLICE_SIZE
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)
 
 

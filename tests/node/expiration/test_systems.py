@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from structlog.testing import capture_logs
+from support.harness.due_work import revoke_all_due
 from support.harness.tokens import DAY, Stretches
 
 from strongroom_node.expiration import revocation as removal_module
@@ -39,9 +40,9 @@ class Outage:
 async def run_until(harness, end):
     """Sweep whenever there is something to do."""
     while harness.clock() < end:
-        next_at = await harness.worker.revoke_all_due()
+        next_at = await revoke_all_due(harness.worker)
         harness.clock.at = max(harness.clock(), min(end, next_at))
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
 
 
 @pytest.mark.integration
@@ -90,7 +91,7 @@ async def test_one_that_never_gets_an_answer_keeps_no_other_of_its_system_back(h
 
     harness.revoke_secret = revoke
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases[1:])
     assert harness.leases.get(stuck).attempts == 1
 
@@ -112,7 +113,7 @@ async def test_more_than_fits_into_memory_waits_in_the_store(harness, owner, mon
     await harness.worker.scan_due()
     assert len(harness.index.view.walk("held")) == 38  # beside 4 that are being removed, and 8 that wait
     answers.set()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)
     assert harness.index.view.walk("held") == []
 
@@ -124,7 +125,7 @@ async def test_what_its_system_soon_has_done_is_not_held(harness, owner, monkeyp
     held = []
     monkeypatch.setattr(harness.leases.removal, "mark_held", held.append)
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)
     assert not held
 
@@ -136,7 +137,7 @@ async def test_requests_have_their_turn_while_many_leases_go(harness, owner, mon
     stretches = Stretches(harness.index.get_in_transaction)
     monkeypatch.setattr(harness.index, "get_in_transaction", stretches)
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.leases.list_page("db") == []
     assert max(stretches.counts) <= removal_module.SLICE_SIZE
 
@@ -151,7 +152,7 @@ async def test_secrets_are_taken_back_together_where_the_engine_can(harness, own
 
     harness.revoke_together = together
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert [len(batch) for batch in batches] == [64, 36]
     assert set.union(*batches) == leases
     assert harness.revoked == []
@@ -167,7 +168,7 @@ async def test_one_that_is_refused_does_not_keep_its_batch(harness, owner):
 
     harness.revoke_together = together
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(set(leases) - {leases[3]})
     assert "owns objects" in harness.leases.get(leases[3]).error
 
@@ -177,7 +178,7 @@ async def test_a_record_of_the_engine_that_cannot_be_read_stops_nobody_else(harn
     good = (await harness.lease(owner, ttl=10)).secret.lease_id
     harness.failing[broken] = FrameInvalid("damaged")
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [good]
     assert harness.leases.get(broken).attempts == 1
 
@@ -192,7 +193,7 @@ async def test_an_irrevocable_lease_is_tried_once_a_day(harness, owner):
     await run_until(harness, start + 23 * 60 * MINUTE)
     assert harness.revoked == []
     harness.clock.pass_(2 * 60 * MINUTE)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id]
     assert harness.leases.count_irrevocable() == {}
 
@@ -207,7 +208,7 @@ async def test_a_lease_that_cannot_be_read_keeps_no_other_from_being_tried_again
         tx.put("irrevocable/a/damaged", b"")
     await tx.commit()
     await harness.index.retry_irrevocable_leases(lambda lease: lease.mount_accessor == "fake_1234", harness.clock())
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id]
 
 
@@ -245,7 +246,7 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
         await leases_are_revoked.wait()
     assert sorted(harness.revoked) == sorted(leases), "no intent is removed before its wait is over"
     wait_is_over.set()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases + intents)
     assert set(pauses) == {20.0}
     assert len(pauses) <= len(intents)
@@ -263,6 +264,6 @@ async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner
     harness.revoke_secret = revoke
     harness.clock.pass_(10)
     with capture_logs() as logs:
-        await harness.worker.revoke_all_due()
+        await revoke_all_due(harness.worker)
     assert {log["event"] for log in logs} == {"revocation backlog: expired credentials still exist"}
     assert [(log["system"], log["count"], log["seconds"]) for log in logs] == [("pg", 6, 40), ("pg", 3, 100)]

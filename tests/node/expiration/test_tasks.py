@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.harness.due_work import revoke_all_due
 
 from strongroom_node.expiration import tasks as tasks_module
 from strongroom_node.expiration.schedule import RETRY_BACKOFF
@@ -39,14 +40,14 @@ async def schedule(harness, at, key=KEY, system=""):
 async def test_a_task_is_done_at_its_time_and_again_when_it_says(harness):
     engine = Engine(harness, 30)
     await schedule(harness, harness.clock() + 10)
-    assert await harness.worker.revoke_all_due() == pytest.approx(harness.clock() + 10, abs=0.002)
+    assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 10, abs=0.002)
     assert engine.done == []
     harness.clock.pass_(10.01)
     harness.attach()  # another node took over
-    assert await harness.worker.revoke_all_due() == pytest.approx(harness.clock() + 30, abs=0.002)
+    assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 30, abs=0.002)
     assert engine.done == ["app/one"]
     harness.clock.pass_(30.01)
-    assert await harness.worker.revoke_all_due() is None
+    assert await revoke_all_due(harness.worker) is None
     assert engine.done == ["app/one"] * 2
     assert harness.records() == []
 
@@ -56,7 +57,7 @@ async def test_scheduling_again_moves_a_task_and_none_forgets_it(harness):
     await schedule(harness, harness.clock() + 10)
     await schedule(harness, harness.clock() + 50)
     harness.clock.pass_(20)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert (engine.done, len(harness.index.view.walk("when"))) == ([], 1)
     await schedule(harness, 0.0)
     assert harness.records() == []
@@ -67,8 +68,8 @@ async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(harness
     await schedule(harness, harness.clock() + 1)
     waits = []
     for _ in range(4):
-        harness.clock.at = (await harness.worker.revoke_all_due()) + 0.01
-        waits.append(await harness.worker.revoke_all_due() - harness.clock())
+        harness.clock.at = (await revoke_all_due(harness.worker)) + 0.01
+        waits.append(await revoke_all_due(harness.worker) - harness.clock())
         if len(waits) == 3:
             assert harness.tasks.get(KEY) == Task(at=harness.tasks.get(KEY).at, attempts=2, error="away")
     assert [round(wait) for wait in waits] == [10, 20, 60, 1000]
@@ -84,7 +85,7 @@ async def test_an_engine_that_schedules_during_its_task_has_the_last_word(harnes
 
     harness.run_task = run
     await schedule(harness, harness.clock() - 1)
-    assert await harness.worker.revoke_all_due() == pytest.approx(harness.clock() + 500, abs=0.002)
+    assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 500, abs=0.002)
 
 
 async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(harness, monkeypatch):
@@ -105,8 +106,8 @@ async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(harness, 
         await asyncio.sleep(0)
     assert sorted(done) == [f"quick{number}" for number in range(4)]
     go.set()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert len(done) == 8
     assert harness.records() == []

@@ -5,6 +5,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.harness.due_work import revoke_all_due
 from support.harness.tokens import DAY, LIMITS, Stretches, TokenHarness
 
 from strongroom_node.expiration import revocation as removal_module
@@ -21,13 +22,13 @@ async def test_what_has_ended_is_swept_and_the_next_end_told(harness):
     _, entry = await harness.token(ttl=DAY)
     first = (await harness.lease(entry, ttl=100)).secret.lease_id
     second = (await harness.lease(entry, ttl=200)).secret.lease_id
-    next_at = await harness.worker.revoke_all_due()
+    next_at = await revoke_all_due(harness.worker)
     assert next_at == pytest.approx(harness.clock() + 100, abs=0.002)
     harness.clock.pass_(100)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [first]
     harness.clock.pass_(100)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [first, second]
 
 
@@ -36,7 +37,7 @@ async def test_an_ended_token_takes_its_leases_along(harness):
     _, child = await harness.token(entry, ttl=5000)
     lease_ids = {(await harness.lease(owner)).secret.lease_id for owner in (entry, child)}
     harness.clock.pass_(50)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert set(harness.revoked) == lease_ids
     assert harness.records() == []
 
@@ -47,7 +48,7 @@ async def test_a_new_process_goes_on_at_once(harness):
         await harness.lease(entry, ttl=10)
     harness.clock.pass_(11)
     harness.attach()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert len(harness.revoked) == 5
 
 
@@ -58,7 +59,7 @@ async def test_a_failing_revocation_is_tried_six_times_then_given_up(harness):
     harness.clock.pass_(10.002)
     tries = []
     for _ in range(20):
-        next_at = await harness.worker.revoke_all_due()
+        next_at = await revoke_all_due(harness.worker)
         lease = harness.leases.get(lease_id)
         if lease.is_irrevocable:
             break
@@ -69,7 +70,7 @@ async def test_a_failing_revocation_is_tried_six_times_then_given_up(harness):
     assert lease.attempts == 6
     assert "role does not exist" in lease.error
     harness.clock.pass_(10_000)
-    assert await harness.worker.revoke_all_due() is not None  # the token's own end
+    assert await revoke_all_due(harness.worker) is not None  # the token's own end
     assert harness.leases.list_irrevocable()[0].id == lease_id
 
 
@@ -78,10 +79,10 @@ async def test_a_lease_that_works_again_is_revoked(harness):
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("away")
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     harness.failing.clear()
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [lease_id]
     assert harness.leases.get(lease_id) is None
 
@@ -106,7 +107,7 @@ async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(harness,
 
     harness.revoke_secret = revoke
     harness.clock.pass_(21)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(quick)
     assert len(called) == 4
     assert [harness.leases.get(f"slow/x/{name}").attempts for name in harness.leases.list_page("slow/x")] == [0] * 10
@@ -121,7 +122,7 @@ async def test_stale_entries_are_forgotten(harness):
         harness.index.set_due(tx, lease_id, 0.0, 7.0)
         harness.index.set_due(tx, entry.lease_id, 0.0, 8.0, entry.key)
     await tx.commit()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == []
     assert harness.tokens.get_stored(entry.key) is not None
     assert len(harness.index.list_due(10)) == 2
@@ -198,7 +199,7 @@ async def test_tidying_runs_in_the_background_once(harness):
         task.cancel()
     assert harness.revoked == [lease_id]
     harness.clock.pass_(DAY)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.records() == []
     assert harness.worker.start_tidy("leases")
 
@@ -221,7 +222,7 @@ async def test_tidying_passes_over_records_that_cannot_be_read(harness):
         while not all(harness.worker.start_tidy(what) for what in ("leases", "tokens")):
             await asyncio.sleep(0.001)
         task.cancel()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.revoked == [lost]
 
 
@@ -254,7 +255,7 @@ async def test_memory_is_one_page_whatever_is_due(harness, monkeypatch):
 
     harness.index.list_due = page
     harness.clock.pass_(11)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.records() == []
     assert set(pages) == {17}
 
@@ -320,7 +321,7 @@ async def compare(plan):
             elif what == "pass":
                 harness.clock.pass_(number + 0.01)
             elif what == "sweep":
-                await harness.worker.revoke_all_due()
+                await revoke_all_due(harness.worker)
                 swept()
             elif what == "token":
                 await harness.token(ttl=number)
@@ -356,7 +357,7 @@ async def test_a_record_that_cannot_be_read_does_not_keep_the_others_waiting(har
             tx.put(key, b"\xff")
     await tx.commit()
     harness.clock.pass_(11)
-    next_at = await harness.worker.revoke_all_due()
+    next_at = await revoke_all_due(harness.worker)
     assert next_at > harness.clock() + 60
     assert harness.revoked == [good]
     assert harness.tokens.get_stored(ends.key) is None

@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from multidict import CIMultiDict, CIMultiDictProxy
-from support.harness.edge import edge, message
+from support.harness.edge import decode_body, edge, message
 from support.harness.node import running_node
 
 from strongroom_node.http.decode import build_request, extract_token, parse_query, split_target
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import FORM_BYTES_MAX, decode_body
+from strongroom_node.http.fields import FORM_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
 from strongroom_node.http.wire.head import RequestHead
 

@@ -3,9 +3,10 @@
 import asyncio
 
 import pytest
+from support.harness.edge import decode_body
 
 from strongroom_node.http.deferred_body import DeferredBody, defer_forwarded_body
-from strongroom_node.http.fields import decode_body, decode_short_object
+from strongroom_node.http.fields import decode_short_object
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
 from strongroom_node.sdk.errors import BadRequest, RequestTooLarge

@@ -3,9 +3,10 @@
 import time
 
 import pytest
+from support.harness.edge import decode_body
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import decode_body, decode_small_body
+from strongroom_node.http.fields import decode_small_body
 from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as FORM_BYTES_MAX
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits

@@ -1,6 +1,7 @@
 """An ancestor's token can own tokens, leases and a cubbyhole in a descendant, which are revoked with it."""
 
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.namespaces import create_token, list_keys, run_due_work
 
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
@@ -43,7 +44,7 @@ async def test_tokens_leases_and_cubbyholes_in_descendants_are_revoked_with_thei
         await node.request("update", "auth/token/revoke", token=owner)
     else:
         node.time += 301
-        await node.core.components.expiration.revoke_all_due()
+        await revoke_all_due(node.core.components.expiration)
     for token in (child, grandchild, batch):
         assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
     await run_due_work(node)

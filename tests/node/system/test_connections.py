@@ -6,6 +6,7 @@ import msgspec
 import pytest
 from support.fakes.accounts import KEY, FakeAccounts
 from support.fakes.example_engine import ENGINE
+from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 
 from strongroom_node.runtime.gauges import UsageCollector, collect_cheap_readings
@@ -71,7 +72,7 @@ async def test_outage_is_reported_with_the_number_of_waiting_leases(node, server
     assert await collect_periodic_gauges(node) == {"held_leases": 0}
     await server.close()
     node.time += 10
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     connection = await read_connection(node)
     assert (connection["state"], connection["leases_waiting"]) == ("away", 1)
     assert connection["since"] == "2023-11-14T22:13:30Z"

@@ -3,6 +3,7 @@ import asyncio
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from support.harness.due_work import revoke_all_due
 from support.harness.tokens import Stretches, TokenHarness
 
 from strongroom_node.sdk.errors import BadRequest
@@ -49,7 +50,7 @@ async def test_cubbyhole_and_leases_go_with_the_token(harness):
     await tx.commit()
     await harness.tokens.revoke(entry.key)
     assert [key for key in harness.records() if not key.startswith("lease/")] == []
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.records() == []
     assert len(harness.revoked) == 1
 
@@ -61,7 +62,7 @@ async def test_many_leases_and_children_take_many_small_transactions(harness, mo
         await harness.lease(made[3][1])
     await harness.tokens.revoke(made[0][1].key)
     assert alive(harness, made) == []
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.records() == []
 
 
@@ -98,7 +99,7 @@ async def test_a_revocation_that_was_cut_off_is_carried_on_by_the_next_node(harn
     with pytest.raises(BadRequest):
         await harness.token(made[0][1])
     harness.attach()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert alive(harness, made) == ([] if how == "revoke" else list(range(1, 11)))
     if how == "revoke":
         assert harness.records() == []

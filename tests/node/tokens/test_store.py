@@ -2,6 +2,7 @@ import asyncio
 import time
 
 import pytest
+from support.harness.due_work import revoke_all_due
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.tokens.record import LAST_USE
@@ -102,10 +103,10 @@ async def test_a_last_use_that_a_crash_interrupted_is_swept(harness):
     _, entry = await harness.token(ttl=0.0, policies=("root",), num_uses=1)
     await harness.tokens.consume_use(entry)
     harness.attach()
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.tokens.get_stored(entry.key) is not None
     harness.clock.pass_(301)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.tokens.get_stored(entry.key) is None
 
 
@@ -151,10 +152,10 @@ async def test_renewing_moves_the_end_and_the_place_in_the_index(harness):
     assert renewed.last_renewal == harness.clock()
     assert [due.token for due in harness.index.list_due(10)] == [entry.key]
     harness.clock.pass_(199)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.tokens.lookup(token) is not None
     harness.clock.pass_(1)
-    await harness.worker.revoke_all_due()
+    await revoke_all_due(harness.worker)
     assert harness.records() == []
 
 

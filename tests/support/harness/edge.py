@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from types import SimpleNamespace
 
+from strongroom_node.http.fields import check_body_limits, decode_checked_body
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.settings import ListenerSettings
@@ -191,3 +192,10 @@ async def edge(core=None, **settings):
         for client in made.clients:
             client.writer.close()
         await listener.drain(0)
+
+
+def decode_body(body, content_type, limits):
+    """Check and decode a body as for a request with a valid token, without yielding to the event loop."""
+    for _ in check_body_limits(body, content_type, limits):
+        pass
+    return decode_checked_body(body, content_type)

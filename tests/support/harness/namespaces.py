@@ -4,6 +4,8 @@ import pathlib
 import sys
 from dataclasses import dataclass, field
 
+from support.harness.due_work import visit_all_due
+
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_node.sdk.path import Path, Where
@@ -37,7 +39,7 @@ async def ask_in(node, header: str, operation: str, path: str, token: str = "roo
 async def run_due_work(node, seconds: float = 0.0) -> None:
     """Advance the clock, and do all work that is due in namespaces other than root."""
     node.time += seconds
-    await node.core.namespaces.scheduler.visit_all_due()
+    await visit_all_due(node.core.namespaces.scheduler)
 
 
 def list_keys(node, prefix: str = "") -> list[str]:

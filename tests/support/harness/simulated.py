@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import structlog
 
-from strongroom_cluster.raft.clock import use_clock
+from strongroom_cluster.raft import clock as raft_clock
 
 
 @contextmanager
@@ -16,4 +16,9 @@ def real_world_after() -> Iterator[None]:
     logging.getLogger("pysyncobj").setLevel(logging.CRITICAL + 1)
     yield
     structlog.reset_defaults()
-    use_clock(time.monotonic)
+    raft_clock.source = time.monotonic
+
+
+def get_match_index(raft, peer):
+    """Return the index that the leader's commit rule counts for a peer."""
+    return raft._SyncObj__raftMatchIndex.get(raft._node(peer), 0)

@@ -10,6 +10,7 @@ import pytest
 from cluster.raft.test_store import fill, read, started
 from sim.calm import calm, elected
 from support.harness.faults.torn_journal import cut
+from support.harness.simulated import get_match_index
 
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.disk.ballot import FileBallot
@@ -93,11 +94,13 @@ def test_what_a_standby_lost_does_not_count_for_a_majority_until_it_has_it_again
     seen = []
     assert world.run_for(
         1,
-        lambda: seen.append(first.raft.get_match_index(victim.name)) or not victim.core.journal.acknowledged.is_missing,
+        lambda: (
+            seen.append(get_match_index(first.raft, victim.name)) or not victim.core.journal.acknowledged.is_missing
+        ),
     )
     assert (
         first.configuration.progress[victim.name].acked
-        == first.raft.get_match_index(victim.name)
+        == get_match_index(first.raft, victim.name)
         == first.journal.last_index
         > had
     )

@@ -6,8 +6,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from strongroom_cluster.errors import JournalFull
+from strongroom_cluster.raft import clock as raft_clock
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.clock import now, use_clock
+from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.disk.space import DiskSpace, DiskStatus
 from strongroom_cluster.raft.events import RaftEventLogger
 from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, FollowerProgress
@@ -125,9 +126,9 @@ def clock() -> Iterator[list[float]]:
     import time
 
     seconds = [100.0]
-    use_clock(lambda: seconds[0])
+    raft_clock.source = lambda: seconds[0]
     yield seconds
-    use_clock(time.monotonic)
+    raft_clock.source = time.monotonic
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@ from contextlib import closing
 import psycopg2
 import pytest
 from support.fakes.scripted_auth import log_in, mount_scripted
+from support.harness.due_work import revoke_all_due
 from support.servers.databases.postgres import running_postgres
 
 from strongroom_node.engines.database.credentials import USER
@@ -50,7 +51,7 @@ async def test_what_statements_commit_by_themselves_is_removed_after_a_failure(n
     await node.request("update", "database/roles/half", db_name="pg", creation_statements=half)
     assert 'role "nobody_here" does not exist' in str(await node.expect_error("read", "database/creds/half"))
     node.time += 61
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert (ask(USERS), creation_waits) == ([], [25])
 
 
@@ -114,7 +115,7 @@ async def test_no_user_of_another_lease_is_removed(node, ask, postgres):
     first = await node.request("read", "database/creds/readonly")
     assert "already exists" in str(await node.expect_error("read", "database/creds/readonly"))
     node.time += 61
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert ask(USERS) == [("v-always-the-same",)]
     await revoke(node, first)
     assert ask(USERS) == []

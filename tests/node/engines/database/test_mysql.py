@@ -6,6 +6,7 @@ from uuid import uuid4
 
 import pymysql
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 from support.samples.certificates import Authority
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
@@ -78,7 +79,7 @@ async def test_a_user_that_was_made_in_part_and_cannot_be_removed_is_not_forgott
     rows(mariadb, "GRANT CREATE USER ON *.* TO maker@'%'")
     await node.request("update", "database/reset/my")
     node.time += 61
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert (made_users(mariadb), creation_waits) == ([], [40])
     rows(mariadb, "DROP USER maker@'%'")
 

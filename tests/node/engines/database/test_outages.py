@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from asyncpg.exceptions import ConnectionDoesNotExistError
+from support.harness.due_work import revoke_all_due
 from support.servers.relay import Relay
 
 from strongroom_node.engines.database import database
@@ -56,10 +57,10 @@ async def test_leases_wait_until_the_database_is_back(node, relay, ask):
         await node.request("read", "database/creds/readonly")
     await relay.close()
     node.time += 7200
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     await relay.open()
     node.time += 120
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert ask(USERS) == []
     assert await leases(node) == []
 
@@ -95,7 +96,7 @@ async def test_a_silent_database_holds_up_nobody(node, relay, monkeypatch, ask):
     assert await leases(node) == []
     relay.passes.set()
     node.time += 61
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert ask(USERS) == []
 
 
@@ -119,7 +120,7 @@ async def test_a_node_that_stood_still_makes_no_user(node, ask, monkeypatch):
         assert isinstance(await node.expect_error("read", "database/creds/readonly"), SystemUnreachable)
     assert ask(USERS) == []
     node.time += 61
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     await node.request("read", "database/creds/readonly")
     await node.request("update", "sys/leases/revoke-prefix/database", sync=True)
 

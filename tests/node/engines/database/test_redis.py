@@ -4,6 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 
 from strongroom_node.engines.database.plugins.redis import Redis, RedisSession
@@ -152,7 +153,7 @@ async def test_a_revocation_is_retried_until_the_acl_file_is_saved(node, redis):
     assert (len(redis.users), len(redis.saved_users)) == (0, 1)
     redis.save_error = ""
     node.time += 70
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert not redis.saved_users
     await node.expect_error("update", "sys/leases/lookup", lease_id=lease_id)
 

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 import psycopg2
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.servers.relay import Relay
 
 from strongroom_node.engines.database.connections import update_connection
@@ -35,7 +36,7 @@ async def test_the_root_password_changes_and_the_connection_goes_on(owned, ask):
     shown = (await owned.request("read", "database/root-creds/pg")).data
     assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
     owned.time += 3601
-    await owned.core.components.expiration.revoke_all_due()
+    await revoke_all_due(owned.core.components.expiration)
     assert (await owned.request("read", "database/root-creds/pg")).data["password"] != shown["password"]
 
 
@@ -140,7 +141,7 @@ async def test_a_root_rotation_that_was_cut_off_needs_no_operator(owned, ask, mo
         made = await owned.request("read", "database/creds/readonly")
         await owned.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
         owned.time += 61
-        await owned.core.components.expiration.revoke_all_due()
+        await revoke_all_due(owned.core.components.expiration)
         shown = (await owned.request("read", "database/root-creds/pg")).data
         assert "next_password" not in shown
         assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
@@ -165,7 +166,7 @@ async def test_a_password_that_is_read_often_changes_in_time(owned):
     assert (await owned.request("read", "database/root-creds/pg")).data == shown
     await owned.request("update", "database/config/pg", allowed_roles="readonly")
     owned.time += 601
-    await owned.core.components.expiration.revoke_all_due()
+    await revoke_all_due(owned.core.components.expiration)
     assert (await owned.request("read", "database/root-creds/pg")).data["password"] != shown["password"]
 
 
@@ -184,7 +185,7 @@ async def test_a_password_that_was_read_changes_in_time_whatever_the_period_is_t
     await owned.request("update", "database/config/pg", rotation_period="720h")
     await owned.request("update", "database/config/pg", rotation_period=0)
     owned.time += 3601
-    await owned.core.components.expiration.revoke_all_due()
+    await revoke_all_due(owned.core.components.expiration)
     assert (await owned.request("read", "database/root-creds/pg")).data != shown
 
 
@@ -207,11 +208,11 @@ async def test_automated_rotation_can_be_suspended(owned, ask):
     names = ("rotation_period", "rotation_schedule", "rotation_window", "rotation_policy", "disable_automated_rotation")
     assert [data[name] for name in names] == [3600, "", 0, "", True]
     owned.time += 3601
-    await owned.core.components.expiration.revoke_all_due()
+    await revoke_all_due(owned.core.components.expiration)
     assert ask("SELECT 1", "root_of_pg", "first") == [(1,)]
     await owned.request("update", "database/config/pg", disable_automated_rotation=False)
     owned.time += 3601
-    await owned.core.components.expiration.revoke_all_due()
+    await revoke_all_due(owned.core.components.expiration)
     with pytest.raises(psycopg2.OperationalError):
         ask("SELECT 1", "root_of_pg", "first")
 

@@ -5,6 +5,7 @@ import msgspec
 import psycopg2
 import pytest
 from structlog.testing import capture_logs
+from support.harness.due_work import revoke_all_due
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE
@@ -39,10 +40,10 @@ async def test_the_password_changes_at_once_and_in_time(node, ask, user):
         ask("SELECT 1", user, "first")
     assert (await node.request("read", "database/static-creds/app")).data["ttl"] == 3600
     node.time += 3599
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert await given(node) == first
     node.time += 2
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     second = await given(node)
     assert second != first
     assert ask("SELECT 1", *second) == [(1,)]
@@ -82,13 +83,13 @@ async def test_the_password_of_a_role_without_a_connection_stays(node, ask, user
             await node.request(cause, "database/config/pg", allowed_roles="readonly")
             for _ in range(3):
                 node.time += 3601
-                await node.core.components.expiration.revoke_all_due()
+                await revoke_all_due(node.core.components.expiration)
     assert ask("SELECT 1", *first) == [(1,)]
     warned = [(line["role"], line["error"]) for line in said if line["log_level"] == "warning"]
     assert warned == [("app", "RoleNotAllowed"), ("app", "ConnectionNotConfigured")]
     await connect(node, postgres.address, allowed_roles="app")
     node.time += 3601
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert await given(node) != first
 
 
@@ -98,7 +99,7 @@ async def test_a_connection_that_takes_the_user_of_a_role_is_not_locked_out(node
     await connect(node, postgres.address, username=username, password=password)
     assert "use rotate-root" in str(await node.expect_error("update", "database/rotate-role/app"))
     node.time += 3601
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     await connect(node, postgres.address, username=username, password=password)
 
 
@@ -111,7 +112,7 @@ async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, u
     assert await given(node) == first
     assert (await node.request("read", "database/static-roles/app")).data["db_name"] == "pg"
     node.time += 3601
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     second = await given(node)
     assert second != first
 
@@ -199,10 +200,10 @@ async def test_a_schedule_is_kept(node, ask, user):
     first = await given(node)
     missed = (node.time // 86400 + 2) * 86400 + 4.5 * 3600  # an hour and a half too late
     node.time = missed
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert await given(node) == first
     node.time = missed + 23 * 3600
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert await given(node) != first
 
 
@@ -263,7 +264,7 @@ async def test_a_role_that_is_written_often_has_its_password_changed_in_time(nod
     node.time += 3000
     await node.request("update", "database/static-roles/app", **wishes)
     node.time += 601
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
     assert await given(node) != first
 
 

@@ -10,6 +10,7 @@ import trustme
 from support.fakes.kubernetes import FakeObjectStore
 from support.fakes.scripted_auth import log_in, mount_scripted
 from support.fakes.vault import TLSServer, running_fake
+from support.harness.due_work import revoke_all_due
 from support.harness.namespaces import create_namespaces, run_due_work
 from support.harness.node import running_node
 from support.servers.real_services import Kubernetes
@@ -82,7 +83,7 @@ def read_claims(response):
 
 async def advance(node, seconds):
     node.time += seconds
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
 
 
 @contextmanager

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import contextmanager
 
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 from support.servers.managed_directory import create_managed_tree
 
@@ -38,7 +39,7 @@ async def node(tree, monkeypatch):
 async def advance(node, seconds):
     """Move the clock, and run the revocations and tasks that are due."""
     node.time += seconds
-    await node.core.components.expiration.revoke_all_due()
+    await revoke_all_due(node.core.components.expiration)
 
 
 @contextmanager

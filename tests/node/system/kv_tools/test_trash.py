@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.harness.due_work import revoke_all_due
 from support.harness.kv_tools import create_token, dump_folder, get, list_records, put
 from support.harness.node import running_node
 
@@ -153,10 +154,10 @@ async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_
         mount = await disable(node, "db")
         older_node.setattr(components.mounts.trash, "contains", lambda _accessor: False)
         node.time += 30
-        await components.expiration.revoke_all_due()
+        await revoke_all_due(components.expiration)
     assert components.scope.view("lease/task/").walk() == []
     await node.request("update", f"{TRASH}/db")
-    await components.expiration.revoke_all_due()
+    await revoke_all_due(components.expiration)
     assert (rotated, components.scope.view(mount.storage_prefix).walk()) == (["team/app"], [])
 
 

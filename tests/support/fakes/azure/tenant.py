@@ -16,6 +16,7 @@ from support.fakes.azure.arm import FakeResourceManager
 from support.fakes.azure.graph import FakeGraph
 from support.fakes.azure.key_vault import FakeKeyVaults
 from support.fakes.cloud import CloudProxy, CloudResponse, FakeCloud
+from support.harness.due_work import revoke_all_due
 
 TENANT = "7cd1f227-0000-4000-8000-00000000000a"
 SUBSCRIPTION = "6a1d5988-0000-4000-8000-00000000000b"
@@ -224,7 +225,7 @@ async def advance(node, *steps):
     """Advance a node's clock by each number of seconds, and run the revocations and tasks that become due."""
     for seconds in steps:
         node.time += seconds
-        await node.core.components.expiration.revoke_all_due()
+        await revoke_all_due(node.core.components.expiration)
 
 
 @contextmanager

@@ -4,6 +4,7 @@ import json
 from contextlib import asynccontextmanager
 
 from support.fakes.gcp.discovery import PROJECT
+from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 
 KEY_ADMIN = [
@@ -35,4 +36,4 @@ async def run_due_work(node, seconds, step_seconds=60):
     end = node.time + seconds
     while node.time < end:
         node.time += step_seconds
-        await node.core.components.expiration.revoke_all_due()
+        await revoke_all_due(node.core.components.expiration)

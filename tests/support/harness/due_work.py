@@ -1,0 +1,16 @@
+"""Run a node's scheduled work to completion. The node's own loops never wait for external systems."""
+
+
+async def revoke_all_due(worker):
+    """Revoke what is due in an expiration worker, and run its tasks. Return the next due time, or None."""
+    while True:
+        next_at = await worker.scan_due()
+        if not (await worker.systems.running.join() or await worker._tasks.running.join()):
+            return next_at
+
+
+async def visit_all_due(scheduler):
+    """Do the work that is due in all namespaces but root."""
+    await scheduler.start_due_visits()
+    while await scheduler._visits.join():
+        await scheduler.start_due_visits()
