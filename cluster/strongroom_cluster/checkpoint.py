@@ -86,7 +86,7 @@ class Checkpointer:
         work = self._executor.submit(create_checkpoint, self._folder, snapshot, index, lambda: self._is_stopping)
         self._running = asyncio.wrap_future(work)
         self._pace.is_shared = True
-        self._running.add_done_callback(lambda made: self._finish(snapshot, index, written, made))
+        self._running.add_done_callback(lambda checkpoint: self._finish(snapshot, index, written, checkpoint))
 
     async def close(self) -> None:
         """Abort any copy in progress and wait for the thread."""

@@ -36,7 +36,7 @@ GATHER_SECONDS_MAX: Final = 0.01
 class _QueuedWrite(msgspec.Struct, frozen=True):
     operations: Sequence[Operation]
     size: int
-    ticket: WriteFuture
+    future: WriteFuture
 
 
 class GroupCommit:
@@ -94,27 +94,27 @@ class GroupCommit:
 
     def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         """Queue one transaction. See `strongroom_storage.log.WriteLog`."""
-        ticket = WriteFuture()
+        future = WriteFuture()
         changes = CURRENT_WRITES.get()
         if changes is not None:
-            changes.track_write(ticket)
+            changes.track_write(future)
             if changes.request:
                 operations = [*operations, build_request_tag(changes.request, len(operations))]
         if self._failure is not None:
-            ticket.fail(LogFailed("the log has failed; this node accepts no more writes"))
-            return ticket
+            future.fail(LogFailed("the log has failed; this node accepts no more writes"))
+            return future
         size = sum([len(key) + len(payload) if payload else len(key) for key, payload in operations])
-        self._queue.append(_QueuedWrite(operations, size, ticket))
-        self._newest = ticket
+        self._queue.append(_QueuedWrite(operations, size, future))
+        self._newest = future
         self._queued_bytes += size
         if not self._is_proposed:
             self._schedule_proposal()
-        return ticket
+        return future
 
     def reject_stale_writes(self) -> None:
         """Reject all queued writes after the store was replaced, because they are based on the old state."""
         while self._queue:
-            self._queue.popleft().ticket.fail(LogBusy("a snapshot was restored meanwhile; nothing was written"))
+            self._queue.popleft().future.fail(LogBusy("a snapshot was restored meanwhile; nothing was written"))
         self._queued_bytes = 0
         self._wake_drain_waiters()
 
@@ -183,7 +183,7 @@ class GroupCommit:
         if error is None:
             index = proposed.result()
             for waiting in batch:
-                waiting.ticket.resolve(index)
+                waiting.future.resolve(index)
         else:
             self._reject_batch(batch, error)
         self._wake_drain_waiters()
@@ -227,4 +227,4 @@ def _choose_error_type(error: BaseException) -> type[LogBusy]:
 
 def _fail_write(waiting: _QueuedWrite, error: Exception, cause: BaseException) -> None:
     error.__cause__ = cause
-    waiting.ticket.fail(error)
+    waiting.future.fail(error)

@@ -20,7 +20,7 @@ MEMBERS_KEY: Final = b"\x00members"
 MEMBERS_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 253  # a node ID is a DNS name in a certificate
 _FORMAT: Final = 1
-_FORMAT_RESCUED: Final = 2  # adds the generation
+_FORMAT_WITH_GENERATION: Final = 2  # adds the generation
 _FORMAT_RAISED: Final = 3  # adds the format that all members read, if newer than the first release's
 
 
@@ -36,7 +36,7 @@ class MembershipChangeRejected(ClusterError):
 class Members:
     """Node IDs and their cluster addresses. Learners receive the log but do not vote.
 
-    `generation` increases when an operator replaces the members (`rescue`); ordinary changes preserve it. `format` is
+    `generation` increases with each quorum recovery by an operator; ordinary changes preserve it. `format` is
     the latest log and store format that all members read. It never decreases, because data written in that format
     remains.
     """
@@ -124,7 +124,7 @@ def encode_members(members: Members) -> bytes:
     if members.format > OLDEST_FORMAT:
         return codec.pack([_FORMAT_RAISED, *nodes, members.generation, members.format])
     if members.generation:
-        return codec.pack([_FORMAT_RESCUED, *nodes, members.generation])
+        return codec.pack([_FORMAT_WITH_GENERATION, *nodes, members.generation])
     return codec.pack([_FORMAT, *nodes])
 
 
@@ -140,7 +140,7 @@ def decode_members(data: bytes) -> Members:
         ):
             return Members(dict(voters), dict(learners))
         case [version, list(voters), list(learners), int(generation)] if (
-            version == _FORMAT_RESCUED and _are_pairs(voters) and _are_pairs(learners) and generation > 0
+            version == _FORMAT_WITH_GENERATION and _are_pairs(voters) and _are_pairs(learners) and generation > 0
         ):
             return Members(dict(voters), dict(learners), generation)
         case [version, list(voters), list(learners), int(generation), int(known)] if (

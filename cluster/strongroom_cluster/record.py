@@ -126,17 +126,17 @@ def find_durability_witness(buffer: bytes, at: int, index: int) -> tuple[int, Re
     written = buffer[: count_written_bytes(buffer)] + b"\x00"
     # Indexes after this one share their upper five bytes with it, or with it plus 2**24.
     marks = {(index + step).to_bytes(8, "big")[:5] for step in (1, 1 << 24)}
-    found: list[tuple[int, RecordHeader]] = []
+    candidates: list[tuple[int, RecordHeader]] = []
     for mark in marks:
         position = written.find(mark, at + 4)
         while position >= 0:
             start = position - 4
             header = decode_header(written, start) if start > at else None
             if header is not None and header.durable >= index and read_data(written, start, header) is not None:
-                found.append((start, header))
+                candidates.append((start, header))
                 break
             position = written.find(mark, position + 1)
-    return min(found, key=lambda pair: pair[0], default=None)
+    return min(candidates, key=lambda pair: pair[0], default=None)
 
 
 def count_written_bytes(buffer: bytes) -> int:

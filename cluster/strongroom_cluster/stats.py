@@ -25,5 +25,5 @@ class ObservationRing:
 
     def get_latest(self, count: int) -> list[float]:
         """Return the latest `count` observations, at most `RING_SIZE`, oldest first."""
-        kept = min(count, self.count, RING_SIZE)
-        return [self._values[number & _MASK] for number in range(self.count - kept + 1, self.count + 1)]
+        available = min(count, self.count, RING_SIZE)
+        return [self._values[number & _MASK] for number in range(self.count - available + 1, self.count + 1)]

@@ -33,7 +33,7 @@ class TracedWrite(NamedTuple):
 
 
 class _Trace(NamedTuple):
-    lead: int
+    active_term: int
     written: list[TracedWrite]
 
 
@@ -42,11 +42,11 @@ class RequestTraces:
 
     def __init__(self) -> None:
         self._sent: dict[bytes, _Trace] = {}
-        self._lead = 0
+        self._active_term = 0
 
-    def start_trace(self, request: str, lead: int) -> None:
-        """Start tracing a request. A leadership that started after term `lead` never executes it."""
-        self._sent[request.encode()] = _Trace(lead, [])
+    def start_trace(self, request: str, active_term: int) -> None:
+        """Start tracing a request. A leadership that started after `active_term` never executes it."""
+        self._sent[request.encode()] = _Trace(active_term, [])
 
     def stop_trace(self, request: str) -> None:
         """Stop tracing a request that has completed or was abandoned."""
@@ -55,13 +55,13 @@ class RequestTraces:
     def find_writes(self, request: str) -> list[TracedWrite] | None:
         """Return all transactions that a request has written, or None if that is unknown or not yet final."""
         trace = self._sent.get(request.encode())
-        return trace.written if trace is not None and trace.lead < self._lead else None
+        return trace.written if trace is not None and trace.active_term < self._active_term else None
 
     # Called by the state machine
 
     def on_new_leader(self, term: int) -> None:
         """Record that the first entry of a new leadership was applied."""
-        self._lead = term
+        self._active_term = term
 
     def record_applied(self, index: int, keys: Sequence[bytes | None]) -> None:
         """Record the tagged transactions among the keys of an applied command."""

@@ -66,18 +66,18 @@ def import_state_into_directory(path: Path, state: ExportedState, own: Sequence[
         if others := sorted(entry.name for entry in path.iterdir() if entry.name not in _EMPTY):
             raise TransferRejected(f"{path} is not empty: it has {', '.join(others[:5])}; specify an empty directory")
         live, checkpoint = draft / "store", draft / f"{CHECKPOINT_PREFIX}{state.at:020d}"
-        for made in (live, checkpoint):
-            made.mkdir(mode=0o700, parents=True)
+        for created_path in (live, checkpoint):
+            created_path.mkdir(mode=0o700, parents=True)
         _write_store(live, state, own)
         copy_file(live / DATA_FILE, checkpoint / DATA_FILE)
         journal = FileJournal(draft / "journal", create=True)
         journal.reset(state.at)
         journal.close()
-        for made in (live, checkpoint, draft):
-            sync_directory(made)
+        for created_path in (live, checkpoint, draft):
+            sync_directory(created_path)
         # Move the live store last, so that an incomplete directory fails to open with a clear error.
-        for made in (draft / "journal", checkpoint, live):
-            made.rename(path / made.name)
+        for created_path in (draft / "journal", checkpoint, live):
+            created_path.rename(path / created_path.name)
         draft.rmdir()
         directory.write_marker(is_clean=True)
     finally:

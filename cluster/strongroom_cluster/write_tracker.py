@@ -41,11 +41,11 @@ class RequestWrites(msgspec.Struct):
         """Return whether the request certainly had no effect and will have none, so that a retry is safe."""
         return not (self.index or self.pending or self.is_uncertain or self.has_acted)
 
-    def track_write(self, ticket: WriteFuture) -> None:
+    def track_write(self, future: WriteFuture) -> None:
         """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
         self.basis = None
         self.pending += 1
-        ticket.add_done_callback(partial(self._record_outcome, ticket))
+        future.add_done_callback(partial(self._record_outcome, future))
 
     def record_visible_writes(self, newest: WriteFuture) -> None:
         """Record that a new transaction sees all writes up to `newest`.
@@ -78,12 +78,12 @@ class RequestWrites(msgspec.Struct):
                 raise
             raise NotActive("a write that this response depends on was rejected or lost") from error
 
-    def _record_outcome(self, ticket: WriteFuture) -> None:
+    def _record_outcome(self, future: WriteFuture) -> None:
         self.pending -= 1
-        if ticket.error is None:
-            self.index = max(self.index, ticket.result())
+        if future.error is None:
+            self.index = max(self.index, future.result())
         else:
-            self.is_uncertain = self.is_uncertain or isinstance(ticket.error, CommitUnknown)
+            self.is_uncertain = self.is_uncertain or isinstance(future.error, CommitUnknown)
 
 
 CURRENT_WRITES: Final[ContextVar[RequestWrites | None]] = ContextVar("changes", default=None)

@@ -110,15 +110,15 @@ def count(run: KeyScanner, prefix: bytes) -> int:
     """Count the keys at any depth under `prefix`."""
     total, following, end = 0, run(prefix), prefix[:-1] + _PAST_FOLDER
     while True:
-        found = bisect_left(following(_RUN_KEYS_MAX), end)
-        total += found
-        if found < _RUN_KEYS_MAX:
+        run_length = bisect_left(following(_RUN_KEYS_MAX), end)
+        total += run_length
+        if run_length < _RUN_KEYS_MAX:
             return total
 
 
 def map_record_indexes(run: RecordScanner, prefix: bytes) -> dict[str, int]:
     """Map each key at any depth under `prefix`, relative to it, to the index of its last change."""
-    found: dict[str, int] = {}
+    indexes_by_key: dict[str, int] = {}
     following, end = run(prefix), prefix[:-1] + _PAST_FOLDER
     tail_of, first = itemgetter(slice(len(prefix), None)), itemgetter(0)
     while records := following(_RUN_KEYS_MAX):
@@ -126,10 +126,10 @@ def map_record_indexes(run: RecordScanner, prefix: bytes) -> dict[str, int]:
         keys, values = zip(*records, strict=True)
         inside = bisect_left(keys, end)
         names = map(bytes.decode, map(tail_of, keys[:inside]))
-        found.update(zip(names, map(first, map(INDEX.unpack_from, values)), strict=False))
+        indexes_by_key.update(zip(names, map(first, map(INDEX.unpack_from, values)), strict=False))
         if inside < _RUN_KEYS_MAX:
             break
-    return found
+    return indexes_by_key
 
 
 def map_record_stamps(run: RecordScanner, prefix: bytes) -> dict[bytes, bytes]:

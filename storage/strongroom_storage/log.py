@@ -24,7 +24,7 @@ class WriteLog(Protocol):
     def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         """Queue one transaction. Transactions execute in the order of the calls.
 
-        The ticket resolves to the index once the change is durable and applied on this node. It fails with
+        The future resolves to the index once the change is durable and applied on this node. It fails with
         CommitUnknown if the log failed in the meantime, or with NotActive, LogBusy or LogFailed if the write definitely
         did not happen.
         """

@@ -83,8 +83,8 @@ class StorageView:
             record = backend.get(full.encode())
             if record is not None and read_record_index(record) == entry[1]:
                 self._cached[full] = (backend.epoch, entry[1], decode, entry[3])
-                kept: T = entry[3]
-                return kept
+                cached_value: T = entry[3]
+                return cached_value
         return self._decode_and_cache(full, decode)
 
     def forget(self, path: str) -> None:
@@ -133,14 +133,14 @@ class StorageView:
         Unchanged entries are reused from `known`, a previous result, which is much cheaper than decoding them.
         """
         self._barrier.require_unsealed()
-        store, found = self._barrier.keys.replacements, {}
+        store, loaded_records = self._barrier.keys.replacements, {}
         start = listing.encode_page_start(self.prefix, folder, "")[0]
         for path, index in listing.map_record_indexes(self._backend.scan_records, start).items():
             entry = known.get(path)
             if entry is None or entry.changed != index or entry.store != store:
                 entry = Known(store, index, decode(self.get(folder + path) or b""))
-            found[path] = entry
-        return found
+            loaded_records[path] = entry
+        return loaded_records
 
     def list_changes(self, folder: str, before: FolderState | None) -> tuple[list[str], FolderState]:
         """Return the keys under a prefix that were written or deleted since `before`, and the current state.

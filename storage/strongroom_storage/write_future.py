@@ -1,7 +1,7 @@
 """A lightweight future for the outcome of a queued write.
 
 An asyncio future would cost two more event loop iterations per write: one to run its callbacks, and one to shield it
-from a canceled waiter. A ticket runs its callbacks synchronously and cannot be canceled.
+from a canceled waiter. A future runs its callbacks synchronously and cannot be canceled.
 """
 
 import asyncio
@@ -25,24 +25,24 @@ class WriteFuture:
         self._woken: list[asyncio.Future[None]] = []
 
     def resolve(self, index: int) -> None:
-        """Resolve the ticket: the write is durable and applied on this node at `index`."""
+        """Resolve the future: the write is durable and applied on this node at `index`."""
         self._index = index
         self._notify_waiters()
 
     def fail(self, error: BaseException) -> None:
-        """Fail the ticket. The error type shows whether the write was rejected or its outcome is unknown."""
+        """Fail the future. The error type shows whether the write was rejected or its outcome is unknown."""
         self.error = error
         self._notify_waiters()
 
     def add_done_callback(self, callback: Callable[[], object]) -> None:
-        """Run `callback` when the ticket is settled. The callback must not raise or write."""
+        """Run `callback` when the future is settled. The callback must not raise or write."""
         if self.is_settled:
             callback()
         else:
             self._callbacks.append(callback)
 
     def result(self) -> int:
-        """Return the index of a settled ticket, or raise the error of the write."""
+        """Return the index of a settled future, or raise the error of the write."""
         if not self.is_settled:
             raise asyncio.InvalidStateError("the write is not settled yet")
         if self.error is not None:
@@ -50,7 +50,7 @@ class WriteFuture:
         return self._index
 
     def __await__(self) -> Generator[object, None, int]:
-        """Wait until the ticket is settled, then return the index or raise the error."""
+        """Wait until the future is settled, then return the index or raise the error."""
         if not self.is_settled:
             woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._woken.append(woken)

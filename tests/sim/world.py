@@ -164,7 +164,7 @@ class SimNode:
         self.world.counts["refused by the disk"] += not has_room
         return has_room
 
-    def start(self, bootstrap: Members | None = None, rescue: QuorumRecovery | None = None) -> None:
+    def start(self, bootstrap: Members | None = None, quorum_recovery: QuorumRecovery | None = None) -> None:
         self.life += 1
         self._is_woken = False
         self._work = None
@@ -192,7 +192,7 @@ class SimNode:
             network=self,
             timings=TIMINGS,
             random=self.world.rng.random,
-            rescue=rescue,
+            quorum_recovery=quorum_recovery,
             corrections=self.world.plan.corrections,
         )
         self.core = RaftCore(place, self.wake)

@@ -150,8 +150,8 @@ def encode_sums(digests: Mapping[str, str]) -> bytes:
 def verify_sums(sums: bytes, digests: Mapping[str, str]) -> None:
     """Raise ArchiveInvalid unless the checksums match the files' digests."""
     lines = sums.decode("ascii", "replace").splitlines()
-    found = [(match[2], match[1]) for line in lines if (match := _SUM_LINE.fullmatch(line)) is not None]
-    if len(found) != len(lines) or sorted(found) != sorted(digests.items()):
+    listed_sums = [(match[2], match[1]) for line in lines if (match := _SUM_LINE.fullmatch(line)) is not None]
+    if len(listed_sums) != len(lines) or sorted(listed_sums) != sorted(digests.items()):
         raise ArchiveInvalid(f"the snapshot is corrupt: its content does not match {SUMS_FILE}")
 
 

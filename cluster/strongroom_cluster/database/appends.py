@@ -35,13 +35,13 @@ class AppendQueue:
 
     def __init__(
         self,
-        lead: LeaderLease,
+        leader_lease: LeaderLease,
         copy: LocalCopy,
         applied: Callable[[], None],
         until_applied: Callable[[int, float], Awaitable[bool]],
         reload: Callable[[], Awaitable[None]],
     ) -> None:
-        self._lead = lead
+        self._leader_lease = leader_lease
         self._copy = copy
         self._applied = applied
         self._until_applied = until_applied
@@ -89,7 +89,7 @@ class AppendQueue:
         """
         self._renewed_at = time.monotonic()
         try:
-            while self._lead.term and not (self._is_stopping and not self._waiting):
+            while self._leader_lease.term and not (self._is_stopping and not self._waiting):
                 if self._waiting:
                     await self._append_batch()
                 else:
@@ -108,7 +108,7 @@ class AppendQueue:
         await sleep_unless_woken(self._woken, max(0.0, self._renewed_at + RENEW_INTERVAL_SECONDS - time.monotonic()))
         if not self._waiting and not self._is_stopping:
             self._renewed_at = time.monotonic()
-            await self._lead.renew()
+            await self._leader_lease.renew()
 
     async def _append_batch(self) -> None:
         batch = self._in_flight = self._dequeue_batch()
@@ -139,8 +139,8 @@ class AppendQueue:
         Raises DatabaseRejected or ProposalTimedOut.
         """
         for _ in range(APPEND_ATTEMPTS_MAX):
-            term = await self._lead.append(first, entries)
-            if term or not self._lead.term:
+            term = await self._leader_lease.append(first, entries)
+            if term or not self._leader_lease.term:
                 return term
         raise DatabaseRejected(
             f"the connection to the database was lost or timed out in {APPEND_ATTEMPTS_MAX} attempts to write"
@@ -150,7 +150,7 @@ class AppendQueue:
     async def _restore_snapshot(self, proposal: _Proposal, state: StoredSnapshot, at: int) -> None:
         """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""
         try:
-            is_restored = await self._lead.restore(at, state.id, state.parts)
+            is_restored = await self._leader_lease.restore(at, state.id, state.parts)
         except DatabaseRejected as error:
             _fail_proposals([proposal], ProposalRejected(f"the database rejected the restore: {error}"))
             return
@@ -162,11 +162,11 @@ class AppendQueue:
             return
         loading = asyncio.ensure_future(self._reload())
         while not (await asyncio.wait([loading], timeout=RENEW_INTERVAL_SECONDS))[0]:
-            await self._lead.renew()  # loading a large snapshot can outlast the lease
+            await self._leader_lease.renew()  # loading a large snapshot can outlast the lease
         try:
             loading.result()
         except (DatabaseUnreachable, DatabaseRejected):
-            await self._lead.release()  # every follower loads the snapshot, including this node
+            await self._leader_lease.release()  # every follower loads the snapshot, including this node
         # The waiting proposals are based on the replaced state.
         waiting, self._waiting = self._waiting, []
         _fail_proposals(waiting, ProposalRejected("a snapshot was restored meanwhile"))
@@ -180,7 +180,7 @@ class AppendQueue:
         count, size = 0, 0
         for proposal in self._waiting:
             size += len(proposal.entry)
-            if count and (size > self._lead.batch_bytes_max or proposal.state is not None):
+            if count and (size > self._leader_lease.batch_bytes_max or proposal.state is not None):
                 break
             count += 1
             if proposal.state is not None:
@@ -190,7 +190,7 @@ class AppendQueue:
 
     async def _acknowledge_batch(self, batch: list[_Proposal], first: int, term: int) -> None:
         """Apply and acknowledge committed entries. If leadership was lost, wait for the follower to apply them."""
-        if self._lead.term:
+        if self._leader_lease.term:
             for index, proposal in enumerate(batch, first):
                 self._copy.apply(index, term, proposal.entry)
             self._applied()

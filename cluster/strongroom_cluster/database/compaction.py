@@ -30,14 +30,14 @@ def is_snapshot_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> boo
 
 
 class LogCompactor:
-    """The compaction task, which runs while this node leads. `lead` returns the current term, or 0 once it is lost."""
+    """The compaction task, which runs while this node leads. `get_term` returns the term, or 0 once it is lost."""
 
     def __init__(
         self,
         database: DatabaseConnector,
         copy: LocalCopy,
         states: DatabaseSnapshots,
-        lead: Callable[[], int],
+        get_term: Callable[[], int],
         log_bytes_min: int = LOG_BYTES_MIN,
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
@@ -46,7 +46,7 @@ class LogCompactor:
         self._database = database
         self._copy = copy
         self._states = states
-        self._lead = lead
+        self._get_term = get_term
         self._log_bytes_min = log_bytes_min
         self._trailing_entries = trailing_entries
         self._session: DatabaseSession | None = None
@@ -63,7 +63,7 @@ class LogCompactor:
         """Check periodically whether to compact, until `stop` is called or leadership is lost."""
         self._is_stopping = False
         self._begins_at = None
-        while not self._is_stopping and self._lead():
+        while not self._is_stopping and self._get_term():
             pause = _LOOK_SECONDS
             try:
                 await self._compact_if_due()
@@ -96,10 +96,10 @@ class LogCompactor:
         position, applied = self._copy.position, self._copy.applied_bytes
         read_view = self._copy.backend.open_read_view()
         try:
-            made = await self._states.upload(session, read_view.items(), position.index, position.term)
+            snapshot = await self._states.upload(session, read_view.items(), position.index, position.term)
         finally:
             read_view.close()
-        await self._states.commit(session, made)
+        await self._states.commit(session, snapshot)
         self._begins_at = applied
         keep_bytes = self.get_keep_bytes()
         entries = position.index if keep_bytes else self._trailing_entries

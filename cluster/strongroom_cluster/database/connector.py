@@ -37,7 +37,9 @@ class LocalCopyDiverged(ClusterError):
 class DatabaseConnector:
     """Opens sessions for the node `node_id`. `place` returns the position of its local copy in `folder`."""
 
-    def __init__(self, dialect: DatabaseDialect, place: Callable[[], CopyPosition], folder: Path, node_id: str) -> None:
+    def __init__(
+        self, dialect: DatabaseDialect, get_position: Callable[[], CopyPosition], folder: Path, node_id: str
+    ) -> None:
         self.format = OLDEST_FORMAT
         """The latest format that all nodes can read, as last seen. It never decreases."""
         self.history = ""
@@ -45,7 +47,7 @@ class DatabaseConnector:
         """Cleared during a silence drill: leader and follower wait for it before each query."""
         self.audible.set()
         self._dialect = dialect
-        self._get_position = place
+        self._get_position = get_position
         self._folder = folder
         self._node_id = node_id
         self._first = 0  # the server that responded last is tried first
@@ -155,13 +157,13 @@ class DatabaseConnector:
 
     async def _verify_session(self, session: DatabaseSession) -> None:
         """Compare the database with this node's copy. Raises LocalCopyDiverged."""
-        place = self._get_position()
-        extent = await session.register(place.index, LATEST_FORMAT)
+        copy_position = self._get_position()
+        extent = await session.register(copy_position.index, LATEST_FORMAT)
         self.record_format(extent.format)
-        if reason := describe_divergence(place, extent, str(self._folder)):
+        if reason := describe_divergence(copy_position, extent, str(self._folder)):
             raise LocalCopyDiverged(reason)
         self.history = extent.history
-        self.knows_place = not place.index or extent.term is not None
+        self.knows_place = not copy_position.index or extent.term is not None
         for risk in session.risks:
             if risk not in self._warned:
                 self._warned.add(risk)

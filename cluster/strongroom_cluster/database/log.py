@@ -52,7 +52,7 @@ class DatabaseLog(NotifyingLog):
         self,
         database: DatabaseConnector,
         copy: LocalCopy,
-        lead: LeaderLease,
+        leader_lease: LeaderLease,
         node_id: str,
         on_failure: Callable[[BaseException], None],
         load: Callable[[DatabaseSession | None], Awaitable[None]],
@@ -76,12 +76,12 @@ class DatabaseLog(NotifyingLog):
         """The number of reads rejected because the database did not respond."""
         self._database = database
         self._copy = copy
-        self._lead = lead
+        self._leader_lease = leader_lease
         self._node_id = node_id
         self._on_failure = on_failure
         self._cleaning = cleaning
         self._follower = DatabaseFollower(database, copy, self._on_applied, load)
-        self._appends = AppendQueue(lead, copy, self._on_applied, self.wait_until_applied, partial(load, None))
+        self._appends = AppendQueue(leader_lease, copy, self._on_applied, self.wait_until_applied, partial(load, None))
         self._may_lead = False
         self._yields_until = 0.0
         self._missed = (0, 0.0)  # the term whose session is missing, and since when
@@ -97,12 +97,12 @@ class DatabaseLog(NotifyingLog):
     @property
     def is_active(self) -> bool:
         """Return whether this node is the leader and has applied all entries of earlier terms."""
-        return self.state is LeadershipState.ACTIVE and self._lead.since > 0
+        return self.state is LeadershipState.ACTIVE and self._leader_lease.since > 0
 
     @property
     def active_term(self) -> int:
         """Return the first term of this node's uninterrupted leadership, or 0 if it is not active."""
-        return self._lead.since if self.is_active else 0
+        return self._leader_lease.since if self.is_active else 0
 
     @property
     def members(self) -> Members:
@@ -162,7 +162,7 @@ class DatabaseLog(NotifyingLog):
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         if self.is_active:
-            await self._database.upgrade_format(self._lead.term, node_ids)
+            await self._database.upgrade_format(self._leader_lease.term, node_ids)
 
     async def read_index(self) -> int:
         """Return a locally applied index that covers all writes acknowledged before the call.
@@ -181,10 +181,10 @@ class DatabaseLog(NotifyingLog):
         """Start proving that only this node has been active since the start of `term`."""
         proved: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
 
-        def answered(asked: "asyncio.Future[int | None]") -> None:
+        def answered(confirmation: "asyncio.Future[int | None]") -> None:
             # A node that lost leadership has since followed the new leader, which proves nothing about its earlier
             # reads.
-            resolve_readers([proved], asked.result() if self.active_term == term else None)
+            resolve_readers([proved], confirmation.result() if self.active_term == term else None)
 
         if self.active_term == term and self._running is not None and not self._running.done():
             self._follower.request_read_index().add_done_callback(answered)
@@ -197,7 +197,7 @@ class DatabaseLog(NotifyingLog):
     @property
     def stall_term(self) -> int:
         """Return the term in which this node leads, or 0 if it is a standby or has lost the database."""
-        return self._lead.term if self._lead.is_connected else 0
+        return self._leader_lease.term if self._leader_lease.is_connected else 0
 
     def on_peer_stalled(self, peer: str, term: int) -> None:
         """Record a stall notice, unless it is from another node than the leader of the row that was read last."""
@@ -244,7 +244,7 @@ class DatabaseLog(NotifyingLog):
         if self._running is not None:
             await asyncio.wait([self._running])
         self._follower.close()
-        await self._lead.release()
+        await self._leader_lease.release()
 
     async def _step_down(self) -> None:
         if self._leading is not None:
@@ -256,7 +256,7 @@ class DatabaseLog(NotifyingLog):
     async def _run(self) -> None:
         while not self._is_closing:
             readers = await self._follower.wait()
-            if self._lead.since and not readers:
+            if self._leader_lease.since and not readers:
                 continue  # the leader has nothing to fetch
             try:
                 await self._run_iteration(readers)
@@ -292,7 +292,7 @@ class DatabaseLog(NotifyingLog):
 
     async def _run_iteration(self, readers: _Readers) -> None:
         """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
-        if self._lead.since:
+        if self._leader_lease.since:
             resolve_readers(readers, await self._prove_leadership())
             return
         seen = None if readers else await self._follower.read_leader_row(proves=False)
@@ -317,29 +317,31 @@ class DatabaseLog(NotifyingLog):
 
     async def _prove_leadership(self) -> int | None:
         """Return the applied index if this node still leads and has applied everything that others can see."""
-        since = self._lead.since
+        since = self._leader_lease.since
         seen = await self._follower.read_leader_row(proves=True)
-        if not since or self._lead.since != since or not since <= seen.term <= self._lead.term:
+        if not since or self._leader_lease.since != since or not since <= seen.term <= self._leader_lease.term:
             return None
         is_applied = await self.wait_until_applied(seen.last_index, _APPLIED_SECONDS_MAX)
-        return self.applied_index if is_applied and self._lead.since == since else None
+        return self.applied_index if is_applied and self._leader_lease.since == since else None
 
     async def _take_leadership(self, seen: LeaderRow) -> None:
         """Start a term, unless another node wins the race."""
-        if not await self._lead.acquire(seen):
+        if not await self._leader_lease.acquire(seen):
             return
         try:
-            while (found := await self._follower.apply_new_entries()).term != self._lead.term:
-                if found.term > self._lead.term:
+            while (leader_row := await self._follower.apply_new_entries()).term != self._leader_lease.term:
+                if leader_row.term > self._leader_lease.term:
                     return
                 self._follower.close()  # the follower is connected to a server other than the one that granted the term
             index = self.applied_index + 1
-            term = await self._lead.append(index, [NOOP_ENTRY])
+            term = await self._leader_lease.append(index, [NOOP_ENTRY])
             if not term:
                 return
             self._copy.apply(index, term, NOOP_ENTRY)
-            if self._lead.since:
-                self._lead.since = term  # the first entry's term, as others see it; a reconnect may have raised it
+            if self._leader_lease.since:
+                self._leader_lease.since = (
+                    term  # the first entry's term, as others see it; a reconnect may have raised it
+                )
             self._on_applied()
             if not self._may_lead:
                 return
@@ -347,7 +349,7 @@ class DatabaseLog(NotifyingLog):
             self._leading = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="database lead")
         finally:
             if self._leading is None:
-                await self._lead.release()
+                await self._leader_lease.release()
         _log.info("leadership acquired", node=self._node_id, term=term, index=index)
         self._notifier.set_state(LeadershipState.ACTIVE)
         self._set_leader(self._node_id)
@@ -364,7 +366,7 @@ class DatabaseLog(NotifyingLog):
         self._notifier.set_state(LeadershipState.STANDBY)
         self._set_leader(None)
         self._cleaning.stop()
-        await self._lead.release()
+        await self._leader_lease.release()
         await asyncio.wait([cleaning])
         self._leading = None
 

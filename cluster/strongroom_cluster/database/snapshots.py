@@ -27,11 +27,11 @@ _APPLIED: Final = Struct(">QQ")
 
 
 class DatabaseSnapshots:
-    """Reads and writes snapshots. `lead` returns this node's term, or 0; only the leader writes."""
+    """Reads and writes snapshots. `get_term` returns this node's term, or 0; only the leader writes."""
 
-    def __init__(self, database: DatabaseConnector, lead: Callable[[], int]) -> None:
+    def __init__(self, database: DatabaseConnector, get_term: Callable[[], int]) -> None:
         self._database = database
-        self._lead = lead
+        self._get_term = get_term
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
         self._unfinished: set[int] = set()  # IDs of snapshots being written, whose parts `clean` must keep
 
@@ -64,7 +64,7 @@ class DatabaseSnapshots:
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
-            if not await session.commit_snapshot(self._lead(), state):
+            if not await session.commit_snapshot(self._get_term(), state):
                 raise DatabaseRejected("another node leads, or parts of the state are gone")
         finally:
             self.end_upload(state)
@@ -75,7 +75,7 @@ class DatabaseSnapshots:
 
         The latest entries are retained, up to `entries` in number and `size` in bytes.
         """
-        term = self._lead()
+        term = self._get_term()
         last = min(at, max(at - entries, await session.find_surplus(size)))
         while await session.delete_entries(term, last):
             pass

@@ -65,7 +65,7 @@ class DatabaseStore:
         copy: LocalCopy,
         database: DatabaseConnector,
         log: DatabaseLog,
-        answer: ForwardHandler,
+        handle_forwarded: ForwardHandler,
         clock: Callable[[], float],
         states: DatabaseSnapshots,
     ) -> None:
@@ -74,7 +74,7 @@ class DatabaseStore:
         self.log = log
         self.group = GroupCommit(log, shortage=lambda: "the database has no space left")
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= database.format)
-        self.peering = PeerConnections(settings.host, settings.port, None, answer, lambda _node: True, log)
+        self.peering = PeerConnections(settings.host, settings.port, None, handle_forwarded, lambda _node: True, log)
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces
         self._reader = DatabaseReader(database)
@@ -191,11 +191,11 @@ def open_database_store(
     *,
     on_failure: Callable[[BaseException], None] = lambda _error: None,
     clock: Callable[[], float] = time.time,
-    answer: ForwardHandler = reject_request,
+    handle_forwarded: ForwardHandler = reject_request,
 ) -> DatabaseStore:
     """Open or create a node's local copy in a directory. `start` connects to the database.
 
-    `on_failure` is called once if the node must stop. `answer` handles requests that other nodes forward. Raises
+    `on_failure` is called once if the node must stop. `handle_forwarded` handles forwarded requests. Raises
     StoreLocked or StoreCorrupt.
     """
     directory = StoreDirectory(path / settings.dialect.name)  # which leaves another storage's files untouched
@@ -206,10 +206,10 @@ def open_database_store(
         raise
     copy = LocalCopy(backend)
     database = DatabaseConnector(settings.dialect, lambda: copy.position, directory.path, settings.node_id)
-    lead = LeaderLease(database, settings.node_id, settings.address)
-    states = DatabaseSnapshots(database, lambda: lead.term)
+    leader_lease = LeaderLease(database, settings.node_id, settings.address)
+    states = DatabaseSnapshots(database, lambda: leader_lease.term)
     cleaning = LogCompactor(
-        database, copy, states, lambda: lead.term, settings.log_bytes_min, settings.trailing_entries
+        database, copy, states, lambda: leader_lease.term, settings.log_bytes_min, settings.trailing_entries
     )
 
     loading = asyncio.Lock()
@@ -232,7 +232,9 @@ def open_database_store(
                     opened.terminate()
             copy.replace(file, is_restored=session is None)
 
-    log = DatabaseLog(database, copy, lead, settings.node_id, on_failure, load, cleaning)
-    store = DatabaseStore(settings, StoreFiles(directory, backend), copy, database, log, answer, clock, states)
+    log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load, cleaning)
+    store = DatabaseStore(
+        settings, StoreFiles(directory, backend), copy, database, log, handle_forwarded, clock, states
+    )
     cleaning.get_keep_bytes = lambda: store.history.keep_bytes
     return store

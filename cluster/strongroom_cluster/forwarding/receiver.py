@@ -209,24 +209,26 @@ class _ReceiverLink(ForwardLink):
         self._owner.release_capacity(size)
 
     async def _handle_request(self, ask: RequestFrame) -> None:
-        patience = min(ask.patience_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
+        timeout_seconds = min(ask.patience_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout_seconds):
                 header, payload = await self._owner.handler(
-                    ForwardedRequest(self.peer, ask.header, ask.payload, patience)
+                    ForwardedRequest(self.peer, ask.header, ask.payload, timeout_seconds)
                 )
-            answer = encode(ResponseFrame(ask.number, header, payload), self.reads)
+            response_frame = encode(ResponseFrame(ask.number, header, payload), self.reads)
         except ForwardRejected as error:
-            answer = encode(RejectFrame(ask.number, truncate_reason(str(error))), self.reads)
+            response_frame = encode(RejectFrame(ask.number, truncate_reason(str(error))), self.reads)
         except ForwardOutcomeUnknown as error:
-            answer = encode(OutcomeUnknownFrame(ask.number, truncate_reason(str(error))), self.reads)
+            response_frame = encode(OutcomeUnknownFrame(ask.number, truncate_reason(str(error))), self.reads)
         except TimeoutError:
-            answer = encode(OutcomeUnknownFrame(ask.number, "the active node did not finish in time"), self.reads)
+            response_frame = encode(
+                OutcomeUnknownFrame(ask.number, "the active node did not finish in time"), self.reads
+            )
         except ForwardFrameInvalid as error:
-            answer = encode(
+            response_frame = encode(
                 OutcomeUnknownFrame(ask.number, f"the response was too large to forward: {error}"), self.reads
             )
         except Exception as error:  # noqa: BLE001  -- the border: what it did, only the log may know
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)
-            answer = encode(OutcomeUnknownFrame(ask.number, "the active node failed"), self.reads)
-        self.send(answer)
+            response_frame = encode(OutcomeUnknownFrame(ask.number, "the active node failed"), self.reads)
+        self.send(response_frame)

@@ -84,9 +84,9 @@ class ForwardSender:
                 try:
                     ready = await self._acquire_link((peer, address))
                     left = patience_seconds - (asyncio.get_running_loop().time() - begun)
-                    asked = ready.send_request(header, payload, max(1, int(left * 1000)))
+                    pending_response = ready.send_request(header, payload, max(1, int(left * 1000)))
                     link = ready
-                    return await link.wait_for_response(asked)
+                    return await link.wait_for_response(pending_response)
                 finally:
                     self._flight.release(len(payload))
         except TimeoutError:

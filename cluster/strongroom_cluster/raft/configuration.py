@@ -24,15 +24,15 @@ class ClusterConfiguration:
     format that it reads. `outlook` reports whether their disk space lets a leader commit.
     """
 
-    def __init__(self, place: RaftContext, raft: SyncObjRaft) -> None:
-        self._context = place
+    def __init__(self, context: RaftContext, raft: SyncObjRaft) -> None:
+        self._context = context
         self._raft = raft
         self.members = Members()
         self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
         self.outlook = DiskOutlook()
         self.leaving: dict[str, tuple[str, float]] = {}  # address and deadline of each removed node
-        self.rescue = place.rescue
+        self.quorum_recovery = context.quorum_recovery
         self.disowned_by: set[str] = set()  # nodes reporting that this node is not a member
         self._members_at = 0  # index of the current configuration entry
         self._seen: tuple[int, bytes] | None = _NOTHING_SEEN  # the current configuration, as in the log
@@ -90,8 +90,8 @@ class ClusterConfiguration:
         self._seen = latest
         self._members_at, stored = (0, self._context.machine.members()) if latest is None else latest
         members = Members() if stored is None else decode_members(stored)
-        if self.rescue is not None and not self.rescue.is_superseded_by(members):
-            self._members_at, members = 0, self.rescue.members
+        if self.quorum_recovery is not None and not self.quorum_recovery.is_superseded_by(members):
+            self._members_at, members = 0, self.quorum_recovery.members
         if self._raft.is_leader:
             # Keep replicating to a removed node until it has its removal entry. Otherwise it would wait for a leader
             # that no longer contacts it.
@@ -125,11 +125,11 @@ class ClusterConfiguration:
     @property
     def is_recovering_quorum(self) -> bool:
         """Return whether the current configuration comes from `peers.json` and is not in the log yet."""
-        return self.rescue is not None and self.members is self.rescue.members
+        return self.quorum_recovery is not None and self.members is self.quorum_recovery.members
 
     def find_recovery_members(self) -> Members | None:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
-        if self.members.format >= LATEST_FORMAT and self.rescue is None:
+        if self.members.format >= LATEST_FORMAT and self.quorum_recovery is None:
             return None
         common_format = find_common_format(self.members, self._context.name, self.connected)
         is_decided = self._context.journal.members_index <= self._raft.commit_index
@@ -140,9 +140,13 @@ class ClusterConfiguration:
     def end_quorum_recovery(self) -> None:
         """End a `peers.json` recovery once the store holds a newer configuration, which then takes precedence."""
         stored = self._context.machine.members()
-        if self.rescue is not None and stored is not None and self.rescue.is_superseded_by(decode_members(stored)):
-            self.rescue = None
-            self._context.rescued()
+        if (
+            self.quorum_recovery is not None
+            and stored is not None
+            and self.quorum_recovery.is_superseded_by(decode_members(stored))
+        ):
+            self.quorum_recovery = None
+            self._context.on_recovery_completed()
 
     # Peers
 

@@ -174,7 +174,8 @@ class LibraryCallbacks(Protocol):
 class RaftContext:
     """The context in which a node's consensus runs.
 
-    `random` returns a number in [0, 1). `rescued` is called once the configuration in `rescue` is no longer needed.
+    `random` returns a number in [0, 1). `on_recovery_completed` is called once the configuration in
+    `quorum_recovery` is no longer needed.
     """
 
     name: str
@@ -186,8 +187,8 @@ class RaftContext:
     space: DiskSpace = field(default_factory=DiskSpace)
     stats: RaftStats = field(default_factory=RaftStats)
     pace: SyncSpeed = field(default_factory=SyncSpeed)
-    rescue: QuorumRecovery | None = None
-    rescued: Callable[[], None] = lambda: None
+    quorum_recovery: QuorumRecovery | None = None
+    on_recovery_completed: Callable[[], None] = lambda: None
     corrections: Corrections = ALL_CORRECTIONS
     events: RaftEventLogger = field(init=False)
 

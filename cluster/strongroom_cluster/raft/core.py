@@ -37,37 +37,49 @@ from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS
 class RaftCore:
     """Owns and drives the components of one node's consensus. `wake` requests a `pump` from the driver."""
 
-    def __init__(self, place: RaftContext, wake: Callable[[], None]) -> None:
-        self.name = place.name
-        self.journal = place.journal
-        self.network = place.network
-        self.space = place.space
-        self.events = place.events
-        self.stats = place.stats
+    def __init__(self, context: RaftContext, wake: Callable[[], None]) -> None:
+        self.name = context.name
+        self.journal = context.journal
+        self.network = context.network
+        self.space = context.space
+        self.events = context.events
+        self.stats = context.stats
         self.wake = wake
         self.failure: BaseException | None = None
-        self._asked = asked = FollowerReads(int(place.random() * (1 << 48)))
+        self._asked = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
         self.owed = owed = DeferredAck()
-        self.raft = raft = SyncObjRaft(place, _CallbackDispatcher(self))
-        self.configuration = members = ClusterConfiguration(place, raft)
-        self.disks = DiskMonitor(place, raft, members)
-        self.handover = LeadershipTransfer(place, raft, members)
-        self.elections = Elections(place, raft, members, self.handover, owed)
-        self.stalls = StallTolerance(place, raft, self.elections)
-        self.catchup = SnapshotCatchup(place, raft, members, self)
-        self.restoration = RestoreCoordinator(place, raft, members, self)
+        self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
+        self.configuration = members = ClusterConfiguration(context, raft)
+        self.disks = DiskMonitor(context, raft, members)
+        self.transfer = LeadershipTransfer(context, raft, members)
+        self.elections = Elections(context, raft, members, self.transfer, owed)
+        self.stalls = StallTolerance(context, raft, self.elections)
+        self.catchup = SnapshotCatchup(context, raft, members, self)
+        self.restoration = RestoreCoordinator(context, raft, members, self)
         self.followers = LeaderReplication(
-            place, raft, members, disks=self.disks, catchup=self.catchup, restoration=self.restoration
+            context, raft, members, disks=self.disks, catchup=self.catchup, restoration=self.restoration
         )
         self.following = FollowerReplication(
-            place, raft, members, elections=self.elections, restoration=self.restoration, reads=asked, owed=owed
+            context,
+            raft,
+            members,
+            elections=self.elections,
+            restoration=self.restoration,
+            reads=follower_reads,
+            owed=owed,
         )
         self.reads = ReadIndexProtocol(
-            place, raft, members, followers=self.followers, following=self.following, asked=asked, wake=wake
+            context,
+            raft,
+            members,
+            followers=self.followers,
+            following=self.following,
+            follower_reads=follower_reads,
+            wake=wake,
         )
         self.entries = EntryPipeline(
-            place, raft, members,
-            disks=self.disks, restoration=self.restoration, followers=self.followers, reads=asked, wake=wake,
+            context, raft, members,
+            disks=self.disks, restoration=self.restoration, followers=self.followers, reads=follower_reads, wake=wake,
         )  # fmt: skip
         self.restoration.delete_unreferenced()
         self.configuration.adopt_latest()
@@ -83,7 +95,7 @@ class RaftCore:
     @property
     def may_propose(self) -> bool:
         """Return whether `propose` currently accepts commands."""
-        is_staying = self.handover.successor is None and self.failure is None
+        is_staying = self.transfer.successor is None and self.failure is None
         return self.raft.is_established_leader and is_staying and not self.journal.restores
 
     @property
@@ -171,7 +183,7 @@ class RaftCore:
 
         Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRejected.
         """
-        chosen = self.handover.begin(target, reason)
+        chosen = self.transfer.begin(target, reason)
         self.wake()
         return chosen
 
@@ -199,7 +211,7 @@ class RaftCore:
     def withdraw(self) -> None:
         """Withdraw from the cluster: step down, fail pending reads and disconnect all peers."""
         self.elections.step_down("takes no part any more")
-        self.handover.end()
+        self.transfer.end()
         self.reads.fail_all()
         self.catchup.discard_incoming()
         self.restoration.abort("the node stops")
@@ -238,7 +250,7 @@ class RaftCore:
             if self.raft.is_leader:
                 self._run_leader_duties(current_time)
             else:
-                self.handover.end()
+                self.transfer.end()
                 self.reads.send_requests(current_time)
             self.reads.expire(current_time)
             self.restoration.pump(current_time)
@@ -256,8 +268,8 @@ class RaftCore:
         members = self.configuration.find_recovery_members()
         if members is not None and self.may_propose and not self.lacks_space:
             self.change_members(members, lambda _index: None)
-        if self.handover.successor is not None:
-            self.handover.send_timeout_now_if_ready(current_time)
+        if self.transfer.successor is not None:
+            self.transfer.send_timeout_now_if_ready(current_time)
         elif self.disks.should_transfer_leadership(current_time):
             if self.raft.is_established_leader:
                 self.start_leadership_transfer(reason="no space")
@@ -384,7 +396,7 @@ class _CallbackDispatcher:
         core = self._core
         core.configuration.begin_term()
         core.owed.drop()
-        core.handover.end()
+        core.transfer.end()
         core.followers.begin_term()
         core.entries.undecided = 0
         core.restoration.on_elected_leader()

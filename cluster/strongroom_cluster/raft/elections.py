@@ -31,16 +31,16 @@ class Elections:
 
     def __init__(
         self,
-        place: RaftContext,
+        context: RaftContext,
         raft: SyncObjRaft,
         configuration: ClusterConfiguration,
-        handover: LeadershipTransfer,
+        transfer: LeadershipTransfer,
         owed: DeferredAck,
     ) -> None:
-        self._context = place
+        self._context = context
         self._raft = raft
         self._configuration = configuration
-        self._handover = handover
+        self._transfer = transfer
         self._owed = owed
         self._why_lost = REASON_NO_QUORUM
         self._leader_heard = self._led_from = self._led_until = now()
@@ -104,7 +104,7 @@ class Elections:
         """
         self._owed.drop()
         self._cancel_pre_vote()
-        self._why_lost = REASON_TRANSFERRED if self._handover.successor is not None else REASON_NEWER_TERM
+        self._why_lost = REASON_TRANSFERRED if self._transfer.successor is not None else REASON_NEWER_TERM
         try:
             if now() >= self._unsaved_until:
                 self._raft.become_follower(term)
@@ -287,10 +287,10 @@ class Elections:
 
     def on_lost_leadership(self) -> None:
         """Record that this node lost leadership, and log the reason."""
-        self._handover.on_lost_leadership()
+        self._transfer.on_lost_leadership()
         self._led_until = now()
         stats = self._context.stats
-        stats.lead_seconds.observe(self._led_until - self._led_from)
+        stats.leadership_seconds.observe(self._led_until - self._led_from)
         stats.quorums_lost += self._why_lost is REASON_NO_QUORUM
         self._context.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._why_lost)
         self._why_lost = REASON_NO_QUORUM

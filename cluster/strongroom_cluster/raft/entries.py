@@ -34,7 +34,7 @@ class EntryPipeline:
 
     def __init__(
         self,
-        place: RaftContext,
+        context: RaftContext,
         raft: SyncObjRaft,
         configuration: ClusterConfiguration,
         *,
@@ -44,7 +44,7 @@ class EntryPipeline:
         reads: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
-        self._context = place
+        self._context = context
         self._raft = raft
         self._configuration = configuration
         self._disks = disks

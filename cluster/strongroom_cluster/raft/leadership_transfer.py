@@ -13,8 +13,8 @@ from strongroom_cluster.raft.syncobj import SyncObjRaft
 class LeadershipTransfer:
     """The leadership transfer in progress, if any. `successor` is its target."""
 
-    def __init__(self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
-        self._context = place
+    def __init__(self, context: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
+        self._context = context
         self._raft = raft
         self._configuration = configuration
         self.successor: str | None = None
@@ -61,4 +61,4 @@ class LeadershipTransfer:
     def on_lost_leadership(self) -> None:
         """Record the duration of the transfer when this node loses leadership."""
         if self.successor is not None:
-            self._context.stats.handover_seconds.observe(now() - self._began)
+            self._context.stats.transfer_seconds.observe(now() - self._began)

@@ -35,15 +35,15 @@ class RaftLog(NotifyingLog):
 
     def __init__(
         self,
-        place: RaftContext,
+        context: RaftContext,
         *,
         on_failure: Callable[[BaseException], None],
         free_bytes: Callable[[], int] = lambda: sys.maxsize,
     ) -> None:
         super().__init__()
-        self._timings = place.timings
-        self._journal = place.journal
-        self._machine = place.machine
+        self._timings = context.timings
+        self._journal = context.journal
+        self._machine = context.machine
         self._on_failure = on_failure
         self._free_bytes = free_bytes
         self._look_at = 0.0
@@ -51,11 +51,11 @@ class RaftLog(NotifyingLog):
         self._is_running = False
         self._loop: asyncio.AbstractEventLoop
         self._ticking: asyncio.TimerHandle | None = None
-        self.stats = place.stats
-        self.core = RaftCore(place, self._wake)
-        self._proposals = InFlightProposals(place, self.core)
-        self._questions = ReadIndexBatcher(place, self.core)
-        self._writer = JournalWriter(place, self.core)
+        self.stats = context.stats
+        self.core = RaftCore(context, self._wake)
+        self._proposals = InFlightProposals(context, self.core)
+        self._questions = ReadIndexBatcher(context, self.core)
+        self._writer = JournalWriter(context, self.core)
 
     # The `OrderedLog` interface
 

@@ -23,8 +23,8 @@ class _Proposal(NamedTuple):
 class InFlightProposals:
     """The unresolved proposals, oldest first."""
 
-    def __init__(self, place: RaftContext, core: RaftCore) -> None:
-        self._context = place
+    def __init__(self, context: RaftContext, core: RaftCore) -> None:
+        self._context = context
         self._core = core
         self._proposals: deque[_Proposal] = deque()
 

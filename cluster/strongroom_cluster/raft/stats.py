@@ -36,8 +36,8 @@ class RaftStats:
     elections_won: int = 0
     quorums_lost: int = 0  # step-downs because no majority responded
     followed: int = 0  # leaders followed
-    lead_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
-    handover_seconds: ObservationRing = field(default_factory=ObservationRing)
+    leadership_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
+    transfer_seconds: ObservationRing = field(default_factory=ObservationRing)
     contact_seconds: ObservationRing = field(
         default_factory=ObservationRing
     )  # time since each voter responded, sampled every second

@@ -28,10 +28,10 @@ from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, 
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.ballot import BALLOT_FILE, FileBallot
 from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
 from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, RaftJournal
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserve, describe_shortage
+from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.restore.installation import (
@@ -104,12 +104,12 @@ class RaftStore:
     """A node's interface to the cluster and storage layers. Create one with `open_raft_store`.
 
     An open store can be read. It participates in its cluster between `enter` and `leave`, which are called on every
-    unseal and seal. `answer` handles the requests that other nodes forward.
+    unseal and seal. `handle_forwarded` handles the requests that other nodes forward.
     """
 
     def __init__(
         self, settings: RaftSettings, files: StoreFiles, copies: StateSources, log: RaftLog, transport: MTLSTransport,
-        clock: Clock, answer: ForwardHandler,
+        clock: Clock, handle_forwarded: ForwardHandler,
     ) -> None:  # fmt: skip
         self.settings = settings
         self.backend = files.backend
@@ -117,7 +117,7 @@ class RaftStore:
         self.group = GroupCommit(log, shortage=self._describe_shortage)
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
         self.peering = PeerConnections(
-            settings.host, settings.port, transport, answer, lambda node: node in log.members, log
+            settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
         )
         self.stages = copies.stages
         self.history = copies.history
@@ -260,16 +260,16 @@ def open_raft_store(
     *,
     on_failure: OnFailure = lambda _error: None,
     clock: Clock = time.time,
-    answer: ForwardHandler = reject_request,
+    handle_forwarded: ForwardHandler = reject_request,
 ) -> RaftStore:
     """Open a node's store, creating the directory if necessary.
 
     A new store waits for `bootstrap` or for a leader to add it. `on_failure` is called once if the node must stop.
-    `answer` handles the requests that other nodes forward. Raises StoreLocked, StoreFull, or StoreCorrupt, which names
+    `handle_forwarded` handles forwarded requests. Raises StoreLocked, StoreFull, or StoreCorrupt, which names
     the file and the remedy.
     """
     try:
-        return _open_store(path, settings, on_failure, clock, answer)
+        return _open_store(path, settings, on_failure, clock, handle_forwarded)
     except (JournalCorrupt, LogDiverged, MembersInvalid, QuorumRecoveryRejected) as error:
         raise StoreCorrupt(str(error)) from error
     except (JournalFull, OSError) as error:
@@ -305,12 +305,12 @@ def _open_store(
         _replay_committed(raft_machine, journal, load_commit_index(path))
         consensus = RaftJournal(
             journal,
-            FileBallot(path / BALLOT_FILE),
+            FileVoteStore(path / VOTE_FILE),
             (machine.applied_index, machine.applied_term),
             mark=mark,
             trailing_entries=settings.trailing_entries,
         )
-        rescue = _prepare_recovery(path, settings.node_id, machine, consensus, clock())
+        quorum_recovery = _prepare_recovery(path, settings.node_id, machine, consensus, clock())
         reserve = compute_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
         context = RaftContext(
             name=settings.node_id,
@@ -321,8 +321,8 @@ def _open_store(
             random=random_fraction,
             space=DiskSpace(reserve),
             stats=stats,
-            rescue=rescue,
-            rescued=lambda: end_quorum_recovery(path),
+            quorum_recovery=quorum_recovery,
+            on_recovery_completed=lambda: end_quorum_recovery(path),
         )
         log = RaftLog(context, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         undo.pop_all()
@@ -344,22 +344,24 @@ def _prepare_recovery(
     stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
     members = stored if consensus.latest_members is None else _decode_stored_members(consensus.latest_members[1])
     begin_quorum_recovery(path, node_id, members, consensus.last_index, now)
-    rescue = load_quorum_recovery(path, stored)
-    _handle_missing_entries(consensus, is_alone=set(members.voters) == {node_id}, is_rescued=rescue is not None)
-    return rescue
+    quorum_recovery = load_quorum_recovery(path, stored)
+    _handle_missing_entries(
+        consensus, is_alone=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
+    )
+    return quorum_recovery
 
 
 def _decode_stored_members(stored: bytes | None) -> Members:
     return Members() if stored is None else decode_members(stored)
 
 
-def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_rescued: bool) -> None:
+def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_recovering_quorum: bool) -> None:
     """Handle a log that lacks acknowledged entries. Raises LogDiverged if no other node can supply them."""
     acknowledged, end = journal.acknowledged, journal.end
     if not acknowledged.is_missing:
         return
     ends = {"last_index": end.last_index, "acknowledged_index": acknowledged.newest.last_index}
-    if is_rescued:
+    if is_recovering_quorum:
         _log.warning("quorum recovery: continuing without the missing acknowledged entries", **ends)
         acknowledged.accept_loss(end)
     elif is_alone:

@@ -172,16 +172,16 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     _SyncObj__raftElectionDeadline = _alias_attribute("election_deadline")
     _SyncObj__transferInProgress = _alias_attribute("is_successor")
 
-    def __init__(self, place: RaftContext, duties: LibraryCallbacks) -> None:
+    def __init__(self, context: RaftContext, duties: LibraryCallbacks) -> None:
         self._duties = duties
-        self._random = place.random
-        self._journal = place.journal
-        self._timings = timings = place.timings
+        self._random = context.random
+        self._journal = context.journal
+        self._timings = timings = context.timings
         self._nodes: dict[str, Node] = {}
         self._responded_at: dict[str, float] = {}  # pysyncobj's own times also count stall notices
         conf = SyncObjConf(
             autoTick=False,
-            journalFile=place.journal,
+            journalFile=context.journal,
             raftMinTimeout=timings.election_seconds_min,
             raftMaxTimeout=timings.election_seconds_max,
             appendEntriesPeriod=timings.heartbeat_seconds,
@@ -194,9 +194,9 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             password=None,
             onStateChanged=self._on_state_changed,
         )
-        super().__init__(Node(place.name), [], conf, transport=TransportAdapter(duties), nodeClass=Node)
+        super().__init__(Node(context.name), [], conf, transport=TransportAdapter(duties), nodeClass=Node)
         require_private_names(instance=self)
-        self.applied_index = place.machine.applied_index
+        self.applied_index = context.machine.applied_index
         self.opening_index = 0
 
     def _on_state_changed(self, old: int, new: int) -> None:

@@ -50,7 +50,7 @@ class _Trace(msgspec.Struct):
     answer: tuple[str, str, Response | None] | None = None
     """The timestamp, error text and response for the response entry."""
     shared: dict[str, SharedPart] = {}
-    ticket: WriteFuture | None = None
+    future: WriteFuture | None = None
     is_lost: bool = False
 
     def __repr__(self) -> str:
@@ -77,7 +77,7 @@ class AuditBroker:
         self._makers: dict[str, EntryBuilder] = {}
         self._epoch: int | None = None  # the epoch at which the devices were last validated
         self._queued: list[tuple[_Trace, Request]] = []
-        self._ticket: WriteFuture | None = None
+        self._future: WriteFuture | None = None
         self._time = ""  # timestamp of the first queued entry
 
     @property
@@ -99,10 +99,10 @@ class AuditBroker:
         Call this right after `is_enabled` returned true. Raises AuditFailed if the entry cannot be stored.
         """
         trace = request.audited = _Trace(self._makers, self._get_timestamp())
-        ticket = trace.ticket = self._queue_entries(trace, request)
+        future = trace.future = self._queue_entries(trace, request)
         if acts:
             try:
-                await _wait_until_durable(trace, ticket)
+                await _wait_until_durable(trace, future)
             except RecordLost as lost:
                 self.requests_lost += 1
                 raise AuditFailed(REQUEST_NOT_AUDITED) from lost
@@ -119,9 +119,9 @@ class AuditBroker:
         if trace is None:  # the request was rejected before it was audited
             trace = _Trace(self._load_builders(), now, text)
         trace.answer = now, text, response
-        ticket = self._queue_entries(trace, request)
+        future = self._queue_entries(trace, request)
         try:
-            await _wait_until_durable(trace, ticket)
+            await _wait_until_durable(trace, future)
         except RecordLost as lost:
             self.responses_lost += 1
             raise AuditFailed(RESPONSE_WITHHELD) from lost
@@ -130,30 +130,30 @@ class AuditBroker:
 
     def _get_timestamp(self) -> str:
         """Return the RFC 3339 timestamp, which all entries of a batch share."""
-        if self._ticket is None:
+        if self._future is None:
             self._time = format_micros(micros(self._now()))
         return self._time
 
     def _queue_entries(self, trace: _Trace, request: Request) -> WriteFuture:
-        """Queue a request's pending entries. The ticket resolves when they are durable, or fails with RecordLost."""
-        if self._ticket is not None and trace.ticket is self._ticket:
-            return self._ticket  # the request is still queued, so both entries are written together
+        """Queue a request's pending entries. The future resolves when they are durable, or fails with RecordLost."""
+        if self._future is not None and trace.future is self._future:
+            return self._future  # the request is still queued, so both entries are written together
         if _is_device_request(request) and request.is_allowed:
             # An operator must be able to disable a failed device even when the spool is full.
             self._write_queued()
             records: list[tuple[str, bytes]] = []
             self._add_entries(records, trace, request)
             return self.writer.record(records, is_urgent=True)
-        if self._ticket is None:
-            self._ticket = WriteFuture()
+        if self._future is None:
+            self._future = WriteFuture()
             asyncio.get_running_loop().call_soon(self._write_queued)
         self._queued.append((trace, request))
-        return self._ticket
+        return self._future
 
     def _write_queued(self) -> None:
         queued, self._queued = self._queued, []
-        ticket, self._ticket = self._ticket, None
-        if ticket is None:
+        future, self._future = self._future, None
+        if future is None:
             return
         records: list[tuple[str, bytes]] = []
         for trace, request in queued:
@@ -162,8 +162,8 @@ class AuditBroker:
             except Exception as error:  # noqa: BLE001  -- the other requests of the batch must not hang
                 trace.is_lost = True
                 _log.error("cannot build an audit entry; rejecting the request", error=type(error).__name__)
-        kept = self.writer.record(records)
-        kept.add_done_callback(lambda: ticket.resolve(0) if kept.error is None else ticket.fail(kept.error))
+        written = self.writer.record(records)
+        written.add_done_callback(lambda: future.resolve(0) if written.error is None else future.fail(written.error))
 
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
@@ -213,11 +213,11 @@ def _is_device_request(request: Request) -> bool:
     )
 
 
-async def _wait_until_durable(trace: _Trace, ticket: WriteFuture) -> None:
-    """Wait until a request's entries are durable, up to those of `ticket`. Raises RecordLost."""
-    if trace.ticket is not None and trace.ticket is not ticket:
-        await trace.ticket
-    await ticket
+async def _wait_until_durable(trace: _Trace, future: WriteFuture) -> None:
+    """Wait until a request's entries are durable, up to those of `future`. Raises RecordLost."""
+    if trace.future is not None and trace.future is not future:
+        await trace.future
+    await future
     if trace.is_lost:
         raise RecordLost("failed to build the audit entry")
 

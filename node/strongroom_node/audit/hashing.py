@@ -97,8 +97,8 @@ class Hasher:
             return value
         if kind in _LISTS:
             return [self.hash_tree(item, unhashed_keys) for item in value]
-        told = str(value)
-        return told if is_timestamp(told) else self.hash_text(told)
+        value_text = str(value)
+        return value_text if is_timestamp(value_text) else self.hash_text(value_text)
 
 
 def _count_values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:

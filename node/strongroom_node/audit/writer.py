@@ -28,9 +28,9 @@ class RecordWriter(Protocol):
     """Storage for a broker's records: a `SpoolWriter`, or in a worker a channel to the core process."""
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
-        """Store records, each a device ID and a JSON object. The ticket resolves when they are durable.
+        """Store records, each a device ID and a JSON object. The future resolves when they are durable.
 
-        The ticket fails with RecordLost if they cannot be stored. Urgent records are stored even if the spool is full.
+        The future fails with RecordLost if they cannot be stored. Urgent records are stored even if the spool is full.
         """
         ...
 
@@ -43,7 +43,7 @@ class SpoolWriter:
         self._spool = spool
         self._on_written = on_written
         self._waiting: list[tuple[str, bytes]] = []
-        self._ticket: WriteFuture | None = None
+        self._future: WriteFuture | None = None
         self._writing: asyncio.Future[float] | None = None
         self._pace = SyncSpeed()
         self._executor: ThreadPoolExecutor | None = None
@@ -61,10 +61,10 @@ class SpoolWriter:
             refused.fail(self._report_failure("the spool is full: an audit device is not accepting records"))
             return refused
         self._waiting.extend(records)
-        ticket = self._ticket = self._ticket or WriteFuture()
+        future = self._future = self._future or WriteFuture()
         if self._writing is None:
             self._flush_batch()
-        return ticket
+        return future
 
     async def close(self) -> None:
         """Flush pending records and close the spool."""
@@ -78,8 +78,8 @@ class SpoolWriter:
 
     def _flush_batch(self) -> None:
         records, self._waiting = self._waiting, []
-        ticket, self._ticket = self._ticket, None
-        if ticket is None:
+        future, self._future = self._future, None
+        if future is None:
             return
         # Hash here rather than on the thread: both need the GIL, so the thread would gain nothing.
         chained = self._spool.encode_records(records)
@@ -87,34 +87,34 @@ class SpoolWriter:
             try:
                 seconds = self._write_to_spool(chained)
             except OSError as error:
-                ticket.fail(self._report_failure(str(error)))
+                future.fail(self._report_failure(str(error)))
             else:
-                self._acknowledge_batch(ticket, seconds)
+                self._acknowledge_batch(future, seconds)
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit")
         self._writing = asyncio.get_running_loop().run_in_executor(self._executor, self._write_to_spool, chained)
-        self._writing.add_done_callback(partial(self._handle_write_result, ticket))
+        self._writing.add_done_callback(partial(self._handle_write_result, future))
 
     def _write_to_spool(self, chained: EncodedRecords) -> float:
         began = perf_counter()
         self._spool.write(chained)
         return perf_counter() - began
 
-    def _handle_write_result(self, ticket: WriteFuture, writing: asyncio.Future[float]) -> None:
+    def _handle_write_result(self, future: WriteFuture, writing: asyncio.Future[float]) -> None:
         self._writing = None
         error = writing.exception()
         if error is None:
-            self._acknowledge_batch(ticket, writing.result())
+            self._acknowledge_batch(future, writing.result())
         else:
-            ticket.fail(self._report_failure(str(error)))
+            future.fail(self._report_failure(str(error)))
         self._flush_batch()
 
-    def _acknowledge_batch(self, ticket: WriteFuture, seconds: float) -> None:
+    def _acknowledge_batch(self, future: WriteFuture, seconds: float) -> None:
         self._pace.record_sync(seconds)
         self.write_seconds.observe(seconds)
         self._failed_at = float("-inf")
-        ticket.resolve(0)
+        future.resolve(0)
         self._on_written()
 
     def _report_failure(self, reason: str) -> RecordLost:

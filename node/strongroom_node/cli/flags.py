@@ -52,9 +52,9 @@ OUTPUT: Final = (FIELD, FORMAT)
 class Flags:
     """The values of a command's flags. Reading an undeclared flag is a programming error."""
 
-    def __init__(self, values: Mapping[str, Any], given: frozenset[str]) -> None:
+    def __init__(self, values: Mapping[str, Any], explicit_flags: frozenset[str]) -> None:
         self._values = values
-        self._given = given
+        self._given = explicit_flags
 
     def __repr__(self) -> str:
         """Omit the values, some of which are secret."""

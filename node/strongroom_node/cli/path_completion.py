@@ -39,16 +39,16 @@ def complete_file(begun: str) -> list[str]:
 
 def _complete_prefix(begun: str, inside: Callable[[str], set[str]]) -> list[str]:
     """Complete a prefix. Descend into a directory that is the only match, because shells append a space to one."""
-    found = [begun]
+    completions = [begun]
     for _ in range(STEPS_MAX):
-        directory, slash, last = found[0].rpartition("/")
+        directory, slash, last = completions[0].rpartition("/")
         names = sorted(directory + slash + name for name in inside(directory + slash) if name.startswith(last))
         if not names:
             break
-        found = names
-        if len(found) > 1 or not found[0].endswith("/"):
+        completions = names
+        if len(completions) > 1 or not completions[0].endswith("/"):
             break
-    return [] if found == [begun] else found
+    return [] if completions == [begun] else completions
 
 
 def _list_files(directory: str) -> set[str]:
@@ -67,9 +67,9 @@ def _list_children(context: Context, directory: str, *, is_key: bool) -> set[str
     if not is_key:
         return _list_keys(context, directory) | _list_declared_paths(context, directory)
     full_path = f"{mount}/{directory}" if mount else directory
-    found, version = find_kv_mount(context, full_path.rstrip("/"))
-    key = full_path.removeprefix(f"{found}/")
-    return _list_keys(context, f"{found}/metadata/{key}" if version == 2 else full_path)
+    kv_mount, version = find_kv_mount(context, full_path.rstrip("/"))
+    key = full_path.removeprefix(f"{kv_mount}/")
+    return _list_keys(context, f"{kv_mount}/metadata/{key}" if version == 2 else full_path)
 
 
 def _list_mounts(context: Context, *, is_key: bool) -> set[str]:

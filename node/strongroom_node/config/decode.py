@@ -25,8 +25,8 @@ def setting(
     """Declare a field of a configuration dataclass. A secret field is hidden from `repr` and sanitized output."""
     metadata = {_READ: read, _ALIASES: aliases, _SECRET: is_secret}
     if isinstance(default, (dict, list)):
-        made = type(default)
-        return field(default_factory=lambda: made(default), metadata=metadata, repr=not is_secret)
+        value_type = type(default)
+        return field(default_factory=lambda: value_type(default), metadata=metadata, repr=not is_secret)
     return field(default=default, metadata=metadata, repr=not is_secret)
 
 

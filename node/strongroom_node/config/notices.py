@@ -26,13 +26,13 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
 
 def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.ha_storage is not None and not _provides_ha_lock(config):
-        place = config.ha_storage.place
-        yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', place)
-    for name, place in locations.items():
+        location = config.ha_storage.place
+        yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', location)
+    for name, location in locations.items():
         if name in availability.IGNORED_BLOCKS:
-            yield ConfigNotice(f"{name} is read but not available in this version", place)
+            yield ConfigNotice(f"{name} is read but not available in this version", location)
         elif name in availability.IGNORED_SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
-            yield ConfigNotice(f"{name} has no effect in this version", place)
+            yield ConfigNotice(f"{name} has no effect in this version", location)
 
 
 def _provides_ha_lock(config: ServerConfig) -> bool:
@@ -50,9 +50,9 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     for name in _list_changed_fields(config.telemetry, availability.TELEMETRY_PREFIXES):
         yield ConfigNotice(f"{name} of telemetry has no effect in this version")
     if config.storage is not None and config.storage.raft is not None:
-        place = config.storage.place
+        location = config.storage.place
         for name in _list_changed_fields(config.storage.raft, availability.RAFT_PREFIXES):
-            yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', place)
+            yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', location)
 
 
 def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
@@ -86,16 +86,16 @@ def report_mysql_settings(storage: StorageConfig | None) -> Iterator[ConfigNotic
     """Report the ignored settings of a MySQL storage, and a connection without TLS."""
     if storage is None or storage.type != "mysql":
         return
-    settings, place = storage.settings, storage.place
+    settings, location = storage.settings, storage.place
     for name in availability.MYSQL_IGNORED:
         if name in settings:
-            yield ConfigNotice(f'{name} of storage "mysql" has no effect in this version', place)
+            yield ConfigNotice(f'{name} of storage "mysql" has no effect in this version', location)
     if settings.get("ha_enabled") is False:
-        yield ConfigNotice('ha_enabled of storage "mysql" has no effect: the nodes always elect a leader', place)
+        yield ConfigNotice('ha_enabled of storage "mysql" has no effect: the nodes always elect a leader', location)
     if not settings.get("tls_ca_file") and not settings.get("plaintext_connection_allowed"):
         yield ConfigNotice(
             'storage "mysql" connects without TLS: set tls_ca_file, or plaintext_connection_allowed to accept that',
-            place,
+            location,
         )
 
 

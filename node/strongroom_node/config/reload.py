@@ -74,13 +74,13 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
 def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[ListenerConfig, ...], list[str]]:
     """Return the running listeners with reloadable changes applied, and the rest as `listener ADDRESS: SETTING`."""
     configured = {(listener.type, listener.address): listener for listener in new.listeners}
-    kept: list[ListenerConfig] = []
+    retained: list[ListenerConfig] = []
     waiting: list[str] = []
     for listener in old.listeners:
         other = configured.pop((listener.type, listener.address), None)
         if other is None:
             waiting.append(f"listener {listener.address}: removed")
-            kept.append(listener)
+            retained.append(listener)
             continue
         changes = {
             declared.name: getattr(other, declared.name)
@@ -90,6 +90,6 @@ def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[L
         waiting += [
             f"listener {listener.address}: {name}" for name in changes if name not in RELOADABLE_LISTENER_SETTINGS
         ]
-        kept.append(replace(listener, **{k: v for k, v in changes.items() if k in RELOADABLE_LISTENER_SETTINGS}))
+        retained.append(replace(listener, **{k: v for k, v in changes.items() if k in RELOADABLE_LISTENER_SETTINGS}))
     waiting += [f"listener {address}: added" for _, address in configured]
-    return tuple(kept), waiting
+    return tuple(retained), waiting

@@ -28,10 +28,10 @@ def _parse_log_level(name: str, value: Value) -> str:
 
 
 def _parse_log_format(name: str, value: Value) -> str:
-    given = values.read_string(name, value).strip().lower()
-    if given not in ("", "standard", "json"):
+    format_name = values.read_string(name, value).strip().lower()
+    if format_name not in ("", "standard", "json"):
         raise HCLError(value.position, f"{name} must be standard or json")
-    return given or "standard"
+    return format_name or "standard"
 
 
 def _parse_workers(name: str, value: Value) -> int:

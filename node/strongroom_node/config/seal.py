@@ -59,8 +59,8 @@ class SealConfig:
 def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     """Decode one `seal` stanza. Raises HCLError."""
     kind = block.labels[0] if block.labels else ""
-    if not kind and isinstance(found := block.body.find("type"), Literal):
-        kind = found.text
+    if not kind and isinstance(type_attribute := block.body.find("type"), Literal):
+        kind = type_attribute.text
     if not kind:
         raise HCLError(block.position, "seal type must be specified")
     kind = kind.lower()

@@ -68,26 +68,28 @@ def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig
     written = {name: value for name, value in seal.settings.items() if value}
     if str(written.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
         return seal
-    found = _read_variables(seal.type, environ)
+    environment_settings = _read_variables(seal.type, environ)
     stays = set(written) if seal.disabled else _WRITTEN_STAYS & set(written)
     if seal.type == "transit" and any(name.startswith("tls_") for name in seal.settings):
-        stays |= {name for name in found if name.startswith("tls_")}
+        stays |= {name for name in environment_settings if name.startswith("tls_")}
     if seal.type == "awskms":
         if seal.disabled and _CREDENTIALS & set(written):
             stays |= _CREDENTIALS
-        elif {"access_key", "secret_key"} <= set(found):
-            found = dict.fromkeys(_CREDENTIALS, "") | found  # a session token belongs to its keys
+        elif {"access_key", "secret_key"} <= set(environment_settings):
+            environment_settings = (
+                dict.fromkeys(_CREDENTIALS, "") | environment_settings
+            )  # a session token belongs to its keys
         else:
             stays |= _CREDENTIALS
-    found = {name: value for name, value in found.items() if name not in stays}
-    return replace(seal, settings={**seal.settings, **found}) if found else seal
+    environment_settings = {name: value for name, value in environment_settings.items() if name not in stays}
+    return replace(seal, settings={**seal.settings, **environment_settings}) if environment_settings else seal
 
 
 def _read_variables(kind: str, environ: Mapping[str, str]) -> dict[str, str]:
     named = {name: read_variable(environ, ending) for name, ending in _NAMED.get(kind, {}).items()}
-    found = {name: value[1] for name, value in named.items() if value is not None}
+    values_by_name = {name: value[1] for name, value in named.items() if value is not None}
     for name, variables in _FOREIGN.get(kind, {}).items():
         value = next((environ[one] for one in variables if environ.get(one)), "")
         if value:
-            found[name] = value
-    return found
+            values_by_name[name] = value
+    return values_by_name

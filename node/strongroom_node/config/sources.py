@@ -43,11 +43,11 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
     local = read_variable(environ, "LOCAL_CONFIG")
     if local is not None:
         sources.append(ConfigSource(local[0], parse_source(*local)))
-    given = list(paths)
+    requested_paths = list(paths)
     config_path = read_variable(environ, "CONFIG_PATH")
-    if not given and config_path is not None:
-        given = [config_path[1]]
-    for path in given:
+    if not requested_paths and config_path is not None:
+        requested_paths = [config_path[1]]
+    for path in requested_paths:
         files = list(_list_config_files(Path(path)))
         sources += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
         if not files:

@@ -144,28 +144,28 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
     """Decode a storage stanza called `name`. Raises HCLError."""
     body = block.body
     kind = block.labels[0] if block.labels else ""
-    if not kind and isinstance(found := body.find("type"), Literal):
-        kind = found.text
+    if not kind and isinstance(type_attribute := body.find("type"), Literal):
+        kind = type_attribute.text
     if not kind:
         raise HCLError(block.position, f"{name} type must be specified")
     kind = kind.lower()
-    place = report.locate(block.position)
+    location = report.locate(block.position)
     common = {key: (key, read) for key, read in _COMMON.items()}
     if kind == "raft":
         raft_readers = collect_readers(RaftConfig)
-        given = decode_block({**raft_readers, **common}, body, report, {"retry_join", "type"})
-        settings = {key: given.pop(key) for key in list(given) if key in common}
+        decoded_settings = decode_block({**raft_readers, **common}, body, report, {"retry_join", "type"})
+        settings = {key: decoded_settings.pop(key) for key in list(decoded_settings) if key in common}
         joined = [item for spelled in find_case_variants(body, "retry_join") for item in body.named(spelled)]
         joins = tuple(_decode_retry_join(item.value, report) for item in joined)
-        raft = RaftConfig(**given, retry_join=tuple(join for some in joins for join in some))
+        raft = RaftConfig(**decoded_settings, retry_join=tuple(join for some in joins for join in some))
         if raft.performance_multiplier not in range(11):
             raise HCLError(block.position, "performance_multiplier must be from 0 to 10")
-        return StorageConfig(kind, settings, raft, place)
+        return StorageConfig(kind, settings, raft, location)
     known = _PARAMETERS.get(kind)
     if known is None:
         known = {item.name: values.read_any for item in body.items}
     readers = {**common, **{key: (key, read) for key, read in known.items()}}
-    return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, place)
+    return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, location)
 
 
 def describe_missing_login(storage: StorageConfig) -> str:
@@ -184,10 +184,10 @@ def parse_retry_join(text: str) -> tuple[RetryJoin, ...]:
 
 
 def _decode_retry_join(value: Value, report: NoticeCollector) -> tuple[RetryJoin, ...]:
-    found = []
+    join_targets = []
     readers = collect_readers(RetryJoin)
     for part in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(part, ObjectValue):
             raise HCLError(part.position, "retry_join must be a block")
-        found.append(RetryJoin(**decode_block(readers, part, report)))
-    return tuple(found)
+        join_targets.append(RetryJoin(**decode_block(readers, part, report)))
+    return tuple(join_targets)

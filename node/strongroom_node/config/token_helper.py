@@ -78,13 +78,13 @@ class ProgramTokenHelper:
         """Pass the token to the program on standard input."""
         self._run("store", token.encode())
 
-    def _run(self, verb: str, given: bytes = b"") -> bytes:
+    def _run(self, verb: str, stdin_bytes: bytes = b"") -> bytes:
         import subprocess  # noqa: PLC0415 -- keeps the start of the CLI fast
 
         try:
             done = subprocess.run(  # noqa: S603  -- no shell; the user's own configuration names the program
                 [self.path, verb],
-                input=given,
+                input=stdin_bytes,
                 capture_output=True,
                 check=False,
                 env=self._environment,
@@ -103,8 +103,8 @@ def load_token_helper(environment: Mapping[str, str]) -> TokenHelper:
     path = variable(environment, "CONFIG_PATH") or os.path.join(home, CONFIG_FILE)  # noqa: PTH118
     program = _read_configured_program(path)
     if program:
-        given = {"VAULT_ADDR": variable(environment, "ADDR") or "https://127.0.0.1:8200"}
-        return ProgramTokenHelper(program, {**environment, **given})
+        helper_variables = {"VAULT_ADDR": variable(environment, "ADDR") or "https://127.0.0.1:8200"}
+        return ProgramTokenHelper(program, {**environment, **helper_variables})
     return FileTokenHelper(variable(environment, "TOKEN_PATH") or os.path.join(home, TOKEN_FILE))  # noqa: PTH118
 
 
@@ -119,10 +119,10 @@ def _read_configured_program(path: str) -> str:
     from strongroom_node.hcl import Literal, parse  # noqa: PLC0415 -- keeps the start of the CLI fast
 
     try:
-        found = parse(decode_document(content, path)).find("token_helper")
+        helper_attribute = parse(decode_document(content, path)).find("token_helper")
     except ValueError as error:
         raise TokenHelperFailed(f"error reading {path}: {error}") from error
-    program = found.text if isinstance(found, Literal) else ""
+    program = helper_attribute.text if isinstance(helper_attribute, Literal) else ""
     if program and not os.path.isabs(program):  # noqa: PTH117
         raise TokenHelperFailed(f'token helper "{program}" must be an absolute path')
     return program

@@ -297,15 +297,15 @@ class RaftCluster(ClusterComponents):
 
     def list_nodes(self) -> list[dict[str, Any]]:
         """Return the members for `sys/ha-status`. Only the active node knows the time of each one's last echo."""
-        told = []
+        node_entries = []
         for node_id, address in sorted(self.log.members.addresses.items()):
             record = self.roster.find(node_id)
             record = replace(record, cluster_address=record.cluster_address or f"https://{address}")
             silence = None if node_id == self.facts.node_id else self.roster.silence_seconds(node_id)
             heard_at = None if silence is None else self._now() - silence
             node = format_node(record, heard_at, is_active=node_id == self.log.leader)
-            told.append({**node, "node_id": node_id, **self.describe_status(node_id)})
-        return told
+            node_entries.append({**node, "node_id": node_id, **self.describe_status(node_id)})
+        return node_entries
 
     def describe_status(self, node_id: str) -> dict[str, Any]:
         """Return a member's disk status and replication lag. Call this on the active node."""

@@ -116,41 +116,41 @@ class Gateway:
         except ForeignIndex as foreign:
             await self.wait_for_foreign_index(foreign, self.obtain_read_index)
             required_index = RequiredIndex()
-        lead = self._log.active_term
-        goes = not lead and self._should_forward(request, required_index)
+        active_term = self._log.active_term
+        goes = not active_term and self._should_forward(request, required_index)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         while True:
-            if lead or not goes:
+            if active_term or not goes:
                 try:
-                    return await self._handle_locally(request, required_index, lead, deadline)
+                    return await self._handle_locally(request, required_index, active_term, deadline)
                 except NotActive:
                     if _is_node_local(request):
                         raise
-                    goes = not lead or self._should_forward(request, required_index)
+                    goes = not active_term or self._should_forward(request, required_index)
             elif not self.may_forward(request):
                 raise self._build_redirect()
             else:
                 try:
                     return await self._forward_request(request)
                 except _NothingWritten:
-                    lead = self._log.active_term
+                    active_term = self._log.active_term
                     continue
                 except ForwardRejected:
                     pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
                 raise self._build_redirect()
             await self._log.wait_for_change(_PAUSE_SECONDS)
-            lead = self._log.active_term
+            active_term = self._log.active_term
 
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected if this node is not active and did nothing."""
-        lead = self._log.active_term
-        if not lead or lead > request.lead > 0:  # it was sent in one of this node's earlier terms
+        active_term = self._log.active_term
+        if not active_term or active_term > request.lead > 0:  # it was sent in one of this node's earlier terms
             raise ForwardRejected("this node is not active")
-        request.lead = min(lead, request.lead)
+        request.lead = min(active_term, request.lead)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
-            return await self._handle_locally(request, RequiredIndex(), lead, deadline)
+            return await self._handle_locally(request, RequiredIndex(), active_term, deadline)
         except NotActive as error:
             raise ForwardRejected("this node is not active any more") from error
 
@@ -176,7 +176,7 @@ class Gateway:
     # Local handling
 
     async def _handle_locally(
-        self, request: Request, required_index: RequiredIndex, lead: int, deadline: float
+        self, request: Request, required_index: RequiredIndex, active_term: int, deadline: float
     ) -> Response | None:
         """Handle a request locally, against state that is verified to be current.
 
@@ -186,11 +186,11 @@ class Gateway:
         """
         proof: asyncio.Future[int | None] | None = None
         is_read = request.operation in READ_OPERATIONS
-        if not lead or (is_read and self._log.is_behind):
+        if not active_term or (is_read and self._log.is_behind):
             await self._obtain_read_index(deadline)
-            lead = 0  # no confirmation is needed
-        elif is_read and (proof := self._log.confirm_leadership(lead)) is None:
-            lead = 0
+            active_term = 0  # no confirmation is needed
+        elif is_read and (proof := self._log.confirm_leadership(active_term)) is None:
+            active_term = 0
         if required_index.index and required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
         changes = self._create_write_tracker(request)
@@ -204,13 +204,13 @@ class Gateway:
         except LogBusy:
             raise  # reveals nothing about the state, and a full disk may prevent confirming leadership
         except (RequestError, StorageError):
-            await self._confirm_response(request, changes, lead, proof, deadline)
+            await self._confirm_response(request, changes, active_term, proof, deadline)
             raise
         finally:
             CURRENT_WRITES.reset(before)
             request.has_effect = request.has_effect or not changes.has_no_effect
-        if lead or changes.basis is not None:
-            await self._confirm_response(request, changes, lead, proof, deadline)
+        if active_term or changes.basis is not None:
+            await self._confirm_response(request, changes, active_term, proof, deadline)
         if self._log.era != changes.era and not _can_skip_leadership_check(request, changes):
             # The request was authorized against one state and its response was read from another.
             raise Unavailable("a snapshot was restored during this request; retry it")
@@ -219,10 +219,10 @@ class Gateway:
 
     def _create_write_tracker(self, request: Request) -> RequestWrites:
         """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
-        lead, era = request.lead, self._log.era
+        active_term, era = request.lead, self._log.era
         return (
-            RequestWrites(era, request=request.id, is_over=lambda: self._log.active_term != lead)
-            if lead
+            RequestWrites(era, request=request.id, is_over=lambda: self._log.active_term != active_term)
+            if active_term
             else RequestWrites(era)
         )
 
@@ -230,34 +230,34 @@ class Gateway:
         self,
         request: Request,
         changes: RequestWrites,
-        lead: int,
+        active_term: int,
         proof: asyncio.Future[int | None] | None,
         deadline: float,
     ) -> None:
         """Wait until the writes that the request has read are committed and leadership is confirmed."""
         if changes.basis is not None:
             await changes.wait_for_seen_writes()
-        if lead and not _can_skip_leadership_check(request, changes):
-            await self._confirm_leadership(request, lead, proof, deadline)
+        if active_term and not _can_skip_leadership_check(request, changes):
+            await self._confirm_leadership(request, active_term, proof, deadline)
 
     async def _confirm_leadership(
-        self, request: Request, lead: int, proof: asyncio.Future[int | None] | None, deadline: float
+        self, request: Request, active_term: int, proof: asyncio.Future[int | None] | None, deadline: float
     ) -> None:
         """Wait for confirmation that this node was active throughout. `proof` may be a check already in progress.
 
         If another node has taken over, the response may miss writes that it acknowledged. This then raises NotActive if
         the request certainly had no effect, and otherwise Unavailable.
         """
-        proof = proof or self._log.confirm_leadership(lead)
+        proof = proof or self._log.confirm_leadership(active_term)
         while proof is not None and await proof is None:
-            if self._log.active_term != lead:
+            if self._log.active_term != active_term:
                 if _is_read_only(request):
                     raise NotActive("another node has become active")
                 raise Unavailable("another node became active during this request; retry it")
             if time.monotonic() >= deadline:
                 raise Unavailable(_CUT_OFF)
             await self._log.wait_for_change(_PAUSE_SECONDS)
-            proof = self._log.confirm_leadership(lead)
+            proof = self._log.confirm_leadership(active_term)
 
     async def _wait_for_index(self, index: int) -> None:
         if not await self._log.wait_until_applied(index, INDEX_TIMEOUT_SECONDS):
@@ -297,13 +297,13 @@ class Gateway:
         except WireInvalid as error:
             raise BadRequest(str(error)) from error
         request.is_forwarded = True
-        lead = self._log.traceable_term
-        if not (lead and self._answers_again(request)):
+        active_term = self._log.traceable_term
+        if not (active_term and self._answers_again(request)):
             response, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
             return Response(raw=response)
-        self._traces.start_trace(request.id, lead)
+        self._traces.start_trace(request.id, active_term)
         try:
-            response, request.index = await self._send_to_active({**REQUEST, TERM_FIELD: str(lead)}, payload)
+            response, request.index = await self._send_to_active({**REQUEST, TERM_FIELD: str(active_term)}, payload)
             return Response(raw=response)
         except ForwardOutcomeUnknown as error:
             return await self._rebuild_lost_response(request, error)

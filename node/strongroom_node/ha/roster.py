@@ -110,7 +110,7 @@ class Roster:
         """Return all records by node ID."""
         return {name: self.find(name) for name in self._view.list_page("", limit=NODES_MAX)}
 
-    async def store_record(self, node_id: str, told: NodeRecord) -> None:
+    async def store_record(self, node_id: str, reported_record: NodeRecord) -> None:
         """Store the record that a node reports, if it has changed. Call on the active node.
 
         The stored `non_voter` flag is preserved, because an operator sets it.
@@ -118,7 +118,7 @@ class Roster:
         self._heard[node_id] = self._monotonic()
         with self._view.transaction() as tx:
             stored = tx.get_checked(node_id, _decode_record)
-            record = told if stored is None else replace(told, non_voter=stored.non_voter)
+            record = reported_record if stored is None else replace(reported_record, non_voter=stored.non_voter)
             if record == stored:
                 return
             tx.put(node_id, msgpack.encode(record))

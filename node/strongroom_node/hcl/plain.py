@@ -27,11 +27,11 @@ def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
     }` has no label. Values that are not objects are skipped; the caller checks types.
     """
     for item in parent.named(name):
-        given = tuple([key.text for key in item.keys[1:]])
-        if len(given) >= labels and isinstance(item.value, ObjectValue):
-            yield Block(given, item.value, item)  # the common notation
+        block_labels = tuple([key.text for key in item.keys[1:]])
+        if len(block_labels) >= labels and isinstance(item.value, ObjectValue):
+            yield Block(block_labels, item.value, item)  # the common notation
             continue
-        yield from _unfold_blocks(given, item.value, labels - len(given), item)
+        yield from _unfold_blocks(block_labels, item.value, labels - len(block_labels), item)
 
 
 def _unfold_blocks(labels: tuple[str, ...], value: Value, missing: int, begin: Item | Value) -> Iterator[Block]:
@@ -45,8 +45,8 @@ def _unfold_blocks(labels: tuple[str, ...], value: Value, missing: int, begin: I
         yield Block(labels, value, begin)
         return
     for item in value.items:
-        given = tuple(key.text for key in item.keys)
-        yield from _unfold_blocks(labels + given, item.value, missing - len(given), item)
+        block_labels = tuple(key.text for key in item.keys)
+        yield from _unfold_blocks(labels + block_labels, item.value, missing - len(block_labels), item)
 
 
 def _holds_objects(item: Item) -> bool:
@@ -69,20 +69,20 @@ def plain_value(value: Value) -> Any:
 
 def to_plain(tree: ObjectValue) -> dict[str, Any]:
     """Convert a tree to dicts and lists. A label becomes a nested dict, and a repeated name a list of its values."""
-    made: dict[str, Any] = {}
+    plain_object: dict[str, Any] = {}
     repeated: set[str] = set()
     for item in tree.items:
         value = plain_value(item.value)
         for key in reversed(item.keys[1:]):
             value = {key.text: value}
-        if item.name not in made:
-            made[item.name] = value
+        if item.name not in plain_object:
+            plain_object[item.name] = value
         elif item.name in repeated:
-            made[item.name].append(value)
+            plain_object[item.name].append(value)
         else:
-            made[item.name] = [made[item.name], value]
+            plain_object[item.name] = [plain_object[item.name], value]
             repeated.add(item.name)
-    return made
+    return plain_object
 
 
 def is_empty(value: Value) -> bool:

@@ -153,11 +153,11 @@ class _JSONReader(_Scanner):
 
     def document(self) -> ObjectValue:
         self._lexer.next()
-        made = self._parse_object()
+        root_object = self._parse_object()
         kind = self._lexer.next()
         if kind != "EOF":
             raise self._lexer.build_unexpected_token_error(f"expected: EOF got: {kind}")
-        return made
+        return root_object
 
     def _value(self, kind: TokenType) -> Value:
         literal = _LITERALS.get(kind)

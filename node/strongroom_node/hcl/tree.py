@@ -45,7 +45,7 @@ class Source:
     def position(self, at: int) -> Position:
         """Return the line and column of an offset. An offset past the end extends the last line."""
         if not self._starts:
-            self._starts = [0, *(found.end() for found in re.finditer("\n", self.text))]
+            self._starts = [0, *(newline.end() for newline in re.finditer("\n", self.text))]
         line = bisect_right(self._starts, at)
         return Position(line, at - self._starts[line - 1] + 1)
 

@@ -230,9 +230,9 @@ def compute_external_changes(
     """
     desired: set[str] = set()
     for name in names:
-        found = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        if found is not None:
-            desired.add(keys.unpack_pair(found)[1])
+        stored_group_id = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        if stored_group_id is not None:
+            desired.add(keys.unpack_pair(stored_group_id)[1])
     current = list_direct_groups(source, entity_id)
     left = []
     for group_id in current:

@@ -95,8 +95,8 @@ def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[
             if query is not None:
                 is_explained = len(failures) < EXPLAINED_FAILURES_MAX
                 summary = summarize(explain(selected, query, identity, now, acl)) if is_explained else ""
-                place = {"file": test.file, "line": test.line, "test": test.name}
-                failures.append({**place, "expected": expected, "request": text, "summary": summary})
+                test_location = {"file": test.file, "line": test.line, "test": test.name}
+                failures.append({**test_location, "expected": expected, "request": text, "summary": summary})
     report = {"tests": len(tests), "assertions": assertions, "failures": failures}
     warnings = _warn_of_api_prefix(tests, policies)
     return {**report, "warnings": warnings} if warnings else report

@@ -52,10 +52,10 @@ def should_release_lock(held_seconds: float, *, has_led: bool, is_leading: bool)
     return not is_leading and (has_led or held_seconds > LEADERSHIP_TIMEOUT_SECONDS)
 
 
-def _decode_response(answer: bytes, kind: type[T]) -> T:
+def _decode_response(response_body: bytes, kind: type[T]) -> T:
     """Decode a response. Raises ConsulRequestFailed if it is not from Consul, such as a proxy's error page."""
     try:
-        return msgspec.json.decode(answer, type=kind)
+        return msgspec.json.decode(response_body, type=kind)
     except msgspec.DecodeError as error:
         raise ConsulRequestFailed("the response is not a valid Consul response") from error
 
@@ -131,10 +131,10 @@ class ConsulLock:
 
     async def _wait_for_release(self) -> None:
         """Wait until the lock changes or this node's session is due for renewal, then renew the session."""
-        found = next(iter(_decode_response(await self._agent.get(self._key), list[_Key])), _Key())
-        if found.session:
+        lock_entry = next(iter(_decode_response(await self._agent.get(self._key), list[_Key])), _Key())
+        if lock_entry.session:
             seconds = self._seconds / 3
-            await self._agent.get(f"{self._key}?index={found.index}&wait={seconds:g}s", seconds)
+            await self._agent.get(f"{self._key}?index={lock_entry.index}&wait={seconds:g}s", seconds)
         else:
             await asyncio.sleep(POLL_INTERVAL_SECONDS)  # the lock delay after an expired session
         await self._renew_session()

@@ -435,20 +435,20 @@ def coerce_fields(
 
     JSON null becomes the field's `coerce_null`. Raises BadRequest naming the invalid field.
     """
-    found: dict[str, Any] = dict(captured or {})
+    coerced_fields: dict[str, Any] = dict(captured or {})
     for name, value in data.items():
         kind = declared.get(name)
-        if kind is None or name in found:
+        if kind is None or name in coerced_fields:
             continue
         try:
             if value is not None:
                 kind.check_size(value)
-                found[name] = kind.coerce(value)
+                coerced_fields[name] = kind.coerce(value)
             elif (empty := kind.coerce_null()) is not None:
-                found[name] = empty
+                coerced_fields[name] = empty
         except FieldInvalid as error:
             raise BadRequest(f'Field validation failed: error converting input for field "{name}": {error}') from error
-    return found
+    return coerced_fields
 
 
 keep_released_names(__name__, Place="MountPath")

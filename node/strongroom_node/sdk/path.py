@@ -179,7 +179,7 @@ class Path:
             object.__setattr__(self, "response_fields", {**shown, **self.response_fields})
         effective = frozenset(name for name, declared in self.fields.items() if not isinstance(declared, Ignored))
         object.__setattr__(self, "effective_fields", effective.difference(self.captures))
-        given = {
+        declared_handlers = {
             Operation.READ: self.read,
             Operation.HEAD: self.head,
             Operation.UPDATE: self.update,
@@ -189,7 +189,9 @@ class Path:
             Operation.LIST: self.list,
             Operation.SCAN: self.scan,
         }
-        object.__setattr__(self, "handlers", {name: handler for name, handler in given.items() if handler is not None})
+        object.__setattr__(
+            self, "handlers", {name: handler for name, handler in declared_handlers.items() if handler is not None}
+        )
 
     def handler(self, operation: Operation) -> Handler | None:
         """Return the handler of an operation, or None."""
@@ -259,12 +261,12 @@ class PathTable:
         if patterns is None:
             patterns = self._by_head[head] = self._compile_patterns(head)
         for expression, path in patterns:
-            found = expression.fullmatch(relative)
-            if found is None:
+            path_match = expression.fullmatch(relative)
+            if path_match is None:
                 continue
             if operation in path.handlers or operation is Operation.HELP:
-                return path, found.groupdict()
-            second = second or (path, found.groupdict())
+                return path, path_match.groupdict()
+            second = second or (path, path_match.groupdict())
         return second
 
 

@@ -109,8 +109,8 @@ class Records(Generic[T]):
 
     def get(self, source: StorageView | Transaction, key: str = "") -> T | None:
         """Return the record under a key, as seen by a view or a transaction."""
-        found = source.get_checked(self.folder + key, self.decode)
-        return self._built_in.get(key) if found is None else found
+        stored_record = source.get_checked(self.folder + key, self.decode)
+        return self._built_in.get(key) if stored_record is None else stored_record
 
     def put(self, tx: Transaction, key: str, before: T | None, after: T | None) -> None:
         """Write a record, or delete it if `after` is None, after running `on_change`."""
@@ -132,8 +132,8 @@ class Records(Generic[T]):
 
     def all(self, source: StorageView | Transaction) -> dict[str, T]:
         """Return all records by key."""
-        found = {key: self.get(source, key) for key in (*source.list_page(self.folder), *self._built_in)}
-        return {key: record for key, record in found.items() if record is not None}
+        records_by_key = {key: self.get(source, key) for key in (*source.list_page(self.folder), *self._built_in)}
+        return {key: record for key, record in records_by_key.items() if record is not None}
 
     async def load_all(self, view: StorageView) -> dict[str, T]:
         """Return all records by key like `all`, and let other requests run meanwhile. The result is not a snapshot."""
@@ -267,9 +267,9 @@ def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:
 
 def apply_request_fields(record: Struct, request: Request, **changes: Any) -> Struct:
     """Return a copy of the record with the request's fields of the same names and `changes` applied."""
-    given = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
-    tuples = {name: tuple(value) for name, value in given.items() if isinstance(value, list)}
-    return msgspec.structs.replace(record, **{**given, **tuples, **changes})
+    request_values = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
+    tuples = {name: tuple(value) for name, value in request_values.items() if isinstance(value, list)}
+    return msgspec.structs.replace(record, **{**request_values, **tuples, **changes})
 
 
 keep_released_names(__name__, updated="apply_request_fields")

@@ -83,8 +83,8 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     def _get_display_policies(self) -> tuple[str, ...]:
         """Return the policies as given, unless a first-release node, which knows only `policies`, has changed them."""
-        given = self.policies_as_given
-        return given if sanitize_policies(given) == self.policies else self.policies
+        display_policies = self.policies_as_given
+        return display_policies if sanitize_policies(display_policies) == self.policies else self.policies
 
     def adding(self, policies: Iterable[str]) -> "TokenParams":
         """Return a copy with additional policies."""
@@ -120,9 +120,9 @@ def parse_token_params(request: ProvidedFields, before: TokenParams | None = Non
     if "bound_cidrs" in changes:
         changes["bound_cidrs"] = parse_cidrs(changes["bound_cidrs"])
     if "policies" in changes:
-        given = tuple(name for name in changes["policies"] if name)
-        changes["policies"] = sanitize_policies(given)
-        changes["policies_as_given"] = () if given == changes["policies"] else given
+        display_policies = tuple(name for name in changes["policies"] if name)
+        changes["policies"] = sanitize_policies(display_policies)
+        changes["policies_as_given"] = () if display_policies == changes["policies"] else display_policies
     if "alias_metadata" in changes:
         changes["alias_custom_metadata"] = changes.pop("alias_metadata") or None
     if "type" in changes:

@@ -67,10 +67,10 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] | None = N
         raw = _read_file(setting, Path(value.removeprefix("file://")))
     elif value.startswith("env://"):
         name = value.removeprefix("env://")
-        found = (os.environ if environment is None else environment).get(name)
-        if not found:
+        key_text = (os.environ if environment is None else environment).get(name)
+        if not key_text:
             raise SealConfigInvalid(f'seal "static": {setting}: environment variable {name} is not set')
-        raw = os.fsencode(found)
+        raw = os.fsencode(key_text)
     else:
         raw = value.encode()
     key = _decode_key(raw)

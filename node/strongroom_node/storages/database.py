@@ -43,9 +43,9 @@ def build_dialect(config: ServerConfig) -> DatabaseDialect:
         raise ConfigInvalid(f'storage "{storage.type}": {error}') from error
 
 
-def open_database_storage(given: StorageContext) -> OpenedStorage:
+def open_database_storage(context: StorageContext) -> OpenedStorage:
     """Open the local copy; the store connects when it starts. Raises ConfigInvalid or StorageError."""
-    folder, dialect = given.folder, build_dialect(given.config)
+    folder, dialect = context.folder, build_dialect(context.config)
     stanza = f'storage "{dialect.name}"'
     if folder is None:
         raise ConfigInvalid(f"{stanza} needs a path for its local copy")
@@ -58,16 +58,16 @@ def open_database_storage(given: StorageContext) -> OpenedStorage:
             path=str(folder),
         )
     try:
-        settings = _build_settings(given.config, dialect, load_or_create_node_id(folder))
-        store = open_database_store(folder, settings, on_failure=given.on_failure, answer=given.answer)
+        settings = _build_settings(context.config, dialect, load_or_create_node_id(folder))
+        store = open_database_store(folder, settings, on_failure=context.on_failure, handle_forwarded=context.answer)
     except StoreLocked as error:
         raise StoreLocked(f"{error}: give each node its own `path` in {stanza}") from error
     except ClusterError as error:
         raise ConfigInvalid(f"{stanza}: {error}") from error
     if is_temporary:
-        claim_legacy_directory(folder, given.config)
+        claim_legacy_directory(folder, context.config)
     is_active = partial(getattr, store.log, "is_active")
-    return OpenedStorage(store, partial(DatabaseBackend, store, lock=_create_consul_lock(given.config, is_active)))
+    return OpenedStorage(store, partial(DatabaseBackend, store, lock=_create_consul_lock(context.config, is_active)))
 
 
 def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | None:

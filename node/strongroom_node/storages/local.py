@@ -5,8 +5,8 @@ from strongroom_node.runtime.cluster.interface import StandaloneBackend
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
 
-def _open(given: StorageContext) -> OpenedStorage:
-    return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), StandaloneBackend)
+def _open(context: StorageContext) -> OpenedStorage:
+    return OpenedStorage(open_store(context.folder, on_failure=context.on_failure), StandaloneBackend)
 
 
 STORAGE = StorageType("A single node, with its data in a directory or in memory.", _open)

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.join import JoinRejected, validate_address, validate_node_id
-from strongroom_cluster.raft.disk.ballot import BALLOT_FILE
+from strongroom_cluster.raft.disk.vote_store import VOTE_FILE
 from strongroom_cluster.raft.restore.quorum_recovery import find_peers_file
 from strongroom_cluster.raft.store import RaftSettings
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -100,9 +100,9 @@ def load_or_create_node_id(directory: Path) -> str:
         return file.read_text(encoding="ascii").strip()
     except FileNotFoundError:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        made = random_uuid()
-        replace_file(file, made.encode())
-        return made
+        new_node_id = random_uuid()
+        replace_file(file, new_node_id.encode())
+        return new_node_id
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigInvalid(f"{file} cannot be read: {error}") from error
 
@@ -115,7 +115,7 @@ def require_own_data(folder: Path, node_id: str) -> None:
     """
     try:
         voter = (folder / VOTER_FILE).read_text(encoding="utf-8")
-        if voter == node_id or not (folder / BALLOT_FILE).exists() or find_peers_file(folder) is not None:
+        if voter == node_id or not (folder / VOTE_FILE).exists() or find_peers_file(folder) is not None:
             return
     except FileNotFoundError:
         return

@@ -9,14 +9,14 @@ from strongroom_node.storages.membership import build_raft_settings, record_data
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
 
-def _open(given: StorageContext) -> OpenedStorage:
-    storage = given.config.storage
-    if storage is None or storage.raft is None or given.folder is None:
+def _open(context: StorageContext) -> OpenedStorage:
+    storage = context.config.storage
+    if storage is None or storage.raft is None or context.folder is None:
         raise ConfigInvalid('storage "raft" needs a path')
-    settings = build_raft_settings(given.config, storage.raft)
-    require_own_data(given.folder, settings.node_id)
-    store = open_raft_store(given.folder, settings, on_failure=given.on_failure, answer=given.answer)
-    record_data_owner(given.folder, settings.node_id)
+    settings = build_raft_settings(context.config, storage.raft)
+    require_own_data(context.folder, settings.node_id)
+    store = open_raft_store(context.folder, settings, on_failure=context.on_failure, handle_forwarded=context.answer)
+    record_data_owner(context.folder, settings.node_id)
     return OpenedStorage(store, partial(RaftBackend, store))
 
 

@@ -100,8 +100,8 @@ async def _import_into_raft(config: ServerConfig, state: ExportedState) -> None:
 
 
 def _build_database_settings(config: ServerConfig) -> DatabaseSettings:
-    given = {} if config.storage is None else config.storage.settings
-    retries_max = given.get("max_connect_retries", 1)
+    storage_settings = {} if config.storage is None else config.storage.settings
+    retries_max = storage_settings.get("max_connect_retries", 1)
     return DatabaseSettings("operator-migrate", "127.0.0.1", 0, "127.0.0.1:1", build_dialect(config), retries_max)
 
 

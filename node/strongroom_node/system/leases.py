@@ -121,15 +121,15 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
     if request.get("type", "").lower() != "irrevocable":
         return None
     limit = _parse_limit(request)
-    found: list[Lease] = []
+    irrevocable: list[Lease] = []
     total = 0
     async for store in _iter_lease_stores(engine, request):
-        if limit is None or len(found) <= limit:
-            found += store.list_irrevocable(-1 if limit is None else limit + 1 - len(found))
+        if limit is None or len(irrevocable) <= limit:
+            irrevocable += store.list_irrevocable(-1 if limit is None else limit + 1 - len(irrevocable))
         total += sum(store.count_irrevocable().values())
-    listed = found if limit is None else found[:limit]
+    listed = irrevocable if limit is None else irrevocable[:limit]
     leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in listed]
-    warnings = [TRUNCATED_WARNING] if len(listed) < len(found) else []
+    warnings = [TRUNCATED_WARNING] if len(listed) < len(irrevocable) else []
     return Response(data={"lease_count": total, "leases": leases}, warnings=warnings)
 
 

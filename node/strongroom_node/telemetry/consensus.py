@@ -18,8 +18,8 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
     store = cluster.store
     stats = store.log.stats
     times = {
-        "core.leadership_lost": stats.lead_seconds,
-        "core.step_down": stats.handover_seconds,
+        "core.leadership_lost": stats.leadership_seconds,
+        "core.step_down": stats.transfer_seconds,
         "ha.rpc.client.forward": stats.forward_seconds,
         "raft.commitTime": stats.commit_seconds,
         "raft.fsm.apply": stats.apply_seconds,

@@ -72,8 +72,8 @@ def render_json_summary(families: Iterable[MetricFamily], at: float) -> bytes:
             if family.kind == "gauge":
                 gauges.append({"Name": family.name, "Value": _convert_to_json_number(point.value), "Labels": labels})
             elif point.interval.count:
-                made = _format_aggregate(family.name, point.interval, labels)
-                (counters if family.kind == "counter" else samples).append(made)
+                aggregate = _format_aggregate(family.name, point.interval, labels)
+                (counters if family.kind == "counter" else samples).append(aggregate)
     moment = datetime.fromtimestamp(at - at % INTERVAL_SECONDS, UTC)
     body = {
         "Timestamp": moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC"),

@@ -51,14 +51,14 @@ def parse_level(text: str) -> str | None:
     return word if word in LEVELS else None
 
 
-def get_display_name(given: str) -> str:
+def get_display_name(logger_name: str) -> str:
     """Return a logger's display name: its package, or a name under `storage` for the storage and cluster layers."""
-    parts = given.split(".")
+    parts = logger_name.split(".")
     if parts[0] == "strongroom_node" and len(parts) > 1:
         return parts[1]
     if parts[0] in ("strongroom", "strongroom_storage", "strongroom_cluster"):
         return ".".join(("storage", *parts[-1:])) if len(parts) > 1 else "storage"
-    return given
+    return logger_name
 
 
 class _Named:
@@ -146,9 +146,9 @@ class ServerLog:
 
     def get_threshold(self, name: str) -> int:
         """Return a logger's numeric threshold: the lowest level that is written or sent to a listener."""
-        found = self._numbers.get(name)
-        if found is not None:
-            return found
+        level_number = self._numbers.get(name)
+        if level_number is not None:
+            return level_number
         if len(self._names) < LOGGERS_MAX:
             self._names[name] = None
             self._numbers[name] = min(LEVELS[self._default], self._tapped)

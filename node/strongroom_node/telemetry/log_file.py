@@ -92,12 +92,12 @@ class LogFile:
             return
         prefix = f"{self.path.stem}-"
         old = [
-            (int(digits), found)
-            for found in self.path.parent.iterdir()
-            if found.suffix == self.path.suffix
-            and found.stem.startswith(prefix)
-            and (digits := found.stem.removeprefix(prefix)).isdecimal()
+            (int(digits), log_file)
+            for log_file in self.path.parent.iterdir()
+            if log_file.suffix == self.path.suffix
+            and log_file.stem.startswith(prefix)
+            and (digits := log_file.stem.removeprefix(prefix)).isdecimal()
         ]
-        kept = max(self._files_max, 0)
-        for _, found in sorted(old, reverse=True)[kept:]:
-            found.unlink(missing_ok=True)
+        retained_count = max(self._files_max, 0)
+        for _, log_file in sorted(old, reverse=True)[retained_count:]:
+            log_file.unlink(missing_ok=True)

@@ -41,7 +41,7 @@ def format_text(profile: Profile) -> str:
     lines = [" ".join(f"{name}/{unit}" for name, unit in profile.kinds)]
     for stack, values in sorted(profile.stacks.items(), key=lambda item: (item[1][::-1], item[0]), reverse=True):
         lines += ["", " ".join(map(str, values))]
-        lines += [f"    {place.function}{f'  {place.file}:{place.line}' if place.file else ''}" for place in stack]
+        lines += [f"    {frame.function}{f'  {frame.file}:{frame.line}' if frame.file else ''}" for frame in stack]
     return "\n".join(lines) + "\n"
 
 
@@ -51,19 +51,19 @@ def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
     functions: dict[tuple[str, str], int] = {}
     places: dict[StackFrame, int] = {}
 
-    def text(given: str) -> int:
-        return texts.setdefault(given, len(texts))
+    def text(profile_kind: str) -> int:
+        return texts.setdefault(profile_kind, len(texts))
 
-    def kind(given: tuple[str, str]) -> bytes:
-        return _encode_int_field(1, text(given[0])) + _encode_int_field(2, text(given[1]))
+    def kind(profile_kind: tuple[str, str]) -> bytes:
+        return _encode_int_field(1, text(profile_kind[0])) + _encode_int_field(2, text(profile_kind[1]))
 
     parts = [_encode_bytes_field(1, kind(each)) for each in profile.kinds]
     for stack, values in profile.stacks.items():
-        found = [places.setdefault(place, len(places) + 1) for place in stack]
-        parts.append(_encode_bytes_field(2, _encode_packed_field(1, found) + _encode_packed_field(2, values)))
-    for place, number in places.items():
-        function = functions.setdefault(place[:2], len(functions) + 1)
-        line = _encode_int_field(1, function) + _encode_int_field(2, place.line)
+        location_ids = [places.setdefault(frame, len(places) + 1) for frame in stack]
+        parts.append(_encode_bytes_field(2, _encode_packed_field(1, location_ids) + _encode_packed_field(2, values)))
+    for frame, number in places.items():
+        function = functions.setdefault(frame[:2], len(functions) + 1)
+        line = _encode_int_field(1, function) + _encode_int_field(2, frame.line)
         parts.append(_encode_bytes_field(4, _encode_int_field(1, number) + _encode_bytes_field(4, line)))
     for (name, file), number in functions.items():
         named = _encode_int_field(2, text(name)) + _encode_int_field(3, text(name)) + _encode_int_field(4, text(file))

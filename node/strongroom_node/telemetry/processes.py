@@ -46,17 +46,17 @@ class _Sum:
     def collect(self) -> Iterator["Metric"]:
         from prometheus_client import ProcessCollector  # noqa: PLC0415 -- as above
 
-        found: dict[str, Any] = {}
+        collected: dict[str, Any] = {}
         for pid in self._pids:
             for metric in ProcessCollector(pid=lambda pid=pid: pid, registry=None).collect():  # type: ignore[misc]
-                if metric.name not in found:
-                    found[metric.name] = metric
+                if metric.name not in collected:
+                    collected[metric.name] = metric
                 elif metric.name not in _OF_ONE:
-                    _add_to_samples(found[metric.name], metric.samples[0].value)
-        if "process_cpu_seconds" in found:
+                    _add_to_samples(collected[metric.name], metric.samples[0].value)
+        if "process_cpu_seconds" in collected:
             ended = resource.getrusage(resource.RUSAGE_CHILDREN)
-            _add_to_samples(found["process_cpu_seconds"], ended.ru_utime + ended.ru_stime)
-        yield from found.values()
+            _add_to_samples(collected["process_cpu_seconds"], ended.ru_utime + ended.ru_stime)
+        yield from collected.values()
 
 
 def _add_to_samples(metric: "Metric", value: float) -> None:

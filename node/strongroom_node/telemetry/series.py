@@ -159,8 +159,8 @@ class Summary(_BaseSummary):
         self._ring[count & _MASK] = value
 
     def _get_latest_values(self, count: int) -> list[float]:
-        kept = min(count, RING_SIZE)
-        return [self._ring[number & _MASK] for number in range(self.count - kept + 1, self.count + 1)]
+        available = min(count, RING_SIZE)
+        return [self._ring[number & _MASK] for number in range(self.count - available + 1, self.count + 1)]
 
 
 class ObservationSource(Protocol):
@@ -210,13 +210,13 @@ class BoundedSeries(Generic[K, S]):
 
     def get(self, key: K) -> S | None:
         """Return the series for a key, creating it if necessary. Return None if that would exceed the limit."""
-        found = self.kept.get(key)
-        if found is None:
+        existing_series = self.kept.get(key)
+        if existing_series is None:
             if len(self.kept) >= self._limit:
                 self.refused += 1
                 return None
-            found = self.kept[key] = self._make()
-        return found
+            existing_series = self.kept[key] = self._make()
+        return existing_series
 
     def remove_where(self, is_gone: Callable[[K], bool]) -> None:
         """Delete the series whose keys satisfy `is_gone`, which frees capacity for others."""

@@ -102,62 +102,64 @@ def require_parent(parent: TokenEntry | None) -> TokenEntry:
     return parent
 
 
-def restrict_to_namespace(wish: TokenRequest, parent: TokenEntry, home: str, *, is_sudo: bool) -> TokenEntry:
+def restrict_to_namespace(token_request: TokenRequest, parent: TokenEntry, home: str, *, is_sudo: bool) -> TokenEntry:
     """Return the parent as far as a token of the namespace `home` may inherit from it. Raises BadRequest.
 
     An ancestor's token passes on neither its policy names, which mean something else here, nor its entity.
     """
-    if wish.id:
+    if token_request.id:
         raise BadRequest("token IDs can only be manually specified in the root namespace")
     if parent.namespace == home:
         return parent
     if not is_sudo:
         raise BadRequest("root or sudo privileges required to directly generate a token in a child namespace")
-    if ROOT in sanitize_policies(wish.policies, add_default=False):
+    if ROOT in sanitize_policies(token_request.policies, add_default=False):
         raise BadRequest("root tokens may not be created from a parent namespace")
     return replace(parent, policies=(DEFAULT,), entity_id="")
 
 
-def require_alias(wish: TokenRequest, role: TokenRole | None) -> str:
+def require_alias(token_request: TokenRequest, role: TokenRole | None) -> str:
     """Return the requested entity alias in lowercase, or "" if none. Raise BadRequest unless the role allows it."""
-    if not wish.entity_alias:
+    if not token_request.entity_alias:
         return ""
     if role is None:
         raise BadRequest("'entity_alias' is only allowed in combination with token role")
-    alias = wish.entity_alias.lower()
+    alias = token_request.entity_alias.lower()
     if not matches_any(alias, role.allowed_entity_aliases):
         raise BadRequest("invalid 'entity_alias' value")
     return alias
 
 
-def draft_token(wish: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext) -> TokenDraft:
+def draft_token(
+    token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext
+) -> TokenDraft:
     """Determine the properties of the new token. Raise BadRequest if the request is not allowed."""
-    kind = _resolve_token_type(wish, role)
-    _validate_custom_id(wish.id, is_sudo=around.is_sudo)
-    policies = _resolve_policies(wish, parent, role, is_sudo=around.is_sudo)
+    kind = _resolve_token_type(token_request, role)
+    _validate_custom_id(token_request.id, is_sudo=around.is_sudo)
+    policies = _resolve_policies(token_request, parent, role, is_sudo=around.is_sudo)
     _require_assignable(policies, parent, kind)
-    is_orphan = _is_orphan(wish, role, around)
-    if wish.period > 0 and not around.is_sudo:
+    is_orphan = _is_orphan(token_request, role, around)
+    if token_request.period > 0 and not around.is_sudo:
         raise BadRequest("root or sudo privileges required to create periodic token")
     entry = TokenEntry(
         key="",
         parent="" if is_orphan else parent.key,
         policies=policies,
         path=around.path + (f"/{role.path_suffix}" if role is not None and role.path_suffix else ""),
-        meta=wish.meta,
-        display_name=_sanitize_display_name(wish.display_name),
-        num_uses=_resolve_num_uses(wish, role),
+        meta=token_request.meta,
+        display_name=_sanitize_display_name(token_request.display_name),
+        num_uses=_resolve_num_uses(token_request, role),
         creation_time=around.now,
-        explicit_max_ttl=wish.explicit_max_ttl,
-        period=wish.period,
-        renewable=wish.renewable and kind == "service" and (role is None or role.renewable),
+        explicit_max_ttl=token_request.explicit_max_ttl,
+        period=token_request.period,
+        renewable=token_request.renewable and kind == "service" and (role is None or role.renewable),
         type=kind,
         entity_id=around.entity_id or ("" if is_orphan else parent.entity_id),
         role="" if role is None else role.name,
         bound_cidrs=_resolve_bound_cidrs(parent, role, is_orphan=is_orphan or bool(around.entity_id)),
-        no_default_policy=wish.no_default_policy,
+        no_default_policy=token_request.no_default_policy,
     )
-    return _apply_lifetime(entry, wish, parent, role, around)
+    return _apply_lifetime(entry, token_request, parent, role, around)
 
 
 def _apply_lifetime(

@@ -25,29 +25,29 @@ class AuditForwarder:
     def __init__(self, send: Callable[[bytes], Awaitable[None]]) -> None:
         self._send = send
         self._waiting: list[tuple[str, bytes]] = []
-        self._ticket: WriteFuture | None = None
+        self._future: WriteFuture | None = None
         self._sending: asyncio.Task[None] | None = None
 
     def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- never, in a worker
         """Queue records for the core process; see `RecordWriter`."""
         self._waiting.extend(records)
-        if self._ticket is None:
-            self._ticket = WriteFuture()
+        if self._future is None:
+            self._future = WriteFuture()
         if self._sending is None:
             self._sending = asyncio.get_running_loop().create_task(self._run())
-        return self._ticket
+        return self._future
 
     async def _run(self) -> None:
-        while self._ticket is not None:
-            ticket, self._ticket = self._ticket, None
+        while self._future is not None:
+            future, self._future = self._future, None
             records, self._waiting = self._waiting, []
             try:
                 for part in _split_into_messages(records):
                     await self._send(msgpack.encode(part))
             except (RecordLost, ClusterError) as error:
-                ticket.fail(RecordLost(str(error)))
+                future.fail(RecordLost(str(error)))
             else:
-                ticket.resolve(0)
+                future.resolve(0)
         self._sending = None
 
 

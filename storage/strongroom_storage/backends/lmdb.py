@@ -123,14 +123,14 @@ class LMDBBackend:
 
     def _run(self, key: bytes, *, values: bool) -> Callable[[int], list[Any]]:
         cursor = self._reader.cursor()
-        found: Iterator[Any] | None = None
+        iterator: Iterator[Any] | None = None
 
         def following(count: int) -> list[Any]:
-            nonlocal found
+            nonlocal iterator
             try:
-                if found is None:
-                    found = cursor.iternext(values=values) if cursor.set_range(key) else iter(())
-                return list(islice(found, count))
+                if iterator is None:
+                    iterator = cursor.iternext(values=values) if cursor.set_range(key) else iter(())
+                return list(islice(iterator, count))
             except lmdb.Error as error:
                 raise self._build_corruption_error(error) from error
 

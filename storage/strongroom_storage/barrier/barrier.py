@@ -195,10 +195,10 @@ class Barrier:
     def _complete_write(
         self, committed: WriteFuture, keys: list[bytes], writer: int, decoded: Sequence[Decoded]
     ) -> None:
-        for path, value, decode, found in decoded:
+        for path, value, decode, decoded_value in decoded:
             # A later write in the same command has the same index, so cache the value only if it was not overwritten.
             if committed.error is None and self.in_flight.values.get(path.encode()) is value:
-                self.checked.update_if_cached(path, committed.result(), decode, found, len(value))
+                self.checked.update_if_cached(path, committed.result(), decode, decoded_value, len(value))
         self.in_flight.remove_writer(keys, writer)
         self._unsettled -= 1
         self._is_blind = self._is_blind and self._unsettled > 0

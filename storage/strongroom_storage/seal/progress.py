@@ -36,8 +36,8 @@ class ShareCollector:
     def has(self, share: bytes) -> bool:
         """Return whether a share was already submitted, comparing it with all shares in constant time."""
         seen = False
-        for kept in (*self._shares, *self._vouched):
-            seen |= hmac.compare_digest(kept.reveal(), share)
+        for held_share in (*self._shares, *self._vouched):
+            seen |= hmac.compare_digest(held_share.reveal(), share)
         return seen
 
     def add(self, share: bytes, *, is_vouched: bool = False) -> None:

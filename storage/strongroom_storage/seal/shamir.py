@@ -90,13 +90,13 @@ def split(secret: bytes, shares: int, threshold: int, entropy: Callable[[int], b
     width = len(secret)
     coefficients = [int.from_bytes(entropy(width)) for _ in range(threshold - 1)]
     constant = int.from_bytes(secret)
-    made = []
+    new_shares = []
     for x in _choose_coordinates(shares, entropy):
         value = 0
         for coefficient in coefficients:
             value = _multiply_lanes(value ^ coefficient, x, width)
-        made.append((value ^ constant).to_bytes(width) + bytes((x,)))
-    return made
+        new_shares.append((value ^ constant).to_bytes(width) + bytes((x,)))
+    return new_shares
 
 
 def combine(shares: Sequence[bytes]) -> bytes:

@@ -50,5 +50,5 @@ async def test_leader_without_a_session_reports_no_stall(harness):
     await harness.start("a")
     leader = await harness.leader()
     assert leader.log.stall_term
-    leader.log._lead._session.terminate()
+    leader.log._leader_lease._session.terminate()
     assert not leader.log.stall_term

@@ -54,8 +54,8 @@ async def test_a_cluster_counts(cluster, until):
     assert all(size > 1000 for size in sent.values())
     assert all(traffic.messages_received and not traffic.dropped for traffic in stats.traffic.values())
     assert await leader.log.transfer_leadership()
-    assert (stats.handover_seconds.count, stats.lead_seconds.count) == (1, 1)
-    assert 0 < stats.handover_seconds.total < stats.lead_seconds.total
+    assert (stats.transfer_seconds.count, stats.leadership_seconds.count) == (1, 1)
+    assert 0 < stats.transfer_seconds.total < stats.leadership_seconds.total
     await until(lambda: any(store.log.is_active for store in others))
     successor = next(store for store in others if store.log.is_active)
     await until(lambda: successor.log.stats.contact_seconds.count >= 2)

@@ -43,7 +43,7 @@ class FakeCore:
     auditing = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
 
     def __init__(self, answer=None):
-        self.parts = self.dispatcher = self.metrics = self
+        self.components = self.dispatcher = self.metrics = self
         self.login_work = self.watchers = SimpleNamespace(
             drop_queued_work=lambda _task: None, unregister=lambda _task: None
         )

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol, overload
 
 from strongroom_cluster.errors import ClusterError, JournalFull
 from strongroom_cluster.journal import JournalEntry
-from strongroom_cluster.raft.disk.ballot import Ballot
+from strongroom_cluster.raft.disk.vote_store import VoteStore
 from strongroom_cluster.raft.disk.watermark import AckWatermark, LogEnd, MemoryWatermark, WatermarkStorage
 from strongroom_cluster.raft.messages import LogEntry
 from strongroom_cluster.record import KIND_MEMBERS, KIND_NOOP, KIND_RESTORE
@@ -86,7 +86,7 @@ class RaftJournal:
     def __init__(
         self,
         storage: JournalStorage,
-        ballot: Ballot,
+        vote_store: VoteStore,
         base: tuple[int, int] = (0, 0),
         *,
         mark: WatermarkStorage | None = None,
@@ -94,8 +94,8 @@ class RaftJournal:
     ) -> None:
         self._storage = storage
         self._trailing_entries = trailing_entries
-        self._ballot = ballot
-        self._term, self._vote = ballot.load()
+        self._vote_store = vote_store
+        self._term, self._vote = vote_store.load()
         self._entries: list[LogEntry] = []
         self._bytes = 0
         self._members: list[tuple[int, bytes]] = []
@@ -128,7 +128,7 @@ class RaftJournal:
             self.evict_before_restore(applied[-1])
 
     def _assume_vote_cast(self, term: int) -> None:
-        """Treat the vote in `term` as already cast if the ballot is older than a term that this node has been in."""
+        """Treat the vote in `term` as already cast if the vote file is older than a term that this node has been in."""
         if self._term < term:
             self.setCurrentTerm(term, _SPENT)
 
@@ -365,7 +365,7 @@ class RaftJournal:
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803  -- pysyncobj's name
         """Persist the term and vote before any message that depends on them is sent. Raises JournalFull."""
         if (term, votedForNodeId) != (self._term, self._vote):
-            self._ballot.save(term, votedForNodeId)
+            self._vote_store.save(term, votedForNodeId)
             self.acknowledged.save_term(term)
             self._term, self._vote = term, votedForNodeId
 

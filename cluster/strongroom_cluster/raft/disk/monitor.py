@@ -12,8 +12,8 @@ from strongroom_cluster.raft.syncobj import SyncObjRaft
 class DiskMonitor:
     """Records when disks fill up or recover. See `space` for the rules."""
 
-    def __init__(self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
-        self._context = place
+    def __init__(self, context: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
+        self._context = context
         self._raft = raft
         self._configuration = configuration
         self._leave_at = 0.0  # earliest time to transfer leadership for lack of space

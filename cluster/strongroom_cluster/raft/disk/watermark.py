@@ -41,7 +41,7 @@ class WatermarkStorage(Protocol):
     """Storage for the watermark. `end` and `term` are written separately, so two threads can save them."""
 
     def load(self) -> tuple[LogEnd, int]:
-        """Return the last durable journal entry and the latest ballot term that were recorded."""
+        """Return the last durable journal entry and the latest stored term that were recorded."""
         ...
 
     def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
@@ -49,7 +49,7 @@ class WatermarkStorage(Protocol):
         ...
 
     def save_term(self, term: int) -> None:
-        """Record that the ballot holds `term`."""
+        """Record that the vote file holds `term`."""
         ...
 
     def close(self) -> None:
@@ -121,7 +121,7 @@ class AckWatermark:
         self.is_missing = False
 
     def save_term(self, term: int) -> None:
-        """Record that the ballot holds `term`."""
+        """Record that the vote file holds `term`."""
         self._mark.save_term(term)
 
     def close(self) -> None:

@@ -15,8 +15,8 @@ from strongroom_cluster.raft.timeouts import PAUSE_SECONDS, SLOW_SYNC_SECONDS
 class JournalWriter:
     """Performs the consensus core's journal writes and reports their completion."""
 
-    def __init__(self, place: RaftContext, core: RaftCore) -> None:
-        self._context = place
+    def __init__(self, context: RaftContext, core: RaftCore) -> None:
+        self._context = context
         self._core = core
         self._synced_at = 0.0
         self._syncing: asyncio.Future[float] | None = None

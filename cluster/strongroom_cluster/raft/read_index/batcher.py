@@ -11,8 +11,8 @@ from strongroom_cluster.raft.core import RaftCore
 class ReadIndexBatcher:
     """Batches the requests that need a read index and obtains one from the consensus core."""
 
-    def __init__(self, place: RaftContext, core: RaftCore) -> None:
-        self._stats = place.stats
+    def __init__(self, context: RaftContext, core: RaftCore) -> None:
+        self._stats = context.stats
         self._core = core
         self._readers: list[asyncio.Future[int | None]] | None = None
         self._sending: asyncio.Handle | None = None

@@ -24,22 +24,22 @@ class ReadIndexProtocol:
 
     def __init__(
         self,
-        place: RaftContext,
+        context: RaftContext,
         raft: SyncObjRaft,
         configuration: ClusterConfiguration,
         *,
         followers: LeaderReplication,
         following: FollowerReplication,
-        asked: FollowerReads,
+        follower_reads: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
-        self._context = place
+        self._context = context
         self._raft = raft
         self._configuration = configuration
         self._followers = followers
         self._following = following
         self._proved = followers.reads  # reads waiting for a heartbeat round
-        self._asked = asked  # reads waiting for the leader's response
+        self._asked = follower_reads  # reads waiting for the leader's response
         self._wake = wake
 
     def request_read_index(self, callback: ReadCallback) -> None:

@@ -38,9 +38,9 @@ class LeaderReads:
         """Return whether a round is in flight for some read. Reads that arrive meanwhile share the next round."""
         return len(self._queue) > self._unsent
 
-    def add(self, answer: ReadCallback, deadline: float) -> None:
+    def add(self, callback: ReadCallback, deadline: float) -> None:
         """Queue a read."""
-        self._queue.append(_PendingRead(answer, deadline))
+        self._queue.append(_PendingRead(callback, deadline))
         self._unsent += 1
 
     def assign_round(self, commit_index: int, number: int) -> None:
@@ -91,9 +91,9 @@ class FollowerReads:
         """Return whether no read is pending."""
         return not (self._waiting or self._asked or self._known)
 
-    def add(self, answer: ReadCallback, deadline: float) -> None:
+    def add(self, callback: ReadCallback, deadline: float) -> None:
         """Queue a read."""
-        self._waiting.append(_PendingRead(answer, deadline))
+        self._waiting.append(_PendingRead(callback, deadline))
 
     def next_request_number(self, now: float, patience_seconds: float) -> int:
         """Return the number of a request to send now, or 0 if none is due. Retry after `patience_seconds`."""
@@ -114,8 +114,8 @@ class FollowerReads:
     def on_read_reply(self, number: int, index: int) -> None:
         """Record the leader's response, ignoring stale ones. An index of 0 is a failure and is retried later."""
         if number == self._number and index:
-            asked, self._asked = self._asked, []
-            for waiting in asked:
+            sent_reads, self._asked = self._asked, []
+            for waiting in sent_reads:
                 waiting.index = index
                 self._known.append(waiting)
 

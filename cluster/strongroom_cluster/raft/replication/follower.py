@@ -18,7 +18,7 @@ class FollowerReplication:
 
     def __init__(
         self,
-        place: RaftContext,
+        context: RaftContext,
         raft: SyncObjRaft,
         configuration: ClusterConfiguration,
         *,
@@ -27,7 +27,7 @@ class FollowerReplication:
         reads: FollowerReads,
         owed: DeferredAck,
     ) -> None:
-        self._context = place
+        self._context = context
         self._raft = raft
         self._configuration = configuration
         self._elections = elections

@@ -19,7 +19,7 @@ class LeaderReplication:
 
     def __init__(
         self,
-        place: RaftContext,
+        context: RaftContext,
         raft: SyncObjRaft,
         configuration: ClusterConfiguration,
         *,
@@ -27,7 +27,7 @@ class LeaderReplication:
         catchup: SnapshotCatchup,
         restoration: RestoreCoordinator,
     ) -> None:
-        self._context = place
+        self._context = context
         self._raft = raft
         self._configuration = configuration
         self._disks = disks

@@ -65,12 +65,12 @@ class SnapshotCatchup:
     """The leader's and the follower's side of a snapshot transfer. At most one window of chunks is in flight."""
 
     def __init__(
-        self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: CatchupHost
+        self, context: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: CatchupHost
     ) -> None:
-        self._context = place
+        self._context = context
         self._raft = raft
         self._configuration = configuration
-        self._machine = place.machine
+        self._machine = context.machine
         self._node = node
         self._incoming: SnapshotWriter | None = None
         self._incoming_from = ""

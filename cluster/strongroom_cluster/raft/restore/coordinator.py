@@ -97,12 +97,12 @@ class RestoreCoordinator:
     """Both sides of a restore: the leader distributes a state and the followers stage it."""
 
     def __init__(
-        self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: RestoreHost
+        self, context: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: RestoreHost
     ) -> None:
-        self._context = place
+        self._context = context
         self._raft = raft
         self._configuration = configuration
-        self._stages = place.machine.stages
+        self._stages = context.machine.stages
         self._node = node
         self._order: _RestoreRequest | None = None
         self._moved = 0.0  # when a node last made progress

@@ -233,9 +233,9 @@ class FileSnapshotWriter:
             if self.failure is not None:
                 raise self.failure
             machine = StateMachine(store)
-            found = (machine.applied_index, machine.applied_term)
+            stored_position = (machine.applied_index, machine.applied_term)
             stated = (self._parser.index, self._parser.term)
-            if not self._parser.is_complete or found != (self.index, self._term) or stated != found:
+            if not self._parser.is_complete or stored_position != (self.index, self._term) or stated != stored_position:
                 raise SnapshotInvalid("the snapshot is truncated, or its index or term differs from the announced one")
             store.sync()
         finally:

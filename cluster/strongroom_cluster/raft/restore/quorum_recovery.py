@@ -63,10 +63,10 @@ class QuorumRecovery:
 
 def find_peers_file(directory: Path) -> Path | None:
     """Return the path of `peers.json`, or None if there is none. Raises QuorumRecoveryRejected if there are two."""
-    found = [directory / place for place in _PLACES if (directory / place).exists()]
-    if len(found) > 1:
-        raise QuorumRecoveryRejected(f"there are both {found[0]} and {found[1]}: keep one")
-    return found[0] if found else None
+    existing_files = [directory / location for location in _PLACES if (directory / location).exists()]
+    if len(existing_files) > 1:
+        raise QuorumRecoveryRejected(f"there are both {existing_files[0]} and {existing_files[1]}: keep one")
+    return existing_files[0] if existing_files else None
 
 
 def parse_peers_file(path: Path, node_id: str) -> Members:
@@ -169,17 +169,17 @@ def load_quorum_recovery(directory: Path, stored: Members) -> QuorumRecovery | N
         is_whole = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
         match codec.unpack(body) if is_whole else None:
             case [version, bytes(members), int(replaced)] if version == _FORMAT:
-                rescue = QuorumRecovery(decode_members(members), replaced)
+                quorum_recovery = QuorumRecovery(decode_members(members), replaced)
             case _:
                 raise QuorumRecoveryRejected(
                     f"{path} is corrupt; write {PEERS_FILE} again, or let the node rejoin with an empty directory"
                 )
     except (StorageError, MembersInvalid) as error:
         raise QuorumRecoveryRejected(f"{path} is corrupt; write {PEERS_FILE} again") from error
-    if rescue.is_superseded_by(stored):
+    if quorum_recovery.is_superseded_by(stored):
         end_quorum_recovery(directory)
         return None
-    return rescue
+    return quorum_recovery
 
 
 def end_quorum_recovery(directory: Path) -> None:

@@ -55,10 +55,10 @@ def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after
     if before is not None and after is not None and before.role_id == after.role_id:
         return
     if after is not None:
-        place = build_role_id_path(after.role_id)
-        if tx.get(place) is not None:
+        index_key = build_role_id_path(after.role_id)
+        if tx.get(index_key) is not None:
             raise BadRequest("role_id already in use")
-        tx.put(place, name.encode())
+        tx.put(index_key, name.encode())
     if before is not None:
         tx.delete(build_role_id_path(before.role_id))
         if after is None:

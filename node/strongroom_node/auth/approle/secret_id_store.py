@@ -50,14 +50,18 @@ def build_key(role: Role, secret_id: str) -> str:
 
 def find_secret_id(engine: AppRoleEngine, key: str) -> SecretID | None:
     """Return the unexpired secret ID record with this key, or None."""
-    found = engine.view.get_checked(SECRET_IDS + key, decode)
-    return found if found is not None and found.is_unexpired(engine.system.now()) else None
+    stored_secret_id = engine.view.get_checked(SECRET_IDS + key, decode)
+    return (
+        stored_secret_id
+        if stored_secret_id is not None and stored_secret_id.is_unexpired(engine.system.now())
+        else None
+    )
 
 
 def find_in_transaction(tx: Transaction, key: str, now: float) -> SecretID | None:
     """Return the unexpired secret ID record with this key, as the transaction sees it."""
-    found = tx.get_checked(SECRET_IDS + key, decode)
-    return found if found is not None and found.is_unexpired(now) else None
+    stored_secret_id = tx.get_checked(SECRET_IDS + key, decode)
+    return stored_secret_id if stored_secret_id is not None and stored_secret_id.is_unexpired(now) else None
 
 
 def find_key_by_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> str | None:
@@ -109,9 +113,9 @@ def build_due_key(at: float, key: str) -> str:
     return f"{math.ceil(at * 1000):016x}/{key}"
 
 
-def parse_due_key(place: str) -> tuple[float, str]:
+def parse_due_key(due_key: str) -> tuple[float, str]:
     """Split an index key under `due/` into the expiry time and the secret ID's key."""
-    at, _, key = place.partition("/")
+    at, _, key = due_key.partition("/")
     return int(at, 16) / 1000, key
 
 

@@ -25,14 +25,14 @@ async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> float:
 async def _sweep_page(engine: AppRoleEngine) -> bool:
     """Delete up to one page of obsolete secret IDs. Return False if there were none."""
     now = engine.system.now()
-    due = [place for place in engine.view.walk(DUE, limit=PAGE_SIZE) if parse_due_key(place)[0] <= now]
+    due = [due_key for due_key in engine.view.walk(DUE, limit=PAGE_SIZE) if parse_due_key(due_key)[0] <= now]
     gone = engine.view.list_page(DELETED_ROLES, limit=1)
     if not due and not gone:
         return False
     with engine.view.transaction() as tx:
-        for place in due:
-            delete_secret_id(tx, parse_due_key(place)[1])
-            tx.delete(DUE + place)
+        for due_key in due:
+            delete_secret_id(tx, parse_due_key(due_key)[1])
+            tx.delete(DUE + due_key)
         for folder in gone:
             left = [tx.delete_tree(f"{kind}{folder}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)]
             if not any(left):

@@ -97,22 +97,22 @@ def _decode_field(fields: dict[str, Any], name: str) -> bytes:
         raise BadRequest(f"failed to base64 decode {name}") from error
 
 
-def _read_headers(given: Any) -> dict[str, str]:
+def _read_headers(encoded_headers: Any) -> dict[str, str]:
     """Parse the headers, keyed by lowercase name. Reject duplicates, because STS might use the other value."""
-    if isinstance(given, str) and len(given) > HEADERS_CHARACTERS_MAX:
+    if isinstance(encoded_headers, str) and len(encoded_headers) > HEADERS_CHARACTERS_MAX:
         raise BadRequest(f"iam_request_headers is longer than {HEADERS_CHARACTERS_MAX} characters")
     try:
-        if isinstance(given, str):
-            text = given if given.lstrip().startswith("{") else decode_base64(given)
-            found = msgspec.json.decode(text, type=_Headers)
+        if isinstance(encoded_headers, str):
+            text = encoded_headers if encoded_headers.lstrip().startswith("{") else decode_base64(encoded_headers)
+            decoded_headers = msgspec.json.decode(text, type=_Headers)
         else:
-            found = msgspec.convert(given, _Headers)
+            decoded_headers = msgspec.convert(encoded_headers, _Headers)
     except (Base64Invalid, msgspec.DecodeError, RecursionError) as error:
         raise BadRequest("iam_request_headers must be a JSON object, optionally base64-encoded") from error
-    if len(found) > HEADERS_MAX:
+    if len(decoded_headers) > HEADERS_MAX:
         raise BadRequest(f"iam_request_headers has more than {HEADERS_MAX} headers")
     headers: dict[str, str] = {}
-    for name, values in found.items():
+    for name, values in decoded_headers.items():
         value, *others = [values] if isinstance(values, str) else values or [""]
         is_plain = value.isascii() and value.isprintable() and len(value) <= INPUT_CHARACTERS_MAX
         if others or not is_plain or name.lower() in headers:

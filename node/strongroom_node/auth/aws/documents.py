@@ -89,19 +89,20 @@ class IdentityDocument(msgspec.Struct, frozen=True, rename="camel"):
 def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> IdentityDocument:
     """Return the login's identity document after verifying its signature. Raise BadRequest or PermissionDenied."""
     try:
-        given = {
+        decoded_fields = {
             name: decode_base64(fields.get(name, "")[:INPUT_CHARACTERS_MAX]) for name in (PKCS7, PLAIN, "signature")
         }
     except Base64Invalid as error:
         raise BadRequest("failed to base64 decode the instance identity document or its signature") from error
-    if bool(given[PKCS7]) == bool(given[PLAIN] and given["signature"]):
+    if bool(decoded_fields[PKCS7]) == bool(decoded_fields[PLAIN] and decoded_fields["signature"]):
         raise BadRequest("either pkcs7, or identity with its signature, needs to be provided")
     try:
-        if given[PKCS7]:
+        if decoded_fields[PKCS7]:
             return msgspec.json.decode(
-                verify_signed_data(given[PKCS7], _load_trusted_certificates(engine, PKCS7)), type=IdentityDocument
+                verify_signed_data(decoded_fields[PKCS7], _load_trusted_certificates(engine, PKCS7)),
+                type=IdentityDocument,
             )
-        signature, content = given["signature"], given[PLAIN]
+        signature, content = decoded_fields["signature"], decoded_fields[PLAIN]
         if any(
             is_signed_by(certificate, signature, content, hashes.SHA256())
             for certificate in _load_trusted_certificates(engine, PLAIN)

@@ -42,18 +42,18 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
     nonce = request.fields.get("nonce")
     if nonce is not None and len(nonce) > NONCE_CHARACTERS_MAX:
         raise BadRequest(f"client nonce exceeding the limit of {NONCE_CHARACTERS_MAX} characters")
-    made = random_uuid() if nonce is None else nonce
+    new_nonce = random_uuid() if nonce is None else nonce
     now = engine.system.now()
     expiry = now + _compute_entry_ttl(engine, role, tag.max_ttl)
     with engine.view.transaction() as tx:
         before = load_entry(tx, INSTANCES, instance.id)
-        entry = admit_instance(before, document, made, role, tag)
+        entry = admit_instance(before, document, new_nonce, role, tag)
         entry = msgspec.structs.replace(
             entry, role=entry.role or name, created=entry.created or now, updated=now, expires=expiry
         )
         put_entry(tx, INSTANCES, instance.id, entry)
     await tx.commit()
-    more = {"nonce": made} if nonce is None and not entry.once else {}
+    more = {"nonce": new_nonce} if nonce is None and not entry.once else {}
     return Response(login=_build_login(engine, role, document, name, tag, more))
 
 

@@ -89,12 +89,12 @@ def _verify_attributes(attributes: _ASN1Node, content: bytes, algorithm: hashes.
     """Check the content digest in the authenticated attributes, and return them encoded as the SET that is signed."""
     digest = hashes.Hash(algorithm)
     digest.update(content)
-    found = [
+    digests = [
         child.get_child(1, _SET).read_octets()
         for child in attributes.children
         if child.children[0].value == _MESSAGE_DIGEST
     ]
-    if len(found) != 1 or not hmac.compare_digest(found[0], digest.finalize()):
+    if len(digests) != 1 or not hmac.compare_digest(digests[0], digest.finalize()):
         raise ValueError("the content does not match the signed digest")
     return bytes([_SET]) + attributes.encoded[1:]
 

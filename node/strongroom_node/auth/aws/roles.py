@@ -110,9 +110,9 @@ def _update_role(before: Role | None, request: Request) -> Role:
 def _validate_role(role: Role) -> None:
     """Raise BadRequest for inconsistent settings. A constraint that is never checked would admit any caller."""
     infers, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
-    given = [name for name, values in role.bounds.items() if values]
+    configured_bounds = [name for name, values in role.bounds.items() if values]
     migrates, once = role.allow_instance_migration, role.disallow_reauthentication
-    for is_wrong, told in (
+    for is_wrong, message in (
         (
             infers and (is_ec2 or role.inferred_entity_type != INSTANCE),
             "inferred_entity_type must be ec2_instance, and requires the iam auth_type",
@@ -122,11 +122,11 @@ def _validate_role(role: Role) -> None:
             "inferred_aws_region requires inferred_entity_type",
         ),
         (
-            given and not (is_ec2 or infers),
-            f"specified {given[:1]} but not allowing ec2 auth_type or inferring {INSTANCE}",
+            configured_bounds and not (is_ec2 or infers),
+            f"specified {configured_bounds[:1]} but not allowing ec2 auth_type or inferring {INSTANCE}",
         ),
         (role.principals and is_ec2, "specified bound_iam_principal_arn but not allowing iam auth_type"),
-        (not given and not role.principals, "at least one bound parameter should be specified on the role"),
+        (not configured_bounds and not role.principals, "at least one bound parameter should be specified on the role"),
         (len(role.principals) > PRINCIPALS_MAX, f"more than {PRINCIPALS_MAX} bound_iam_principal_arn"),
         (
             not is_ec2 and (migrates or once or role.role_tag),
@@ -135,7 +135,7 @@ def _validate_role(role: Role) -> None:
         (migrates and once, "cannot specify both disallow_reauthentication=true and allow_instance_migration=true"),
     ):
         if is_wrong:
-            raise BadRequest(told)
+            raise BadRequest(message)
     for arn in role.principals:
         try:
             validate_bound_arn(arn)

@@ -66,8 +66,8 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
     raw = {each.oid.dotted_string: each.value.public_bytes().hex() for each in leaf.extensions}
     for wanted in role.required_extensions:
         number, _, pattern = wanted.removeprefix("hex:").partition(":")
-        found, pattern = (raw, pattern.lower()) if wanted.startswith("hex:") else (texts, pattern)
-        if number not in found or not matches_any(found[number], [pattern]):
+        actual_value, pattern = (raw, pattern.lower()) if wanted.startswith("hex:") else (texts, pattern)
+        if number not in actual_value or not matches_any(actual_value[number], [pattern]):
             return False
     return True
 

@@ -161,10 +161,10 @@ def _build_metadata(match: RoleMatch, leaf: x509.Certificate) -> dict[str, str]:
 
 def _format_key_id(leaf: x509.Certificate, kind: type[x509.AuthorityKeyIdentifier | x509.SubjectKeyIdentifier]) -> str:
     try:
-        found = leaf.extensions.get_extension_for_class(kind).value
+        key_identifier = leaf.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
         return ""
-    return (found.key_identifier or b"").hex(":")
+    return (key_identifier.key_identifier or b"").hex(":")
 
 
 PATHS = (

@@ -62,9 +62,9 @@ class OCSPCache:
         """Start with an empty cache."""
         self._known: OrderedDict[CacheKey, tuple[bool, float]] = OrderedDict()
 
-    def find(self, asked: CacheKey, now: float) -> bool | None:
+    def find(self, cache_key: CacheKey, now: float) -> bool | None:
         """Return whether the certificate's cached status is good, or None if there is no unexpired result."""
-        is_good, until = self._known.get(asked, (None, 0.0))
+        is_good, until = self._known.get(cache_key, (None, 0.0))
         return is_good if now < until else None
 
     def put(self, key: CacheKey, is_good: bool, until: float, most: int) -> None:
@@ -88,10 +88,10 @@ async def passes_ocsp_check(role: Role, query: OCSPQuery, answers: OCSPCache, no
     servers = (role.ocsp_servers_override or _read_responder_urls(query.leaf))[:SERVERS_MAX]
     results: list[tuple[bool, float]] = []
     for url in servers:
-        answer = await _query_responder(url, query, now, retries=role.ocsp_max_retries)
-        if answer is not None:
-            results.append(answer)
-            if not answer[0] or not role.ocsp_query_all_servers:
+        ocsp_response = await _query_responder(url, query, now, retries=role.ocsp_max_retries)
+        if ocsp_response is not None:
+            results.append(ocsp_response)
+            if not ocsp_response[0] or not role.ocsp_query_all_servers:
                 break
     verdict = all(good for good, _ in results)
     if not results or (verdict and role.ocsp_query_all_servers and len(results) < len(servers)):
@@ -205,8 +205,8 @@ def _read_responder_urls(leaf: x509.Certificate) -> tuple[str, ...]:
     except x509.ExtensionNotFound:
         return ()
     return tuple(
-        place.access_location.value
-        for place in places
-        if place.access_method == AuthorityInformationAccessOID.OCSP
-        and isinstance(place.access_location, x509.UniformResourceIdentifier)
+        access_description.access_location.value
+        for access_description in places
+        if access_description.access_method == AuthorityInformationAccessOID.OCSP
+        and isinstance(access_description.access_location, x509.UniformResourceIdentifier)
     )

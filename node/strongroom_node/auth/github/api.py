@@ -70,12 +70,12 @@ async def fetch_organization_id(base_url: str, name: str) -> int:
 
 async def _fetch_all_pages(base_url: str, path: str, token: str, kind: type[list[T]]) -> list[T]:
     """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
-    found: list[T] = []
+    all_items: list[T] = []
     for page in range(1, PAGES_MAX + 1):
         items, has_more = await _fetch_page(base_url, f"{path}?per_page={PAGE_SIZE}&page={page}", token, kind)
-        found += items
+        all_items += items
         if not has_more:
-            return found
+            return all_items
     raise UpstreamFailed("GitHub's response has too many pages")
 
 
@@ -116,5 +116,7 @@ def _check_status(response: web.WebResponse) -> None:
 
 def _is_rate_limited(response: web.WebResponse) -> bool:
     """Return whether the response is a rate limit error. Sometimes only the message indicates that."""
-    told = response.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in response.headers
-    return response.status == 429 or (response.status == 403 and (told or b"rate limit" in response.body.lower()))
+    has_limit_header = response.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in response.headers
+    return response.status == 429 or (
+        response.status == 403 and (has_limit_header or b"rate limit" in response.body.lower())
+    )

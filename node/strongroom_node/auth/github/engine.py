@@ -57,12 +57,12 @@ class GitHubEngine(Engine):
     def find_mappings(self, teams: Iterable[str], user: str) -> dict[str, str]:
         """Return the map entries that apply to this user and these teams, by storage key."""
         names = [(TEAMS, name) for name in (DEFAULT_KEY, *teams)] + [(USERS, name) for name in (DEFAULT_KEY, user)]
-        found = {
+        mappings_by_key = {
             each.folder + name.lower(): each.get(self.view, name.lower())
             for each, name in names
             if is_valid_map_key(name)
         }
-        return {key: text for key, text in found.items() if text}
+        return {key: text for key, text in mappings_by_key.items() if text}
 
 
 def collect_policies(texts: Iterable[str]) -> tuple[str, ...]:

@@ -37,10 +37,10 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
     require_unchanged(replace(before, organization_id=0), replace(config, organization_id=0))  # a login may have set it
     organization = next(
         (
-            found
-            for found in caller.organizations
-            if found.id == config.organization_id
-            or (not config.organization_id and found.login.lower() == config.organization.lower())
+            membership
+            for membership in caller.organizations
+            if membership.id == config.organization_id
+            or (not config.organization_id and membership.login.lower() == config.organization.lower())
         ),
         None,
     )

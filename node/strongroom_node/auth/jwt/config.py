@@ -135,8 +135,8 @@ async def _check_key_set(config: Config) -> None:
         raise BadRequest("could not parse CA PEM value successfully") from error
     except WebFailed as error:
         _log.warning("configuration rejected: cannot fetch the provider's keys", kind=kind, reason=str(error))
-        told = _KEYS_INSIDE if str(error) == INSIDE else ""
-        raise BadRequest(f"error checking {kind} URL{told}") from error
+        explanation = _KEYS_INSIDE if str(error) == INSIDE else ""
+        raise BadRequest(f"error checking {kind} URL{explanation}") from error
 
 
 _KEYS_INSIDE: Final = (

@@ -72,8 +72,8 @@ async def handle_callback(engine: JWTEngine, request: Request) -> Response | Non
     """Complete a login from the provider's redirect. Each state can be used only once."""
     issuer = engine.require_issuer()
     begun, role = _load_login_state_and_role(engine, issuer, request)
-    given = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
-    mine = state.derive_secret(issuer.config.state_key, "client", given)
+    presented_nonce = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
+    mine = state.derive_secret(issuer.config.state_key, "client", presented_nonce)
     if begun.client_nonce and not hmac.compare_digest(begun.client_nonce, mine):
         raise BadRequest("invalid client_nonce")
     async with issuer.exchanges:

@@ -92,9 +92,11 @@ async def delete_expired_states(view: StorageView, now: float) -> float:
 
     Return the next expiry.
     """
-    while places := [place for place in view.walk(STATES, limit=PAGE_SIZE) if int(place.partition("/")[0], 16) <= now]:
+    while places := [
+        state_key for state_key in view.walk(STATES, limit=PAGE_SIZE) if int(state_key.partition("/")[0], 16) <= now
+    ]:
         with view.transaction() as tx:
-            for place in places:
-                tx.delete(STATES + place)
+            for state_key in places:
+                tx.delete(STATES + state_key)
         await tx.commit()
     return min((int(first.partition("/")[0], 16) for first in view.walk(STATES, limit=1)), default=math.inf)

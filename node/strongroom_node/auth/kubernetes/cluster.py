@@ -75,13 +75,13 @@ async def review_token(cluster: KubernetesClient, token: str, account: ServiceAc
     intended for other services.
     """
     audiences = (audience,) if audience else account.audiences
-    asked = {
+    review_request = {
         "apiVersion": "authentication.k8s.io/v1",
         "kind": "TokenReview",
         "spec": {"token": token, "audiences": audiences},
     }
     path, permission = "/apis/authentication.k8s.io/v1/tokenreviews", "`create` on tokenreviews"
-    body = await _call(cluster, "POST", path, permission, msgspec.json.encode(asked))
+    body = await _call(cluster, "POST", path, permission, msgspec.json.encode(review_request))
     status = _decode_response(body, _Review).status
     expected = _User(f"system:serviceaccount:{account.namespace}:{account.name}", account.uid)
     if not status.authenticated or status.user != expected:

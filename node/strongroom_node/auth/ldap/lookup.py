@@ -64,11 +64,11 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     """
     settings = config.settings
     is_searched = settings.discoverdn or _has_bind_account(settings)
-    found = None
+    user_match = None
     if is_searched:
         await bind_search_account(connection, config)
-        found = await _find_user(connection, settings, username)
-    dn = _build_bind_name(settings, username) if found is None else found.dn
+        user_match = await _find_user(connection, settings, username)
+    dn = _build_bind_name(settings, username) if user_match is None else user_match.dn
     try:
         await connection.bind(dn, password)
     except DirectoryErrorResult as error:
@@ -77,23 +77,25 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
         _log.warning("ldap user bind rejected", code=error.code)
         raise BadRequest(BIND_FAILED) from None
     may_be_hidden = bool(settings.upndomain) and settings.userfilter == USER_FILTER
-    if is_searched and found is None and not may_be_hidden:
+    if is_searched and user_match is None and not may_be_hidden:
         return None  # the bind only served to equalize timing
     if _has_bind_account(settings):
         await bind_search_account(connection, config)
-    elif found is None and settings.username_as_alias and not settings.upndomain:
-        found = Entry(dn, {})  # needs no search permission
-    found = found or await _find_user(connection, settings, username)
-    if found is None and may_be_hidden:
-        found = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
-    if found is None or _matched_other_spelling(username, found.texts(settings.userattr)):
+    elif user_match is None and settings.username_as_alias and not settings.upndomain:
+        user_match = Entry(dn, {})  # needs no search permission
+    user_match = user_match or await _find_user(connection, settings, username)
+    if user_match is None and may_be_hidden:
+        user_match = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
+    if user_match is None or _matched_other_spelling(username, user_match.texts(settings.userattr)):
         return None
-    name, former_names = await _resolve_alias_names(connection, settings, found, username)
-    is_spelling_known = bool(found.texts(settings.userattr)) or settings.case_sensitive_names
+    name, former_names = await _resolve_alias_names(connection, settings, user_match, username)
+    is_spelling_known = bool(user_match.texts(settings.userattr)) or settings.case_sensitive_names
     spellings = () if is_spelling_known else await _list_folded_spellings(connection, settings, username)
     if settings.anonymous_group_search:
         await connection.bind_anonymously()
-    return DirectoryUser(name, await _list_groups(connection, settings, found.dn, username), former_names, spellings)
+    return DirectoryUser(
+        name, await _list_groups(connection, settings, user_match.dn, username), former_names, spellings
+    )
 
 
 async def _list_folded_spellings(connection: Connection, settings: Settings, username: str) -> tuple[str, ...]:
@@ -200,11 +202,11 @@ async def _resolve_alias_names(
     among siblings, and the distinguished name is used instead.
     """
     names = entry.texts(settings.userattr)
-    kept = _restore_accents(settings, names, username)
+    accented_names = _restore_accents(settings, names, username)
     if settings.username_as_alias:
-        return lower_case(kept), (*list_legacy_spellings(kept), *list_legacy_spellings(username))
+        return lower_case(accented_names), (*list_legacy_spellings(accented_names), *list_legacy_spellings(username))
     if settings.upndomain:
-        name, before = (_build_bind_name(settings, each) for each in (lower_case(kept), username.lower()))
+        name, before = (_build_bind_name(settings, each) for each in (lower_case(accented_names), username.lower()))
         return name, (*names, before) if before != name else tuple(names)
     if len(names) != 1:
         raise BadRequest(
@@ -244,9 +246,9 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
     """Return the deduplicated names of a user's groups. Raise BadRequest if the directory rejects the search."""
     try:
         if settings.use_token_groups and "=" in dn:  # a user principal name cannot be a search base
-            found = await _fetch_token_groups(connection, settings, dn)
+            group_entries = await _fetch_token_groups(connection, settings, dn)
         elif settings.groupdn and settings.groupfilter != NO_GROUPS_FILTER:
-            found = await connection.search(
+            group_entries = await connection.search(
                 Search(
                     base=settings.groupdn,
                     filter=filters.encode(filters.fill(settings.groupfilter, {"UserDN": dn, "Username": username})),
@@ -256,10 +258,10 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
                 )
             )
         else:
-            found = []
+            group_entries = []
     except (DirectoryErrorResult, filters.FilterInvalid) as error:
         raise BadRequest(f"ldap operation failed: search for groups: {error}") from None
-    names = [name for entry in found for name in _extract_group_names(entry, settings, dn)]
+    names = [name for entry in group_entries for name in _extract_group_names(entry, settings, dn)]
     return list(dict.fromkeys(names))
 
 
@@ -267,13 +269,15 @@ async def _fetch_token_groups(connection: Connection, settings: Settings, dn: st
     """Return a user's groups from Active Directory's `tokenGroups`, which includes nested groups."""
     person = await connection.search(Search(dn, _ANYTHING, ["tokenGroups"], Scope.BASE))
     sids = [sid for entry in person for sid in entry.attributes.get("tokengroups", [])]
-    found: list[Entry] = []
+    group_entries: list[Entry] = []
     for sid in sids[:TOKEN_GROUPS_MAX]:
         try:
-            found += await connection.search(Search(f"<SID={sid.hex()}>", _ANYTHING, [settings.groupattr], Scope.BASE))
+            group_entries += await connection.search(
+                Search(f"<SID={sid.hex()}>", _ANYTHING, [settings.groupattr], Scope.BASE)
+            )
         except DirectoryErrorResult as error:  # a group in another domain, or one without read access
             _log.warning("ldap group lookup by SID failed", code=error.code)
-    return found
+    return group_entries
 
 
 def _extract_group_names(entry: Entry, settings: Settings, person: str) -> list[str]:

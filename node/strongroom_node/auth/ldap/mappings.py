@@ -34,11 +34,11 @@ def _declare_mapping_paths(
     """Declare the paths for either users or groups."""
 
     async def read(engine: LDAPEngine, request: Request) -> Response | None:
-        found = engine.get_mapping(records, request.fields["name"])
-        if found is None:
+        mapping = engine.get_mapping(records, request.fields["name"])
+        if mapping is None:
             return None
-        data: dict[str, Any] = {"policies": list(found.policies)}
-        return Response(data=data | ({"groups": ",".join(found.groups)} if "groups" in fields else {}))
+        data: dict[str, Any] = {"policies": list(mapping.policies)}
+        return Response(data=data | ({"groups": ",".join(mapping.groups)} if "groups" in fields else {}))
 
     listed, one = records.paths(
         f"{url}/{{name+}}",

@@ -63,5 +63,9 @@ class RADIUSEngine(Engine):
 
     def get_user_policies(self, username: str) -> tuple[str, ...] | None:
         """Return a user's policies, or None if the user is not registered."""
-        found = [USERS.get(self.view, key) for key in USERS.keys(self, self.view, build_user_key(username))]
-        return None if None in found else tuple(dict.fromkeys(policy for each in found for policy in each or ()))
+        user_records = [USERS.get(self.view, key) for key in USERS.keys(self, self.view, build_user_key(username))]
+        return (
+            None
+            if None in user_records
+            else tuple(dict.fromkeys(policy for each in user_records for policy in each or ()))
+        )

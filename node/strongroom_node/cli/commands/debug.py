@@ -87,7 +87,7 @@ def _warn_missing_targets(context: Context, refused: dict[str, str]) -> None:
     if refused:
         context.streams.print_stderr("WARNING! The bundle is incomplete because these requests failed:\n")
     for reason in dict.fromkeys(refused.values()):
-        names = ", ".join(name for name, given in refused.items() if given == reason)
+        names = ", ".join(name for name, values in refused.items() if values == reason)
         context.streams.print_stderr(wrap_text(f"* {names}: {reason}", 2))
 
 

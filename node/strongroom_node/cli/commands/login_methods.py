@@ -68,9 +68,9 @@ def _log_in_with_ldap(client: SyncClient, credentials: LoginCredentials) -> Resp
 
 
 def _log_in_with_github(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
-    found = credentials.values.get("token") or credentials.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
-    given = credentials._replace(values={**credentials.values, "token": found})
-    token = given.get_or_prompt("token", "GitHub Personal Access Token (will be hidden): ")
+    github_token = credentials.values.get("token") or credentials.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
+    token_credentials = credentials._replace(values={**credentials.values, "token": github_token})
+    token = token_credentials.get_or_prompt("token", "GitHub Personal Access Token (will be hidden): ")
     return _send(client, requests.build_github_login(credentials.path, token))
 
 

@@ -130,15 +130,17 @@ def _collect_settings(context: Context) -> Body:
 def _collect_lockout_flags(context: Context) -> Body:
     """Collect the user lockout flags that were set. Only auth methods have them."""
     flags = context.flags
-    found: Body = {}
+    lockout_settings: Body = {}
     if flags.is_provided("user-lockout-threshold"):
-        found["lockout_threshold"] = str(flags.get_int("user-lockout-threshold"))
+        lockout_settings["lockout_threshold"] = str(flags.get_int("user-lockout-threshold"))
     for name in ("duration", "counter-reset-duration"):
         if flags.is_provided(f"user-lockout-{name}"):
-            found[f"lockout_{name.replace('-', '_')}"] = format_duration(flags.get_int(f"user-lockout-{name}"))
+            lockout_settings[f"lockout_{name.replace('-', '_')}"] = format_duration(
+                flags.get_int(f"user-lockout-{name}")
+            )
     if flags.is_provided("user-lockout-disable"):
-        found["lockout_disable"] = flags.get_bool("user-lockout-disable")
-    return found
+        lockout_settings["lockout_disable"] = flags.get_bool("user-lockout-disable")
+    return lockout_settings
 
 
 def read_mounts(context: Context, doing: str, path: str) -> dict[str, Body]:

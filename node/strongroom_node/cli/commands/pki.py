@@ -29,10 +29,10 @@ def _read_issuer(context: Context, path: str) -> dict[str, Any]:
     plain = path.strip("/").removesuffix("/json")
     if "/issuer/" not in f"/{plain}":
         raise UsageFailed(f"{path} is no issuer: name one as pki/issuer/default")
-    found = context.call(f"Error reading {path}", "GET", f"{plain}/json").data()
-    if not found.get("certificate"):
+    issuer_response = context.call(f"Error reading {path}", "GET", f"{plain}/json").data()
+    if not issuer_response.get("certificate"):
         raise CommandFailed(f"There is no certificate at {path}")
-    return found
+    return issuer_response
 
 
 def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
@@ -68,12 +68,12 @@ def _read_key_id(certificate: Any, kind: Any) -> bytes | None:
 
 def _verify_sign(context: Context) -> int:
     parent, child = context.arguments
-    found = _evaluate_issuance_criteria(_read_issuer(context, parent), _read_issuer(context, child))
+    criteria_results = _evaluate_issuance_criteria(_read_issuer(context, parent), _read_issuer(context, child))
     if context.format != "table":
-        return print_value(context, found)
+        return print_value(context, criteria_results)
     context.streams.print_line(f"issuer:{parent}\nissued:{child}\n")
     context.streams.print_line(
-        format_table(("field", "value"), [(name, str(value).lower()) for name, value in found.items()])
+        format_table(("field", "value"), [(name, str(value).lower()) for name, value in criteria_results.items()])
     )
     return OK
 
@@ -81,18 +81,18 @@ def _verify_sign(context: Context) -> int:
 def _list_intermediates(context: Context) -> int:
     parent = _read_issuer(context, context.arguments[0])
     places = context.arguments[1:] or _list_pki_mounts(context)
-    found: dict[str, bool] = {}
-    for place in places:
-        for path in [place] if "/issuer/" in place else _list_issuers(context, place):
+    matches_by_path: dict[str, bool] = {}
+    for issuer_path in places:
+        for path in [issuer_path] if "/issuer/" in issuer_path else _list_issuers(context, issuer_path):
             child = _read_issuer(context, path)
             compared = _evaluate_issuance_criteria(parent, child)
             name = child.get("issuer_name") if context.flags.get_bool("use_names") else ""
-            found[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
+            matches_by_path[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
                 compared[criterion] for flag, criterion in _CRITERIA if context.flags.get_bool(flag.name)
             )
     if context.format != "table":
-        return print_value(context, found)
-    rows = [(path, str(is_match).lower()) for path, is_match in sorted(found.items())]
+        return print_value(context, matches_by_path)
+    rows = [(path, str(is_match).lower()) for path, is_match in sorted(matches_by_path.items())]
     context.streams.print_line(format_table(("intermediate", "match?"), rows))
     return OK
 
@@ -115,8 +115,10 @@ def _issue_intermediate(context: Context) -> int:
 
 def _reissue_intermediate(context: Context) -> int:
     parent, template, mount, *pairs = context.arguments
-    given = parse_data(pairs, context.streams)
-    return _create_intermediate(context, parent, mount, {**_derive_settings(_read_issuer(context, template)), **given})
+    overrides = parse_data(pairs, context.streams)
+    return _create_intermediate(
+        context, parent, mount, {**_derive_settings(_read_issuer(context, template)), **overrides}
+    )
 
 
 def _read_constraints(certificate: Any) -> dict[str, Any]:
@@ -175,14 +177,14 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
         else "ed25519"
     )
     life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    found: dict[str, Any] = {name: value for name, value in values.items() if value}
-    found |= {
+    derived_settings: dict[str, Any] = {name: value for name, value in values.items() if value}
+    derived_settings |= {
         **_read_constraints(certificate),
         "key_type": kind,
         "ttl": f"{int(life.total_seconds())}s",
         "common_name": str(common[-1].value) if common else "",
     }
-    return found | (
+    return derived_settings | (
         {"key_bits": key.key_size} if isinstance(key, (rsa.RSAPublicKey, ec.EllipticCurvePublicKey)) else {}
     )
 
@@ -196,17 +198,19 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
         raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")
     child, above = mount.strip("/"), parent.strip("/").removesuffix("/json")
     _read_issuer(context, above)
-    asked = {name: value for name, value in data.items() if name not in _SIGNED_ONLY}
-    made = context.call("Error generating a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", asked).data()
+    csr_fields = {name: value for name, value in data.items() if name not in _SIGNED_ONLY}
+    csr_response = context.call(
+        "Error generating a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", csr_fields
+    ).data()
     wishes = {name: value for name, value in data.items() if name not in _CSR_ONLY}
-    wishes |= {"csr": made["csr"], "format": "pem_bundle"}
+    wishes |= {"csr": csr_response["csr"], "format": "pem_bundle"}
     signed = context.call(f"Error signing with {parent}", "PUT", f"{above}/sign-intermediate", wishes).data()
     body = {"certificate": signed["certificate"]}
     brought = context.call("Error importing the issuer", "PUT", f"{child}/intermediate/set-signed", body).data()
     mapping = brought.get("mapping")
     names = mapping if isinstance(mapping, dict) else {}
     imported = brought.get("imported_issuers") or ()  # an existing key may have older issuers too
-    issuer = next((name for name in (*imported, *names) if names.get(name) == made["key_id"]), "")
+    issuer = next((name for name in (*imported, *names) if names.get(name) == csr_response["key_id"]), "")
     if name := context.flags.get_string("issuer_name"):
         context.call("Error naming the issuer", "PUT", f"{child}/issuer/{issuer}", {"issuer_name": name})
     return print_secret(context, context.call("", "GET", f"{child}/issuer/{issuer}").envelope())

@@ -17,10 +17,10 @@ from strongroom_node.cli.streams import read_file
 
 def _normalize_name(context: Context) -> str:
     """Return the policy name in lowercase, as the server stores it, and report if it was converted."""
-    given = context.arguments[0]
-    name = given.lower()
-    if name != given:
-        context.streams.print_stderr(f'Policy name was converted from "{given}" to "{name}"')
+    raw_name = context.arguments[0]
+    name = raw_name.lower()
+    if name != raw_name:
+        context.streams.print_stderr(f'Policy name was converted from "{raw_name}" to "{name}"')
     return name
 
 
@@ -67,8 +67,8 @@ def _write_policy(context: Context) -> int:
 def _list_policies(context: Context) -> int:
     reply = context.call("Error listing policies", "GET", "sys/policies/acl", query={"list": "true"}, not_found_ok=True)
     data = reply.data()
-    found = data.get("keys") or data.get("policies")
-    names = [str(name) for name in found] if isinstance(found, list) else []
+    policy_names = data.get("keys") or data.get("policies")
+    names = [str(name) for name in policy_names] if isinstance(policy_names, list) else []
     if context.format != "table":
         return print_value(context, names)
     for name in names:

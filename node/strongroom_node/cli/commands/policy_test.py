@@ -32,9 +32,9 @@ def _run_tests(context: Context) -> int:
         print_value(context, report)
     else:
         for failure in report["failures"]:
-            place = f'{failure["file"]}:{failure["line"]}: test "{failure["test"]}"'
+            test_location = f'{failure["file"]}:{failure["line"]}: test "{failure["test"]}"'
             expectation = f'expected to {failure["expected"]} "{failure["request"]}"'
-            context.streams.print_line(escape_controls(f"FAIL {place}: {expectation}. {failure['summary']}"))
+            context.streams.print_line(escape_controls(f"FAIL {test_location}: {expectation}. {failure['summary']}"))
         numbers = {"file": len(files), "test": report["tests"], "assertion": report["assertions"]}
         counts = ", ".join(format_count(number, noun) for noun, number in numbers.items())
         context.streams.print_line(f"{counts}, {len(report['failures']):,} failed.")

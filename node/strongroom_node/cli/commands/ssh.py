@@ -74,8 +74,14 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
                 directory, "known_hosts", f"@cert-authority {names} {_get_field(response, 'public_key')}"
             )
             strict = "yes"
-        given = ["-i", private, "-o", f"CertificateFile={certificate}", *_build_host_key_options(known_hosts, strict)]
-        return _run_program([context.flags.get_string("ssh-executable"), *given, f"{user}@{host}", *options])
+        identity_options = [
+            "-i",
+            private,
+            "-o",
+            f"CertificateFile={certificate}",
+            *_build_host_key_options(known_hosts, strict),
+        ]
+        return _run_program([context.flags.get_string("ssh-executable"), *identity_options, f"{user}@{host}", *options])
 
 
 def _find_key_files(context: Context) -> tuple[str, str]:
@@ -138,8 +144,8 @@ def _look_up_role(context: Context, address: str) -> str:
     ).data()
     roles = [str(name) for name in response.get("roles") or ()]
     if len(roles) != 1:
-        found = f"several roles reach {address}: {', '.join(roles)}" if roles else f"no role reaches {address}"
-        raise UsageFailed(f"{found}. Name one with -role")
+        message = f"several roles reach {address}: {', '.join(roles)}" if roles else f"no role reaches {address}"
+        raise UsageFailed(f"{message}. Name one with -role")
     return roles[0]
 
 
@@ -159,8 +165,8 @@ def _open_secret_pipe(text: str) -> Iterator[int]:
 
 
 def _build_host_key_options(known_hosts: str, strict: str) -> list[str]:
-    given = (("UserKnownHostsFile", known_hosts), ("StrictHostKeyChecking", strict))
-    return [word for name, value in given if value for word in ("-o", f"{name}={value}")]
+    host_key_options = (("UserKnownHostsFile", known_hosts), ("StrictHostKeyChecking", strict))
+    return [word for name, value in host_key_options if value for word in ("-o", f"{name}={value}")]
 
 
 def _run_program(words: Sequence[str], files: tuple[int, ...] = ()) -> int:

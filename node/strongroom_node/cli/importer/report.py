@@ -47,8 +47,12 @@ def build_report(
     for kind in dict.fromkeys(
         [*totals, *(outcome.kind for outcome in outcomes.values()), *(kind for kind, _ in changes)]
     ):
-        made = {f"{status.value}d": changes[kind, status] for status in CHANGES}
-        report["counts"][kind] = dict.fromkeys(_COLUMNS, 0) | {"total": totals[kind], "equal": totals[kind], **made}
+        change_counts = {f"{status.value}d": changes[kind, status] for status in CHANGES}
+        report["counts"][kind] = dict.fromkeys(_COLUMNS, 0) | {
+            "total": totals[kind],
+            "equal": totals[kind],
+            **change_counts,
+        }
     for path, outcome in sorted(outcomes.items()):
         section, counts = _classify(outcome.status), report["counts"][outcome.kind]
         entry = {"path": path, "status": outcome.status.value, "reason": outcome.reason}

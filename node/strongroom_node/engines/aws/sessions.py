@@ -38,10 +38,10 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
             action, parameters = "GetFederationToken", {"Name": user} | await _collect_policies(engine, role)
         else:
             action, parameters = "GetSessionToken", _build_mfa_parameters(request, role)
-        answer = await engine.call_sts("make", action, DurationSeconds=seconds, **parameters)
+        sts_response = await engine.call_sts("make", action, DurationSeconds=seconds, **parameters)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
-    keys, arn = parse_temporary_credentials(answer), answer.findtext(".//{*}Arn", "")
+    keys, arn = parse_temporary_credentials(sts_response), sts_response.findtext(".//{*}Arn", "")
     shown: dict[str, Any] = {
         "access_key": keys.access_key,
         "secret_key": keys.secret_key,
@@ -113,8 +113,8 @@ def merge_policies(documents: list[str]) -> str:
         return compact_policy(documents[0])
     statements: list[Any] = []
     for document in documents:
-        found = json.loads(document).get("Statement", [])
-        statements += found if isinstance(found, list) else [found]
+        document_statements = json.loads(document).get("Statement", [])
+        statements += document_statements if isinstance(document_statements, list) else [document_statements]
     return json.dumps({"Version": "2012-10-17", "Statement": statements}, separators=(",", ":"), ensure_ascii=False)
 
 

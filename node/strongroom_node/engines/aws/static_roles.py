@@ -142,8 +142,10 @@ async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole)
     for key in select_surplus_keys(keys, role.access_key, role.keys):
         await _delete_key(engine, role.username, key)
     await engine.system.require_active()
-    made = await _call_iam(engine, "CreateAccessKey", role.username)
-    access_key, secret_key = (made.findtext(f".//{{*}}{part}", "") for part in ("AccessKeyId", "SecretAccessKey"))
+    key_response = await _call_iam(engine, "CreateAccessKey", role.username)
+    access_key, secret_key = (
+        key_response.findtext(f".//{{*}}{part}", "") for part in ("AccessKeyId", "SecretAccessKey")
+    )
     with suppress(SystemUnreachable):  # STS may be unreachable, and AWS returns the secret key only once
         # Readers get the previous key in the meantime.
         await engine.wait_for_key(AWSKeys(access_key, secret_key), ("sts", "GetCallerIdentity"))

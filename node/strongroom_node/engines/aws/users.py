@@ -64,11 +64,11 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
     try:
         async with Creation(intent, undo=undo, rejections=(AWSErrorResponse, *REJECTIONS)) as creation:
             for action, parameters in plan_creation_calls(user, name, role):
-                answer = await _send_creation_call(engine, creation, action, parameters)
+                iam_response = await _send_creation_call(engine, creation, action, parameters)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     key = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
-    shown = {field: answer.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in key.items()}
+    shown = {field: iam_response.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in key.items()}
     return await intent.settle({**shown, "security_token": None, "session_token": None})
 
 
@@ -101,11 +101,11 @@ def plan_creation_calls(user: str, name: str, role: Role) -> Iterator[_Call]:
     yield "CreateAccessKey", named
 
 
-def encode_tags(given: dict[str, str]) -> dict[str, str]:
+def encode_tags(tags_by_name: dict[str, str]) -> dict[str, str]:
     """Encode tags as parameters of an AWS call."""
     return {
         f"Tags.member.{number}.{part}": text
-        for number, pair in enumerate(given.items(), 1)
+        for number, pair in enumerate(tags_by_name.items(), 1)
         for part, text in zip(("Key", "Value"), pair, strict=True)
     }
 

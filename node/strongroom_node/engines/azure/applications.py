@@ -145,10 +145,12 @@ async def add_grants(client: AzureClient, send: SendChange, application: Applica
 
 async def find_application(client: AzureClient, application: Application) -> Application | None:
     """Return the application with its IDs, or None if Azure does not show it."""
-    found = await client.find_graph(_locate(application), operation="read an application")
-    if found is None or application.object_id not in {"", found.get("id")}:
+    graph_object = await client.find_graph(_locate(application), operation="read an application")
+    if graph_object is None or application.object_id not in {"", graph_object.get("id")}:
         return None  # another ID is a different application, which took the name after ours was deleted
-    application = replace(application, object_id=require_text(found, "id"), client_id=require_text(found, "appId"))
+    application = replace(
+        application, object_id=require_text(graph_object, "id"), client_id=require_text(graph_object, "appId")
+    )
     if application.principal_id:
         return application
     principal = await client.find_graph(_locate_principal(application), operation="read a service principal")

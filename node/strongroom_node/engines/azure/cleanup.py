@@ -44,11 +44,11 @@ async def delete_application(engine: AzureSecretsEngine, application: Applicatio
     application = APPLICATIONS.get(engine.view, application.name) or application
     is_recent = now < application.changed_at + SECOND_PASS_SECONDS
     with engine.system.connection().asking("remove"):
-        found = await applications.find_application(client, application)
-    if found is None:
+        existing = await applications.find_application(client, application)
+    if existing is None:
         require_same_tenant(engine, application.tenant_id)
-    elif is_recent or found.permanently_delete or found != application:
-        application, is_recent = replace(found, changed_at=now), True
+    elif is_recent or existing.permanently_delete or existing != application:
+        application, is_recent = replace(existing, changed_at=now), True
     if is_recent:
         await store_pending(engine, application)
     with engine.system.connection().asking("remove"):

@@ -53,12 +53,12 @@ async def _resolve_grant(client: AzureClient, subscription_id: str, grant: Azure
 async def _resolve_group(client: AzureClient, group: AzureGroup) -> AzureGroup:
     if group.object_id:
         reading = client.call_graph("GET", f"/groups/{quote_segment(group.object_id)}", operation="read a group")
-        found = await _require(reading, f"no group found for object_id: '{group.object_id[:256]}'")
+        group_object = await _require(reading, f"no group found for object_id: '{group.object_id[:256]}'")
     else:
         query = {"$filter": f"displayName eq {quote_odata(group.group_name)}"}
         matches = await client.list_graph("/groups", operation="find a group", query=query)
-        found = _select_only(matches, "group", group.group_name, "object_id")
-    return AzureGroup(group_name=require_text(found, "displayName"), object_id=require_text(found, "id"))
+        group_object = _select_only(matches, "group", group.group_name, "object_id")
+    return AzureGroup(group_name=require_text(group_object, "displayName"), object_id=require_text(group_object, "id"))
 
 
 async def _require(reading: Awaitable[dict[str, Any]], missing: str) -> dict[str, Any]:

@@ -123,11 +123,13 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
     url = parse_address(config)
     if url.unsupported and (before is None or before.connection_url != url.template):
         raise BadRequest(url.unsupported)
-    given = config.root.given
+    configured_password = config.root.given
     username, password = _choose_credentials(url, request, config, may_decode=may_decode)
-    if username != given.username or not (password is None or config.was_replaced(password)):
-        account = Account(username=username, password=given.password if password is None else password)
-        config = replace(config, root=config.root if account == given else Passwords(given=account), written=b"")
+    if username != configured_password.username or not (password is None or config.was_replaced(password)):
+        account = Account(username=username, password=configured_password.password if password is None else password)
+        config = replace(
+            config, root=config.root if account == configured_password else Passwords(given=account), written=b""
+        )
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
     # After a failed login, the next password of a pending rotation is sent too.

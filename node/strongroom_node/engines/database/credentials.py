@@ -177,8 +177,8 @@ async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: 
     """Update the user's expiry time in the database."""
     data = request.secret_data
     role, database = _find_user_role(engine, data), engine.get_database(data["db_name"], even_removed=True)
-    given = () if role is None else role.renew_statements
-    statements = parse_statements(given or [database.plugin.renew_statement], database.plugin.dialect)
+    role_statements = () if role is None else role.renew_statements
+    statements = parse_statements(role_statements or [database.plugin.renew_statement], database.plugin.dialect)
     if statements:
         values = {"name": data["username"], "expiration": format_expiration(expire_time)}
         change = await engine.render_statements(database, statements, values)
@@ -255,8 +255,8 @@ def _is_owned_by_lease(source: StorageView | Transaction, connection: str, user:
 
 async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[str, Any]) -> UserRemoval:
     role = _find_user_role(engine, user)
-    given = user["revocation_statements"] if role is None else role.revocation_statements
-    statements = parse_statements(given, database.plugin.dialect)
+    custom_statements = user["revocation_statements"] if role is None else role.revocation_statements
+    statements = parse_statements(custom_statements, database.plugin.dialect)
     change = await engine.render_statements(database, statements, {"name": user["username"]})
     config = database.config
     return UserRemoval(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)

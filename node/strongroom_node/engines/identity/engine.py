@@ -87,8 +87,8 @@ def normalize_policies(names: list[str]) -> tuple[str, ...]:
 
 def parse_policy_changes(names: list[str]) -> dict[str, Any]:
     """Return the fields of an entity or group that a request's `policies` set. Raises BadRequest."""
-    policies, given = normalize_policies(names), tuple(sorted(set(names) - {""}))
-    return {"policies": policies, "policies_as_given": () if given == policies else given}
+    policies, display_policies = normalize_policies(names), tuple(sorted(set(names) - {""}))
+    return {"policies": policies, "policies_as_given": () if display_policies == policies else display_policies}
 
 
 def parse_record_changes(request: Request) -> dict[str, Any]:
@@ -113,8 +113,8 @@ async def list_record_names(engine: IdentityEngine, request: Request, index_pref
 
 def describe_policies(record: Entity | Group) -> list[str]:
     """Return the policies as given, unless a merge, an import or an older node has changed them since."""
-    given, policies = record.policies_as_given, record.policies or ()
-    return list(given if sanitize_policies(given) == policies else policies)
+    display_policies, policies = record.policies_as_given, record.policies or ()
+    return list(display_policies if sanitize_policies(display_policies) == policies else policies)
 
 
 def describe_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:

@@ -48,27 +48,27 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     now = engine.store.now()
     with engine.store.view.transaction() as tx:
         holder = _find_current_owner(tx, alias_id, accessor, name)
-        found = None
+        existing = None
         if holder is not None:
-            found = _find_alias(holder, alias_id) if alias_id else holder.get_alias(accessor)
+            existing = _find_alias(holder, alias_id) if alias_id else holder.get_alias(accessor)
         target = _resolve_target_entity(tx, request, holder, now)
-        if found is None:
+        if existing is None:
             if mount is None:
                 raise BadRequest("invalid alias ID")
-            found = entities.build_alias(target.id, accessor, mount.type, name, now)
-            found = msgspec.structs.replace(found, local=mount.local, custom_metadata={})
+            existing = entities.build_alias(target.id, accessor, mount.type, name, now)
+            existing = msgspec.structs.replace(existing, local=mount.local, custom_metadata={})
         changes: dict[str, Any] = {"owner": target.id, "updated": now}
-        if name and name != found.name:
+        if name and name != existing.name:
             changes.update(name=name, spelling="")
         if mount is not None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
         if request.has("custom_metadata"):
             changes["custom_metadata"] = validate_metadata(request.fields["custom_metadata"]) or {}
         if holder is not None and holder.id != target.id:
-            entities.remove_alias(tx, holder, found.id, now)
-        entities.put_alias(tx, target, msgspec.structs.replace(found, **changes), now)
+            entities.remove_alias(tx, holder, existing.id, now)
+        entities.put_alias(tx, target, msgspec.structs.replace(existing, **changes), now)
     await tx.commit()
-    return Response(data={"canonical_id": target.id, "id": found.id})
+    return Response(data={"canonical_id": target.id, "id": existing.id})
 
 
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity | None:
@@ -108,7 +108,7 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     """List alias IDs, with the entity, mount, name and metadata of each alias."""
     ids = engine.store.view.list_page(keys.ALIAS, *request.page)
-    told = (
+    listed_fields = (
         "canonical_id",
         "custom_metadata",
         "local",
@@ -126,7 +126,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
         )
         if alias is not None:
             shown = describe_alias(engine, alias)
-            info[alias_id] = encode_if_many({key: shown[key] for key in told}, len(ids))
+            info[alias_id] = encode_if_many({key: shown[key] for key in listed_fields}, len(ids))
     return listing(ids, info)
 
 

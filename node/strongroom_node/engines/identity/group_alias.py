@@ -60,8 +60,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group | None:
     """Return the group that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
-        found = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        return None if found is None else groups.get(tx, keys.unpack_pair(found)[1])
+        owner_id = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if owner_id is None else groups.get(tx, keys.unpack_pair(owner_id)[1])
     owner = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
     holder = None if owner is None else groups.get(tx, owner.decode())
     if holder is None:
@@ -95,13 +95,13 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     """List group alias IDs, with the group, mount and name of each alias."""
     ids = engine.store.view.list_page(keys.GROUP_ALIAS, *request.page)
-    told = ("canonical_id", "mount_accessor", "mount_path", "mount_type", "name")
+    listed_fields = ("canonical_id", "mount_accessor", "mount_path", "mount_type", "name")
     info = {}
     async for alias_id in pace(ids):
         group = engine.store.get_group_by_alias_id(alias_id)
         if group is not None and group.alias is not None:
             shown = describe_alias(engine, group.alias)
-            info[alias_id] = encode_if_many({key: shown[key] for key in told}, len(ids))
+            info[alias_id] = encode_if_many({key: shown[key] for key in listed_fields}, len(ids))
     return listing(ids, info)
 
 

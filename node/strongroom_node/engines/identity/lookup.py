@@ -36,14 +36,14 @@ async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | 
     store = engine.store
     match _parse_query(request):
         case "id", wanted, _:
-            found = store.get_entity_exact(wanted)
+            matched_entity = store.get_entity_exact(wanted)
         case "name", wanted, _:
-            found = store.get_entity_by_name(wanted)
+            matched_entity = store.get_entity_by_name(wanted)
         case "alias_id", wanted, _:
-            found = store.get_entity_by_alias_id(wanted)
+            matched_entity = store.get_entity_by_alias_id(wanted)
         case _, accessor, name:
-            found = store.get_entity_by_alias(accessor, name)
-    return None if found is None else Response(data=entity.describe_entity(engine, found))
+            matched_entity = store.get_entity_by_alias(accessor, name)
+    return None if matched_entity is None else Response(data=entity.describe_entity(engine, matched_entity))
 
 
 async def lookup_group(engine: IdentityEngine, request: Request) -> Response | None:
@@ -51,14 +51,14 @@ async def lookup_group(engine: IdentityEngine, request: Request) -> Response | N
     store = engine.store
     match _parse_query(request):
         case "id", wanted, _:
-            found = store.get_group(wanted)
+            matched_group = store.get_group(wanted)
         case "name", wanted, _:
-            found = store.get_group_by_name(wanted)
+            matched_group = store.get_group_by_name(wanted)
         case "alias_id", wanted, _:
-            found = store.get_group_by_alias_id(wanted)
+            matched_group = store.get_group_by_alias_id(wanted)
         case _, accessor, name:
-            found = store.get_group_by_alias(accessor, name)
-    return None if found is None else Response(data=group.describe_group(engine, found))
+            matched_group = store.get_group_by_alias(accessor, name)
+    return None if matched_group is None else Response(data=group.describe_group(engine, matched_group))
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -92,12 +92,12 @@ def sign_certificate(
     issued = yield from by.signer.sign_certificate(contents, generate_serial(by.now), key, options)
     if role.no_store:
         return issued, None
-    found = (
+    index_names = (
         normalize_index_names(allowed.hosts, allowed.addresses)
         if verbatim is None
         else extract_indexed_names(ParsedCertificate(issued.der))
     )
-    entries = build_storage_entries(issued, by.name, found, *names)
+    entries = build_storage_entries(issued, by.name, index_names, *names)
 
     def store(tx: Transaction) -> None:
         require_unrevoked_issuer(tx, by.name)

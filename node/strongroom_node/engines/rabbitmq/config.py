@@ -78,12 +78,12 @@ async def _verify_connection(engine: RabbitMQEngine, connection: ConnectionConfi
     """
     response = await send_request(engine.client, connection, "GET", "whoami")
     try:
-        found = response.json() if response.status == 200 else None
+        response_body = response.json() if response.status == 200 else None
     except web.WebFailed:
-        found = None
-    if not isinstance(found, dict) or "tags" not in found:
+        response_body = None
+    if not isinstance(response_body, dict) or "tags" not in response_body:
         raise SystemRejected("connection_uri does not point to the management API")
-    if "administrator" not in found["tags"]:  # a list, or a comma-separated string before version 3.9
+    if "administrator" not in response_body["tags"]:  # a list, or a comma-separated string before version 3.9
         raise SystemRejected(f"{connection.username} is not an administrator")
 
 
@@ -108,11 +108,13 @@ def _decode_json_field(request: Request, name: str, kind: type[dict[str, T]]) ->
         raise BadRequest(f"failed to unmarshal {name}: {error}") from None
 
 
-def _check_permissions(name: str, found: dict[str, dict[str, str]], known: set[str]) -> None:
+def _check_permissions(name: str, permissions: dict[str, dict[str, str]], known: set[str]) -> None:
     """Raise BadRequest for an unknown permission name: a typo would silently drop a permission."""
-    for place, rights in found.items():
+    for resource_name, rights in permissions.items():
         if unknown := rights.keys() - known:
-            raise BadRequest(f"{name}: {place} has {min(unknown)[:64]!r}, which is none of {', '.join(sorted(known))}")
+            raise BadRequest(
+                f"{name}: {resource_name} has {min(unknown)[:64]!r}, which is none of {', '.join(sorted(known))}"
+            )
 
 
 def _describe_role(role: Role) -> dict[str, Any]:

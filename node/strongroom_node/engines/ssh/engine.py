@@ -61,8 +61,8 @@ def _remove_from_zero_address_roles(tx: Transaction, name: str, before: Role | N
     """
     names = ZERO_ADDRESS.get(tx) or ()
     if name in names and isinstance(before, OTPRole) != isinstance(after, OTPRole):
-        kept = tuple(other for other in names if other != name and isinstance(ROLES.get(tx, other), OTPRole))
-        ZERO_ADDRESS.put(tx, "", names, kept or None)
+        remaining_roles = tuple(other for other in names if other != name and isinstance(ROLES.get(tx, other), OTPRole))
+        ZERO_ADDRESS.put(tx, "", names, remaining_roles or None)
 
 
 def _check_otp_roles(tx: Transaction, _key: str, _before: object, names: tuple[str, ...] | None) -> None:

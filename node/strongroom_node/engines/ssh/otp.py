@@ -126,14 +126,14 @@ async def verify_and_consume_otp(engine: SSHEngine, request: Request) -> Respons
 async def lookup_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles that may generate OTPs for a host."""
     address, anywhere = _parse_address(request), _get_zero_address_roles(engine)
-    found = []
+    matching_roles = []
     async for name in pace(ROLES.names(engine.view)):
         role = engine.get_role(name)
         if isinstance(role, OTPRole):
             if _is_host_allowed(role, address, name in anywhere):
-                found.append(name)
+                matching_roles.append(name)
             await asyncio.sleep(0)  # parsing one role's CIDR blocks takes up to 3 ms
-    return Response(data={"roles": found or None})
+    return Response(data={"roles": matching_roles or None})
 
 
 def _parse_role_names(_before: tuple[str, ...] | None, request: Request) -> tuple[str, ...]:

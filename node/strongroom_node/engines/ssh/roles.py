@@ -43,12 +43,12 @@ def _collect_fields(request: Request, kind: type[Role]) -> dict[str, Any]:
 
 
 def _build_signing_role(request: Request) -> SigningRole:
-    given = _collect_fields(request, SigningRole)
-    given["allowed_user_key_lengths"] = _parse_key_lengths(request.get("allowed_user_key_lengths", {}))
+    role_fields = _collect_fields(request, SigningRole)
+    role_fields["allowed_user_key_lengths"] = _parse_key_lengths(request.get("allowed_user_key_lengths", {}))
     for name in ("ttl", "max_ttl", "not_before_duration"):
-        given[name] = int(request.get(name, 0))
-    given["algorithm_signer"] = request.get("algorithm_signer") or "default"
-    role = SigningRole(**given)
+        role_fields[name] = int(request.get(name, 0))
+    role_fields["algorithm_signer"] = request.get("algorithm_signer") or "default"
+    role = SigningRole(**role_fields)
     if not role.allow_user_certificates and not role.allow_host_certificates:
         raise BadRequest("Either 'allow_user_certificates' or 'allow_host_certificates' must be set to 'true'")
     if role.ttl > role.max_ttl > 0:
@@ -58,11 +58,11 @@ def _build_signing_role(request: Request) -> SigningRole:
     return role
 
 
-def _parse_key_lengths(given: dict[str, Any]) -> dict[str, tuple[int, ...]]:
+def _parse_key_lengths(lengths_by_type: dict[str, Any]) -> dict[str, tuple[int, ...]]:
     try:
         return {
             name: tuple(_INT.coerce(size) for size in (sizes if isinstance(sizes, list) else [sizes]))
-            for name, sizes in given.items()
+            for name, sizes in lengths_by_type.items()
         }
     except FieldInvalid:
         raise BadRequest(
@@ -97,8 +97,10 @@ def _describe_role(role: Role) -> dict[str, Any]:
 async def list_names(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles with their key types."""
     names = ROLES.names(engine.view, *request.page)
-    found = ((name, engine.get_role(name)) async for name in pace(names))
-    return listing(names, {name: {"key_type": get_key_type(role)} async for name, role in found if role is not None})
+    named_roles = ((name, engine.get_role(name)) async for name in pace(names))
+    return listing(
+        names, {name: {"key_type": get_key_type(role)} async for name, role in named_roles if role is not None}
+    )
 
 
 _FIELDS: Final[dict[str, Field]] = {

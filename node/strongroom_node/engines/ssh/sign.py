@@ -126,7 +126,9 @@ def _build_key_id(request: Request, role: SigningRole, public: PublicKey) -> str
         "public_key_hash": hashlib.sha256(keypair.encode_public_blob(public)).hexdigest(),
     }
     usual = "vault-{{token_display_name}}-{{public_key_hash}}" if name else "vault-{{public_key_hash}}"
-    return _PLACEHOLDER.sub(lambda found: values.get(found[1], found[0]), role.key_id_format or usual)
+    return _PLACEHOLDER.sub(
+        lambda placeholder_match: values.get(placeholder_match[1], placeholder_match[0]), role.key_id_format or usual
+    )
 
 
 def _select_ttl(engine: SSHEngine, request: Request, role: SigningRole) -> int:
@@ -183,34 +185,36 @@ def _is_host_allowed(name: str, domains: frozenset[str], longest: int, role: Sig
 
 
 def _expand_template(engine: SSHEngine, request: Request, text: str) -> str:
-    found = engine.expand_template(request, text)
-    if found is None:
+    expanded = engine.expand_template(request, text)
+    if expanded is None:
         raise BadRequest(f"template '{text}' could not be rendered: the caller's identity has no such value")
-    return found
+    return expanded
 
 
 def _select_critical_options(request: Request, role: SigningRole) -> Mapping[str, str]:
-    asked: dict[str, str] = request.get("critical_options", {})
+    requested_options: dict[str, str] = request.get("critical_options", {})
     allowed = split_comma_list(role.allowed_critical_options)
-    if allowed and (strange := sorted(name for name in asked if name not in allowed)):
+    if allowed and (strange := sorted(name for name in requested_options if name not in allowed)):
         raise BadRequest(f"critical options not on allowed list: [{' '.join(strange)}]")
-    return asked or role.default_critical_options
+    return requested_options or role.default_critical_options
 
 
 def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, response: Response) -> Mapping[str, str]:
-    asked: dict[str, str] = request.get("extensions", {})
-    if asked:
+    requested_extensions: dict[str, str] = request.get("extensions", {})
+    if requested_extensions:
         allowed = split_comma_list(role.allowed_extensions)
-        strange = sorted(name for name in asked if name not in allowed)
+        strange = sorted(name for name in requested_extensions if name not in allowed)
         if strange and role.allowed_extensions.strip() != "*":
             raise BadRequest(f"extensions [{' '.join(strange)}] are not on allowed list")
-        return asked
+        return requested_extensions
     if not role.default_extensions_template:
         return role.default_extensions
-    found = {name: engine.expand_template(request, text, refused="") for name, text in role.default_extensions.items()}
-    if absent := sorted(name for name, value in found.items() if value is None):
+    default_extensions = {
+        name: engine.expand_template(request, text, refused="") for name, text in role.default_extensions.items()
+    }
+    if absent := sorted(name for name, value in default_extensions.items() if value is None):
         response.warn(f"extensions [{' '.join(absent)}] were omitted: the caller's identity has no value for them")
-    return {name: value for name, value in found.items() if value is not None}
+    return {name: value for name, value in default_extensions.items() if value is not None}
 
 
 _FIELDS: Final[dict[str, Field]] = {

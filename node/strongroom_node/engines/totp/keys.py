@@ -30,7 +30,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
     key = _generate_key(request) if generated else _import_key(request)
     if max(len(key.issuer), len(key.account)) > LABEL_CHARACTERS_MAX:
         raise BadRequest(f"issuer and account_name must have at most {LABEL_CHARACTERS_MAX} characters")
-    answer = await _build_url_and_qr_code(engine, key, request) if generated and request.get("exported") else None
+    enrollment = await _build_url_and_qr_code(engine, key, request) if generated and request.get("exported") else None
 
     def changed(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
         if before is None or not _has_same_codes(before.totp, key.totp):
@@ -38,7 +38,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
         return msgspec.structs.replace(key, used=before.used)
 
     await KEYS.change(engine, request, changed)
-    return answer
+    return enrollment
 
 
 def _has_same_codes(old: TOTP, new: TOTP) -> bool:
@@ -86,7 +86,7 @@ def _import_key(request: Request) -> StoredTOTPKey:
         )
     try:
         parts = urlsplit(url)
-        asked = dict(reversed(parse_qsl(parts.query)))
+        query_parameters = dict(reversed(parse_qsl(parts.query)))
     except ValueError:
         raise BadRequest("an error occurred while parsing url string") from None
     if (parts.scheme, parts.netloc.lower()) != ("otpauth", "totp"):
@@ -95,12 +95,12 @@ def _import_key(request: Request) -> StoredTOTPKey:
     issuer, account = (before, after) if colon else (issuer, before)
     totp = _build_totp(
         request,
-        _decode_secret(asked.get("secret", "")),
-        period=_parse_url_number(asked, "period"),
-        digits=_parse_url_number(asked, "digits"),
-        algorithm=asked.get("algorithm", ""),
+        _decode_secret(query_parameters.get("secret", "")),
+        period=_parse_url_number(query_parameters, "period"),
+        digits=_parse_url_number(query_parameters, "digits"),
+        algorithm=query_parameters.get("algorithm", ""),
     )
-    return StoredTOTPKey(totp=totp, issuer=asked.get("issuer") or issuer, account=account)
+    return StoredTOTPKey(totp=totp, issuer=query_parameters.get("issuer") or issuer, account=account)
 
 
 def _decode_secret(text: str) -> bytes:
@@ -114,8 +114,8 @@ def _decode_secret(text: str) -> bytes:
         raise BadRequest("invalid key value: illegal base32 data") from None
 
 
-def _parse_url_number(asked: dict[str, str], name: str) -> int | None:
-    text = asked.get(name)
+def _parse_url_number(query_parameters: dict[str, str], name: str) -> int | None:
+    text = query_parameters.get(name)
     if not text:
         return None
     if _NUMBER.fullmatch(text) is None:

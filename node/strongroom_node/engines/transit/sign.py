@@ -110,7 +110,13 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
 
     items = parse_items(request, SignItem)
     results, _ = await run_batch(
-        engine, request, items, prepare, run_job, lambda told: {"key_version": 0, "error": told}, is_slow=is_slow
+        engine,
+        request,
+        items,
+        prepare,
+        run_job,
+        lambda batch_item: {"key_version": 0, "error": batch_item},
+        is_slow=is_slow,
     )
     for result in results:
         if "public_key" in result:
@@ -168,7 +174,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, how: SignatureO
             items,
             prepare,
             run_job,
-            lambda told: {"valid": False, "error": told},
+            lambda batch_item: {"valid": False, "error": batch_item},
             is_slow=key.kind.is_slow,
         )
         return build_batch_response(results)

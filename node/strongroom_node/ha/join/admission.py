@@ -101,13 +101,13 @@ class JoinAdmission:
         Raises BadRequest if the node is rejected, and Unavailable or CommitUnknown if the membership cannot change now.
         """
         try:
-            asked, given = _decode_base64(challenge), _decode_base64(proof)
-            self._get_challenger().verify_proof(asked, given, candidate, self._monotonic())
+            challenge_bytes, proof_bytes = _decode_base64(challenge), _decode_base64(proof)
+            self._get_challenger().verify_proof(challenge_bytes, proof_bytes, candidate, self._monotonic())
             await self._add_learner(candidate)
             credentials = self._authority.issue_credentials(candidate.node_id)
             if credentials is None:
                 raise Unavailable("the cluster has no CA yet")
-            grant = self._get_challenger().seal_grant(asked, candidate, credentials, self._log.members)
+            grant = self._get_challenger().seal_grant(challenge_bytes, candidate, credentials, self._log.members)
         except JoinRejected as error:
             self._repeats.log(_log.warning, "joining node rejected", node_id=candidate.node_id[:64], reason=str(error))
             raise BadRequest(str(error)) from error

@@ -86,8 +86,8 @@ class JoinClient:
 
     async def _request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
         candidate = self.candidate
-        told = await self._request_challenge(invitation.target, invitation.address)
-        challenge = _decode_field(told, "challenge")
+        challenge_response = await self._request_challenge(invitation.target, invitation.address)
+        challenge = _decode_field(challenge_response, "challenge")
         try:
             proof = solve_challenge(join_key, challenge, candidate)
             body = {

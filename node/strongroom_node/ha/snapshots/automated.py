@@ -364,15 +364,15 @@ class AutoSnapshots:
                 stored: list[SnapshotFile] = await self._worker.run(
                     folder.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
                 )
-                kept = stored[-schedule.retain :]
+                retained = stored[-schedule.retain :]
                 for old in stored[: -schedule.retain]:
                     await self._worker.run(folder.delete, old.name)
                     _log.info("old automatic snapshot deleted", schedule=name, path=str(folder.path / old.name))
         except (OSError, DirectoryNotAllowed) as error:
             _log.error("old automatic snapshots not deleted", schedule=name, reason=str(error))
             return
-        self.usage[name] = (len(kept), sum(each.size for each in kept))
-        if len(kept) < len(stored):
+        self.usage[name] = (len(retained), sum(each.size for each in retained))
+        if len(retained) < len(stored):
             self._observer().record_snapshots_rotated(name, time.monotonic() - clock)
 
 

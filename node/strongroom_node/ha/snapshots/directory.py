@@ -54,17 +54,19 @@ class AllowedDirectories:
 
     def resolve(self, prefix: str) -> ConfinedPath:
         """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises DirectoryNotAllowed."""
-        given = PurePosixPath(prefix)
-        if not prefix or "\x00" in prefix or ".." in given.parts or not prefix.isprintable():
+        prefix_path = PurePosixPath(prefix)
+        if not prefix or "\x00" in prefix or ".." in prefix_path.parts or not prefix.isprintable():
             raise DirectoryNotAllowed("path_prefix must be a path without .. in it")
-        if len(given.parts) > _PARTS_MAX or any(len(part.encode()) > _PART_BYTES_MAX for part in given.parts):
+        if len(prefix_path.parts) > _PARTS_MAX or any(
+            len(part.encode()) > _PART_BYTES_MAX for part in prefix_path.parts
+        ):
             raise DirectoryNotAllowed("path_prefix is too long")
-        if not given.is_absolute():
-            return ConfinedPath(self._storage, (NAME, *given.parts))
+        if not prefix_path.is_absolute():
+            return ConfinedPath(self._storage, (NAME, *prefix_path.parts))
         for root, below in ((self._storage, (NAME,)), *((root, ()) for root in self._roots)):
             whole = root.joinpath(*below)
-            if given.is_relative_to(whole):
-                return ConfinedPath(root, (*below, *given.relative_to(whole).parts))
+            if prefix_path.is_relative_to(whole):
+                return ConfinedPath(root, (*below, *prefix_path.relative_to(whole).parts))
         raise DirectoryNotAllowed(
             f"snapshots may be written below {self._storage / NAME} and the directories of snapshot_dirs in the"
             f" configuration only, not to {prefix[:200]}"
@@ -74,16 +76,16 @@ class AllowedDirectories:
 class SnapshotDirectory:
     """An open directory with at most one file being written. Calls block; only one thread may use it at a time."""
 
-    def __init__(self, place: ConfinedPath) -> None:
+    def __init__(self, location: ConfinedPath) -> None:
         """Open the directory, creating missing components. Raises DirectoryNotAllowed."""
-        self.path = place.path
+        self.path = location.path
         self._file = self._handle = -1
-        self._handle = self._open_directory(place)
+        self._handle = self._open_directory(location)
 
     @staticmethod
-    def _open_directory(place: ConfinedPath) -> int:
+    def _open_directory(location: ConfinedPath) -> int:
         try:
-            return open_subdirectory(place.root, place.parts)
+            return open_subdirectory(location.root, location.parts)
         except OSError as error:
             raise DirectoryNotAllowed(
                 f"{error.filename} cannot be used: {error.strerror}; links are not followed"
@@ -110,8 +112,8 @@ class SnapshotDirectory:
 
     def free_bytes(self) -> int:
         """Return the free disk space."""
-        found = os.fstatvfs(self._handle)
-        return found.f_bavail * found.f_frsize
+        filesystem = os.fstatvfs(self._handle)
+        return filesystem.f_bavail * filesystem.f_frsize
 
     def create(self, name: str) -> None:
         """Create a new file with mode 0600. Raises OSError, including when the name exists."""
@@ -144,7 +146,7 @@ class SnapshotDirectory:
 
     def list_snapshots(self, pattern: re.Pattern[str]) -> list[SnapshotFile]:
         """List the regular, singly linked files that match `pattern` and belong to this user, oldest first."""
-        found = []
+        snapshot_files = []
         for name in sorted(os.listdir(self._handle)):  # noqa: PTH208  -- pathlib does not support descriptors
             if pattern.fullmatch(name) is None:
                 continue
@@ -153,5 +155,5 @@ class SnapshotDirectory:
             except FileNotFoundError:
                 continue
             if stat.S_ISREG(about.st_mode) and about.st_uid == os.geteuid() and about.st_nlink == 1:
-                found.append(SnapshotFile(name, about.st_size))
-        return found
+                snapshot_files.append(SnapshotFile(name, about.st_size))
+        return snapshot_files

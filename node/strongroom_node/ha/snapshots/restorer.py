@@ -279,10 +279,10 @@ class SnapshotRestorer:
 
     async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> UnpackedArchive:
         """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
-        found: dict[bytes, bytes | None] = {}
+        special_records: dict[bytes, bytes | None] = {}
 
         def judge(get: Get) -> None:
-            found.update((key, get(key)) for key in self._seal_facts.seal_record_keys)
+            special_records.update((key, get(key)) for key in self._seal_facts.seal_record_keys)
 
         present = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._worker.run(
@@ -290,7 +290,7 @@ class SnapshotRestorer:
                 file, draft, present, judge, is_forced=is_forced, is_stopping=lambda: self._is_stopping
             )
         )
-        await self._seal_facts.require_restorable(found.get)
+        await self._seal_facts.require_restorable(special_records.get)
         if self._is_stopping:
             raise StagingRejected("the node stops")
         return unpacked

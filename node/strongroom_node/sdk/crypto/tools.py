@@ -85,10 +85,10 @@ async def digest(engine: Engine, request: Request) -> Response:
         raise BadRequest(f"unable to decode input as base64: {error}") from error
     name = _ALGORITHMS[algorithm]
     if len(data) <= INLINE_BYTES_MAX:
-        found = hashlib.new(name, data).digest()
+        raw_digest = hashlib.new(name, data).digest()
     else:
-        found = await engine.system.run_blocking(lambda: hashlib.new(name, data).digest())
-    return Response(data={"sum": _encode_output(found, encoding)})
+        raw_digest = await engine.system.run_blocking(lambda: hashlib.new(name, data).digest())
+    return Response(data={"sum": _encode_output(raw_digest, encoding)})
 
 
 _RANDOM_FIELDS: Final[dict[str, Field]] = {

@@ -54,17 +54,17 @@ class TOTP(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def code(self, counter: int) -> str:
         """Return the code for a period (RFC 4226, section 5.3)."""
-        made = HOTP(self.secret, self.digits, ALGORITHMS[self.algorithm], enforce_key_length=False)
-        return made.generate(counter).decode()
+        generator = HOTP(self.secret, self.digits, ALGORITHMS[self.algorithm], enforce_key_length=False)
+        return generator.generate(counter).decode()
 
     def periods_of(self, code: str, now: float) -> set[int]:
         """Return the periods within the skew for which this code is valid; empty if the code is wrong.
 
         A code is valid only once (RFC 6238, section 5.2): the caller must record these periods and reject their reuse.
         """
-        current, given = self.counter(now), code.encode(errors="replace")
+        current, presented_code = self.counter(now), code.encode(errors="replace")
         around = range(max(0, current - self.skew), current + self.skew + 1)
-        return {counter for counter in around if hmac.compare_digest(self.code(counter).encode(), given)}
+        return {counter for counter in around if hmac.compare_digest(self.code(counter).encode(), presented_code)}
 
     def url(self, issuer: str, account: str) -> str:
         """Return the `otpauth://` URL that apps import, usually as a QR code."""

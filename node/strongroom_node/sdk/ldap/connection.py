@@ -169,17 +169,17 @@ class Connection:
         transport, wire = await loop.create_connection(
             _Wire, host, port, ssl=None if starts_tls else tls, server_hostname=name
         )
-        made = cls(transport, wire, seconds)
+        connection = cls(transport, wire, seconds)
         if tls is None or not starts_tls:
-            return made
+            return connection
         try:
-            await made._send_extended_request(_START_TLS)
+            await connection._send_extended_request(_START_TLS)
             wire.require_silence()
-            made._transport = await loop.start_tls(transport, wire, tls, server_hostname=host)
+            connection._transport = await loop.start_tls(transport, wire, tls, server_hostname=host)
         except BaseException:
             transport.abort()
             raise
-        return made
+        return connection
 
     @property
     def is_open(self) -> bool:
@@ -205,18 +205,18 @@ class Connection:
         """Perform an anonymous bind."""
         await self._send_bind(b"", b"")
 
-    async def search(self, asked: Search) -> list[Entry]:
+    async def search(self, query: Search) -> list[Entry]:
         """Return the matching entries, ignoring referrals to other servers. Raises DirectoryErrorResult."""
-        found: list[Entry] = []
+        result_entries: list[Entry] = []
         cookie = b""
         while True:
-            cookie = await self._search_page(asked, cookie, found)
+            cookie = await self._search_page(query, cookie, result_entries)
             if not cookie:
                 break
-        for entry in found:
+        for entry in result_entries:
             for name, start in entry.more.items():
                 await self._read_remaining_values(entry, name, start)
-        return found
+        return result_entries
 
     async def replace(self, dn: str, attribute: str, value: bytes) -> None:
         """Replace an attribute's values with a single value. Raises DirectoryErrorResult."""
@@ -255,30 +255,30 @@ class Connection:
         parts = [element(0x80, name)] if value is None else [element(0x80, name), element(0x81, value)]
         await self._send_and_confirm(element(_EXTENDED, *parts), _EXTENDED_ANSWER)
 
-    async def _search_page(self, asked: Search, cookie: bytes, found: list[Entry]) -> bytes:
+    async def _search_page(self, query: Search, cookie: bytes, result_entries: list[Entry]) -> bytes:
         """Append one page of results to `found`. Return the next page's cookie, which is empty after the last page."""
         request = element(
             _SEARCH,
-            element(OCTETS, asked.base.encode("utf-8", "replace")),
-            integer(asked.scope, ENUMERATED),
-            integer(asked.aliases, ENUMERATED),
-            integer(asked.entries_max),
+            element(OCTETS, query.base.encode("utf-8", "replace")),
+            integer(query.scope, ENUMERATED),
+            integer(query.aliases, ENUMERATED),
+            integer(query.entries_max),
             integer(int(self._seconds)),
             boolean(False),
-            asked.filter,
-            element(SEQUENCE, *(element(OCTETS, name.encode()) for name in asked.attributes)),
+            query.filter,
+            element(SEQUENCE, *(element(OCTETS, name.encode()) for name in query.attributes)),
         )
         control = b""
-        if asked.page_size:
-            value = element(SEQUENCE, integer(asked.page_size), element(OCTETS, cookie))
+        if query.page_size:
+            value = element(SEQUENCE, integer(query.page_size), element(OCTETS, cookie))
             control = element(_CONTROLS, element(SEQUENCE, element(OCTETS, _PAGES), element(OCTETS, value)))
         self._send(request, control)
         async with _guard_response(self._seconds):
             while True:
                 tag, content, controls = await self._receive_response()
                 if tag == _ENTRY:
-                    found.append(_parse_entry(content))
-                    if len(found) > ENTRIES_MAX:
+                    result_entries.append(_parse_entry(content))
+                    if len(result_entries) > ENTRIES_MAX:
                         raise DirectoryFailed(f"a search found more than {ENTRIES_MAX} entries")
                 elif tag == _SEARCHED:
                     _check_result(content)
@@ -289,21 +289,21 @@ class Connection:
     async def _read_remaining_values(self, entry: Entry, name: str, start: int) -> None:
         """Fetch an attribute's remaining values from index `start` by range retrieval (MS-ADTS, 3.1.1.3.1.3.3)."""
         while start:
-            found: list[Entry] = []
-            asked = Search(entry.dn, _ANYTHING, [f"{name};range={start}-*"], Scope.BASE)
-            await self._search_page(asked, b"", found)
-            part = found[0] if found else Entry(entry.dn, {})
+            result_entries: list[Entry] = []
+            range_query = Search(entry.dn, _ANYTHING, [f"{name};range={start}-*"], Scope.BASE)
+            await self._search_page(range_query, b"", result_entries)
+            part = result_entries[0] if result_entries else Entry(entry.dn, {})
             entry.attributes[name].extend(part.attributes.get(name, []))
             if len(entry.attributes[name]) > ENTRIES_MAX:
                 raise DirectoryFailed(f"an attribute has more than {ENTRIES_MAX} values")
             following = part.more.get(name, 0)
             start = following if following > start else 0
 
-    async def _send_and_confirm(self, request: bytes, answer: int) -> None:
+    async def _send_and_confirm(self, request: bytes, response_tag: int) -> None:
         self._send(request)
         async with _guard_response(self._seconds):
             tag, content, _ = await self._receive_response()
-            if tag != answer:
+            if tag != response_tag:
                 raise ValueError
             _check_result(content)
 
@@ -347,17 +347,19 @@ def _encode_attribute(name: str, values: Sequence[bytes]) -> bytes:
 
 def _parse_entry(content: bytes) -> Entry:
     (_, dn), (_, attributes) = elements(content)
-    found: dict[str, list[bytes]] = {}
+    values_by_attribute: dict[str, list[bytes]] = {}
     more: dict[str, int] = {}
     for _, attribute in elements(attributes):
         (_, described), (_, values) = elements(attribute)
         name, _, last = described.decode("ascii").lower().partition(";range=")
-        given = [value for _, value in elements(values)]
-        if given or name not in found:  # next to a range, Active Directory also lists the attribute without values
-            found[name] = given
+        attribute_values = [value for _, value in elements(values)]
+        if (
+            attribute_values or name not in values_by_attribute
+        ):  # next to a range, Active Directory also lists the attribute without values
+            values_by_attribute[name] = attribute_values
         if last and not last.endswith("-*"):
             more[name] = int(last.partition("-")[2]) + 1
-    return Entry(dn.decode("utf-8", "replace"), found, more)
+    return Entry(dn.decode("utf-8", "replace"), values_by_attribute, more)
 
 
 def _parse_page_cookie(controls: bytes) -> bytes:

@@ -49,10 +49,10 @@ class Directory:
             raise Unavailable("too many logins are waiting for the directory; try again later")
         self._busy += 1
         try:
-            kept = None if is_change else self._pop_idle_connection()
-            if kept is not None:
+            idle_connection = None if is_change else self._pop_idle_connection()
+            if idle_connection is not None:
                 try:
-                    return await self._run_on_connection(kept, work)
+                    return await self._run_on_connection(idle_connection, work)
                 except DirectoryDisconnected:
                     pass
             return await self._run_on_connection(await self._open(), work)

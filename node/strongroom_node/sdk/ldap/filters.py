@@ -61,10 +61,10 @@ def encode(text: str) -> bytes:
     text = text.strip()
     if len(text) > FILTER_CHARACTERS_MAX:
         raise FilterInvalid(f"the search filter exceeds {FILTER_CHARACTERS_MAX} characters")
-    made, end = _parse_filter(text, 0, 0)
+    encoded_filter, end = _parse_filter(text, 0, 0)
     if end != len(text):
         raise FilterInvalid("something follows the search filter")
-    return made
+    return encoded_filter
 
 
 def _parse_filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
@@ -103,8 +103,8 @@ def _parse_item(text: str, at: int) -> tuple[bytes, int]:
         return element(_PRESENT, match[1].encode()), match.end()
     first, *middle, last = value.split("*")
     parts = [(0x80, first), *((0x81, part) for part in middle), (0x82, last)]
-    made = [element(tag, _unescape_value(part)) for tag, part in parts if part]
-    return element(_SUBSTRINGS, name, element(SEQUENCE, *made)), match.end()
+    substrings = [element(tag, _unescape_value(part)) for tag, part in parts if part]
+    return element(_SUBSTRINGS, name, element(SEQUENCE, *substrings)), match.end()
 
 
 def _parse_extensible_match(text: str, at: int) -> tuple[bytes, int]:
@@ -112,13 +112,13 @@ def _parse_extensible_match(text: str, at: int) -> tuple[bytes, int]:
     match = _RULE.match(text, at)
     if match is None or not (match[1] or match[3]):
         raise FilterInvalid("a part of the search filter compares nothing")
-    made = [element(0x81, match[3].encode())] if match[3] else []
+    encoded_elements = [element(0x81, match[3].encode())] if match[3] else []
     if match[1]:
-        made.append(element(0x82, match[1].encode()))
-    made.append(element(0x83, _unescape_value(match[4])))
+        encoded_elements.append(element(0x82, match[1].encode()))
+    encoded_elements.append(element(0x83, _unescape_value(match[4])))
     if match[2]:
-        made.append(b"\x84" + boolean(True)[1:])
-    return element(_EXTENSIBLE, *made), match.end()
+        encoded_elements.append(b"\x84" + boolean(True)[1:])
+    return element(_EXTENSIBLE, *encoded_elements), match.end()
 
 
 def _unescape_value(value: str) -> bytes:

@@ -119,10 +119,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def addresses(self) -> list[Address]:
         """Return the servers in the order in which to try them. Raises ValueError."""
-        found = [_parse_address(text.strip()) for text in self.url.split(",") if text.strip()]
-        if not 1 <= len(found) <= SERVERS_MAX:
+        parsed_addresses = [_parse_address(text.strip()) for text in self.url.split(",") if text.strip()]
+        if not 1 <= len(parsed_addresses) <= SERVERS_MAX:
             raise ValueError(f"'url' must list 1 to {SERVERS_MAX} servers")
-        return found
+        return parsed_addresses
 
     def tls(self) -> ssl.SSLContext:
         """Create the client TLS context for these servers. Raises ValueError for an invalid certificate or key."""
@@ -148,30 +148,30 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 def parse_settings(request: Request, before: Settings, names: Iterable[str] = FIELDS) -> Settings:
     """Apply the request's fields of these names to the previous settings, and validate them. Raises BadRequest."""
     changes = {name: request.fields[name] for name in names if request.has(name)}
-    made = msgspec.structs.replace(before, **changes)
-    made = msgspec.structs.replace(
-        made,
-        userfilter=made.userfilter or USER_FILTER,
-        groupfilter=made.groupfilter or NO_GROUPS_FILTER,
-        dereference_aliases=made.dereference_aliases or "never",
+    new_settings = msgspec.structs.replace(before, **changes)
+    new_settings = msgspec.structs.replace(
+        new_settings,
+        userfilter=new_settings.userfilter or USER_FILTER,
+        groupfilter=new_settings.groupfilter or NO_GROUPS_FILTER,
+        dereference_aliases=new_settings.dereference_aliases or "never",
     )
     for name in ("tls_min_version", "tls_max_version"):
-        if getattr(made, name) not in _VERSIONS:
+        if getattr(new_settings, name) not in _VERSIONS:
             raise BadRequest(f"invalid '{name}'")
-    if made.tls_max_version < made.tls_min_version:
+    if new_settings.tls_max_version < new_settings.tls_min_version:
         raise BadRequest("'tls_max_version' must be greater than or equal to 'tls_min_version'")
-    if made.dereference_aliases not in ALIASES:
+    if new_settings.dereference_aliases not in ALIASES:
         raise BadRequest("'dereference_aliases' must be never, finding, searching or always")
-    if bool(made.client_tls_cert) != bool(made.client_tls_key):
+    if bool(new_settings.client_tls_cert) != bool(new_settings.client_tls_key):
         raise BadRequest("both client_tls_cert and client_tls_key must be set in client_tls_config")
     try:
-        made.addresses()
-        if made.certificate or made.client_tls_cert:
-            made.tls()
-        filters.encode(filters.fill(made.userfilter, {"UserAttr": "cn", "Username": "a"}))
+        new_settings.addresses()
+        if new_settings.certificate or new_settings.client_tls_cert:
+            new_settings.tls()
+        filters.encode(filters.fill(new_settings.userfilter, {"UserAttr": "cn", "Username": "a"}))
     except ValueError as error:
         raise BadRequest(str(error)) from None
-    return made
+    return new_settings
 
 
 def check_group_filter(settings: Settings) -> str:

@@ -42,12 +42,12 @@ Function = Callable[[Given, Sequence[Value]], Value]
 def _make_typed_function(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool = False) -> Function:
     """Wrap a function so that it accepts only arguments of these types."""
 
-    def call(given: Given, arguments: Sequence[Value]) -> Value:
+    def call(inputs: Given, arguments: Sequence[Value]) -> Value:
         if tuple(map(type, arguments)) != kinds:
             wanted = " and ".join({str: "a text", int: "a number"}[kind] for kind in kinds) or "nothing"
             raise TemplateInvalid(f"{name} of the username template takes {wanted}")
         try:
-            value = work(given, *arguments) if gets_given else work(*arguments)
+            value = work(inputs, *arguments) if gets_given else work(*arguments)
         except TemplateInvalid:
             raise
         except ValueError:
@@ -79,18 +79,18 @@ def _truncate_sha256(length: int, text: str) -> str:
     return raw[: length - 8].decode(errors="ignore") + hashlib.sha256(raw[length - 8 :]).hexdigest()[:8]
 
 
-def _generate_random(given: Given, length: int) -> str:
+def _generate_random(inputs: Given, length: int) -> str:
     if not 0 < length <= VALUE_CHARACTERS_MAX:
         raise ValueError(length)
-    return given.random(length)
+    return inputs.random(length)
 
 
-def _generate_uuid(given: Given) -> str:
-    return str(UUID(bytes=hashlib.sha256(given.random(22).encode()).digest()[:16], version=4))
+def _generate_uuid(inputs: Given) -> str:
+    return str(UUID(bytes=hashlib.sha256(inputs.random(22).encode()).digest()[:16], version=4))
 
 
-def _format_timestamp(given: Given, layout: str) -> str:
-    return Time(round(given.now * 1e6) * 1000).format(layout)
+def _format_timestamp(inputs: Given, layout: str) -> str:
+    return Time(round(inputs.now * 1e6) * 1000).format(layout)
 
 
 _VERB: Final = re.compile(r"%(?:%|(-?\d{0,3}(?:\.\d{1,3})?)([svd])|)")
@@ -112,10 +112,10 @@ def _printf(_given: Given, arguments: Sequence[Value]) -> str:
 
     if not arguments or not isinstance(arguments[0], str):
         raise TemplateInvalid("printf of the username template begins with a text")
-    made = _VERB.sub(written, arguments[0])
+    formatted = _VERB.sub(written, arguments[0])
     if left:
         raise TemplateInvalid("printf of the username template has more values than places for them")
-    return str(_check_length(made))
+    return str(_check_length(formatted))
 
 
 def _print(_given: Given, arguments: Sequence[Value]) -> Value:
@@ -132,7 +132,7 @@ def _slice(_given: Given, arguments: Sequence[Value]) -> str:
     raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
 
 
-def bind_functions(given: Given, calls_max: int) -> dict[str, gotemplate.Function]:
+def bind_functions(inputs: Given, calls_max: int) -> dict[str, gotemplate.Function]:
     """Return the functions for one evaluation, which may call them with arguments at most `calls_max` times."""
     calls = itertools.count(1)
 
@@ -142,7 +142,7 @@ def bind_functions(given: Given, calls_max: int) -> dict[str, gotemplate.Functio
             # A call can take milliseconds, so a loop of them would block the event loop for seconds.
             if arguments and next(calls) > calls_max:
                 raise TemplateInvalid(f"the username template calls more than {calls_max} functions")
-            return function(given, arguments)
+            return function(inputs, arguments)
 
         return call
 

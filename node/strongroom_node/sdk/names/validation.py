@@ -81,11 +81,13 @@ def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> l
     only prefixes of stored names are explored.
     """
     first, *rest = key.replace("%CF%82", "%CF%83").split("%CF%83")
-    found = [first]
+    stored_spellings = [first]
     for part in rest:
-        begun = [each for each in found if any(kept.startswith(each) for kept in next_after(each))]
-        found = [each + sigma + part for each in begun for sigma in ("%CF%82", "%CF%83")]
-    return list(dict.fromkeys((key, *found)))
+        begun = [
+            each for each in stored_spellings if any(stored_name.startswith(each) for stored_name in next_after(each))
+        ]
+        stored_spellings = [each + sigma + part for each in begun for sigma in ("%CF%82", "%CF%83")]
+    return list(dict.fromkeys((key, *stored_spellings)))
 
 
 def is_plain(username: str) -> bool:

@@ -35,15 +35,15 @@ def is_address_allowed(address: str, cidrs: Iterable[str]) -> bool:
     networks = [_parse_network(cidr) for cidr in cidrs]
     if not networks:
         return True
-    found = _parse_address(address)
-    return found is not None and any(found in network for network in networks)
+    parsed_address = _parse_address(address)
+    return parsed_address is not None and any(parsed_address in network for network in networks)
 
 
 def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
     """Normalize addresses and CIDR blocks; a single-address block becomes the bare address. Raises BadRequest."""
     if len(texts) > CIDRS_MAX:
         raise BadRequest(f"more than {CIDRS_MAX} address blocks")
-    found: list[str] = []
+    parsed_cidrs: list[str] = []
     for text in texts:
         try:
             block = ip_interface(_ZONE.sub("", text.strip()))
@@ -57,8 +57,8 @@ def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
         if mapped is not None and block.network.prefixlen >= 96:  # callers' addresses are unmapped too
             block = ip_interface(f"{mapped}/{block.network.prefixlen - 96}")
         whole = block.network.prefixlen == block.max_prefixlen
-        found.append(str(block.ip) if whole else f"{block.ip}/{block.network.prefixlen}")
-    return tuple(found)
+        parsed_cidrs.append(str(block.ip) if whole else f"{block.ip}/{block.network.prefixlen}")
+    return tuple(parsed_cidrs)
 
 
 def parse_blocks(texts: Sequence[str]) -> tuple[str, ...]:

@@ -43,13 +43,13 @@ _TRANSLATED: Final = tuple(IPv6Network(text) for text in ("64:ff9b::/96", "64:ff
 
 def is_public(address: str) -> bool:
     """Return whether an address belongs to the public Internet."""
-    found = ip_address(address.partition("%")[0])
-    if isinstance(found, IPv6Address):
-        if found.ipv4_mapped is not None:
-            found = found.ipv4_mapped
-        elif any(found in network for network in _TRANSLATED):
+    parsed_address = ip_address(address.partition("%")[0])
+    if isinstance(parsed_address, IPv6Address):
+        if parsed_address.ipv4_mapped is not None:
+            parsed_address = parsed_address.ipv4_mapped
+        elif any(parsed_address in network for network in _TRANSLATED):
             return False
-    return found.is_global and not found.is_multicast
+    return parsed_address.is_global and not parsed_address.is_multicast
 
 
 keep_released_names(__name__, WebAnswer="WebResponse")

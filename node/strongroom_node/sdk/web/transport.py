@@ -29,10 +29,12 @@ class _PublicNames(AbstractResolver):
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:
-        found = [entry for entry in await self._names.resolve(host, port, family) if is_public(entry["host"])]
-        if not found:
+        resolved_entries = [
+            entry for entry in await self._names.resolve(host, port, family) if is_public(entry["host"])
+        ]
+        if not resolved_entries:
             raise WebFailed(INSIDE)
-        return found
+        return resolved_entries
 
     async def close(self) -> None:
         await self._names.close()
@@ -40,21 +42,21 @@ class _PublicNames(AbstractResolver):
 
 async def _create_connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
     """Return the connector for a URL from a document, or None for the default. Raises WebFailed or ValueError."""
-    asked = URL(url)
-    if not named_by or asked.origin() == URL(named_by).origin():
+    target_url = URL(url)
+    if not named_by or target_url.origin() == URL(named_by).origin():
         return None
     try:
-        is_allowed = is_public(asked.host or "")
+        is_allowed = is_public(target_url.host or "")
     except ValueError:
         is_allowed = True  # a name: the resolver decides
-    if asked.scheme != "https" or not is_allowed:
+    if target_url.scheme != "https" or not is_allowed:
         raise WebFailed(INSIDE)
     if proxy is None:
         return aiohttp.TCPConnector(resolver=_PublicNames())
     # The proxy resolves the name itself. Still reject names that resolve to internal addresses here. A name that does
     # not resolve here, which is common behind a proxy, is allowed.
     with suppress(OSError):
-        await _PublicNames().resolve(asked.host or "", asked.port or 443)
+        await _PublicNames().resolve(target_url.host or "", target_url.port or 443)
     return None
 
 

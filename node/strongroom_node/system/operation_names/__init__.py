@@ -34,9 +34,9 @@ def _load_names() -> dict[tuple[str, str], str]:
 
     Each line is a path followed by `verb=name` pairs. An indented line continues the previous one.
     """
-    found: dict[tuple[str, str], str] = {}
+    names_by_key: dict[tuple[str, str], str] = {}
     text = (auth_methods.NAMES + secrets_engines.NAMES + system_paths.NAMES).replace("\n  ", " ")
     for line in text.splitlines():
         path, *names = line.split(" ")
-        found |= {(path, verb): name for verb, _, name in (each.partition("=") for each in names)}
-    return found
+        names_by_key |= {(path, verb): name for verb, _, name in (each.partition("=") for each in names)}
+    return names_by_key

@@ -9,14 +9,14 @@ from support.harness.faults.full_disk import FullDisk
 from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.membership import Members, encode_members
-from strongroom_cluster.raft.disk.ballot import FileBallot
 from strongroom_cluster.raft.disk.journal import LogDiverged, RaftJournal
+from strongroom_cluster.raft.disk.vote_store import FileVoteStore
 
 SMALL = 4096
 
 
 def opened(folder: Path, base: tuple[int, int] = (0, 0)) -> RaftJournal:
-    return RaftJournal(FileJournal(folder / "journal", segment_bytes=SMALL), FileBallot(folder / "ballot"), base)
+    return RaftJournal(FileJournal(folder / "journal", segment_bytes=SMALL), FileVoteStore(folder / "ballot"), base)
 
 
 def sync(journal: RaftJournal) -> None:
@@ -110,7 +110,7 @@ def test_the_newest_configuration_follows_the_log(tmp_path: Path) -> None:
 
 def test_memory_is_trimmed_and_a_snapshot_begins_the_log_anew(tmp_path: Path) -> None:
     storage = FileJournal(tmp_path / "journal", segment_bytes=SMALL)
-    journal = RaftJournal(storage, FileBallot(tmp_path / "ballot"), trailing_entries=5)
+    journal = RaftJournal(storage, FileVoteStore(tmp_path / "ballot"), trailing_entries=5)
     for index in range(1, 21):
         journal.add(b"\x00x", index, 1)
     sync(journal)
@@ -199,12 +199,12 @@ class Tight:
 def tight(space: int, *, tears: bool = False) -> tuple[RaftJournal, Tight]:
     storage = Tight(space)
     storage.tears = tears
-    return RaftJournal(storage, FileBallot(Path("/nonexistent/ballot"))), storage
+    return RaftJournal(storage, FileVoteStore(Path("/nonexistent/ballot"))), storage
 
 
 @pytest.fixture
 def no_ballot(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(FileBallot, "_reserve", lambda _self: None)
+    monkeypatch.setattr(FileVoteStore, "_reserve", lambda _self: None)
 
 
 @pytest.mark.usefixtures("no_ballot")
@@ -285,11 +285,11 @@ def test_what_was_never_written_can_be_forgotten() -> None:
 
 
 def test_a_ballot_is_saved_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    ballot = FileBallot(tmp_path / "ballot")
+    ballot = FileVoteStore(tmp_path / "ballot")
     disk = FullDisk(monkeypatch)
     disk.folders = [tmp_path]
     ballot.save(3, "n1")
-    assert FileBallot(tmp_path / "ballot").load() == (3, "n1")
+    assert FileVoteStore(tmp_path / "ballot").load() == (3, "n1")
     with pytest.raises(JournalFull):
         ballot.save(4, None)  # the reserve is spent
     assert ballot.load() == (3, "n1")
@@ -312,7 +312,7 @@ def test_a_reserve_that_is_not_ours_is_not_written_to(tmp_path: Path, kind: str)
     else:
         reserve.write_bytes(bytes(4096 if kind == "open to all" else 10))
         reserve.chmod(0o666)
-    ballot = FileBallot(tmp_path / "ballot")
+    ballot = FileVoteStore(tmp_path / "ballot")
     ballot.save(3, "n1")
     assert other.read_bytes() == bytes(4096)
     assert (tmp_path / "ballot").stat().st_mode & 0o777 == 0o600

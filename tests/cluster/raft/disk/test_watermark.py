@@ -13,8 +13,8 @@ from support.harness.faults.torn_journal import cut
 from support.harness.simulated import get_match_index
 
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.raft.disk.ballot import FileBallot
 from strongroom_cluster.raft.disk.journal import RaftJournal
+from strongroom_cluster.raft.disk.vote_store import FileVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark, LogEnd, MemoryWatermark
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_storage.errors import CommitUnknown, NotActive, StoreCorrupt
@@ -144,7 +144,7 @@ def test_all_nodes_killed_at_once_miss_nothing() -> None:
 
 def opened(folder: Path) -> RaftJournal:
     mark = FileWatermark(folder / "acknowledged")
-    return RaftJournal(FileJournal(folder / "journal"), FileBallot(folder / "ballot"), mark=mark)
+    return RaftJournal(FileJournal(folder / "journal"), FileVoteStore(folder / "ballot"), mark=mark)
 
 
 def sync(journal: RaftJournal) -> None:

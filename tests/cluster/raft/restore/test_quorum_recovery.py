@@ -241,10 +241,10 @@ def test_survivors_with_different_tails_agree_and_keep_what_was_promised(
     forget_the_lost(world, left)
     for generation, name in enumerate(sorted(left), 1000):
         others = Members({other: f"{other}:1" for other in left}, {}, generation)
-        world.nodes[name].start(rescue=QuorumRecovery(others, 0))
+        world.nodes[name].start(quorum_recovery=QuorumRecovery(others, 0))
     check, world.check_promises = world.check_promises, bool  # what was committed before, the new members lack at first
     assert world.run_for(10, lambda: leading(world, left) is not None)
-    assert world.run_for(5, lambda: all(not world.nodes[name].core.configuration.rescue for name in left))
+    assert world.run_for(5, lambda: all(not world.nodes[name].core.configuration.quorum_recovery for name in left))
     world.check_promises = check
     core = leading(world, left)
     if "first" in survivors:

@@ -47,17 +47,17 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     return Response(warnings=[_TOKEN_WARNING]) if has_token else None
 
 
-def _validate_targets(engine: IdentityEngine, given: Mapping[str, tuple[str, ...]]) -> None:
+def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tuple[str, ...]]) -> None:
     """Raise BadRequest for an unknown target, because a misspelled one would protect nothing."""
     store = engine.store
-    mounts = [engine.mount_of(accessor) for accessor in given["auth_method_accessors"]]
+    mounts = [engine.mount_of(accessor) for accessor in targets_by_field["auth_method_accessors"]]
     if not all(mount is not None and mount.is_auth for mount in mounts):
         raise BadRequest("one of the auth method accessors provided is invalid")
-    if not {_TOKEN, *engine.auth_types()}.issuperset(given["auth_method_types"]):
+    if not {_TOKEN, *engine.auth_types()}.issuperset(targets_by_field["auth_method_types"]):
         raise BadRequest("one of the auth method types provided is invalid")
-    if any(store.get_group(group_id) is None for group_id in given["identity_group_ids"]):
+    if any(store.get_group(group_id) is None for group_id in targets_by_field["identity_group_ids"]):
         raise BadRequest("one of the provided group ids doesn't exist")
-    if any(store.get_entity(entity_id) is None for entity_id in given["identity_entity_ids"]):
+    if any(store.get_entity(entity_id) is None for entity_id in targets_by_field["identity_entity_ids"]):
         raise BadRequest("one of the provided entity ids doesn't exist")
 
 

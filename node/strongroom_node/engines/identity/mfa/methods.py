@@ -51,8 +51,8 @@ async def _write_method(kind: str, engine: IdentityEngine, request: Request) -> 
         is_same = method.id == method_id if method_id else name and method.name == name
         if is_same and (template := getattr(method.settings, "username_format", "")):
             request.fields.setdefault("username_format", template)
-    made = await engine.store.mfa.put_method(method_id, name, PARSERS[kind](request))
-    return None if method_id else Response(data={"method_id": made})
+    stored_method = await engine.store.mfa.put_method(method_id, name, PARSERS[kind](request))
+    return None if method_id else Response(data={"method_id": stored_method})
 
 
 async def _delete_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:

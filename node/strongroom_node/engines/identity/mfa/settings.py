@@ -85,28 +85,28 @@ def parse_pingid_settings(request: Request) -> MethodSettings:
         lines = decode_base64(encoded).decode().splitlines()
     except (Base64Invalid, UnicodeDecodeError) as error:
         raise BadRequest(str(error) if isinstance(error, Base64Invalid) else "the settings file is not text") from None
-    found: dict[str, str] = {}
+    properties: dict[str, str] = {}
     for line in lines:
         name, equals, value = line.strip().partition("=")
         if equals:
-            found[name] = value
+            properties[name] = value
         elif name and not name.startswith("#"):
             raise BadRequest(
                 "pingid settings file contains a non-empty non-comment line that is not in key=value format"
             )
-    missing = [name for name in ("use_base64_key", "token", "org_alias", "idp_url") if not found.get(name)]
+    missing = [name for name in ("use_base64_key", "token", "org_alias", "idp_url") if not properties.get(name)]
     if missing:
         raise BadRequest(f"the settings file lacks {', '.join(missing)}")
-    if not found["idp_url"].startswith("https://"):
+    if not properties["idp_url"].startswith("https://"):
         raise BadRequest("idp_url of the settings file must begin with https://")
     return PingIDSettings(
-        key=_decode_pingid_key(found["use_base64_key"]),
-        token=found["token"],
-        org_alias=found["org_alias"],
-        idp_url=found["idp_url"],
-        admin_url=found.get("admin_url", ""),
-        authenticator_url=found.get("authenticator_url", ""),
-        use_signature=found.get("use_signature") == "true",
+        key=_decode_pingid_key(properties["use_base64_key"]),
+        token=properties["token"],
+        org_alias=properties["org_alias"],
+        idp_url=properties["idp_url"],
+        admin_url=properties.get("admin_url", ""),
+        authenticator_url=properties.get("authenticator_url", ""),
+        use_signature=properties.get("use_signature") == "true",
         username_format=_parse_username_format(request),
     )
 

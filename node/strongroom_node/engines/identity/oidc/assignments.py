@@ -17,9 +17,9 @@ def is_entity_assigned(engine: IdentityEngine, entity_id: str, client: OIDCClien
     groups = {*direct, *inherited, ANY}
     assignments = (ASSIGNMENTS.get(engine.store.oidc, name) for name in client.assignments)
     return any(
-        {entity_id, ANY} & set(found.entity_ids) or groups & set(found.group_ids)
-        for found in assignments
-        if found is not None
+        {entity_id, ANY} & set(assignment.entity_ids) or groups & set(assignment.group_ids)
+        for assignment in assignments
+        if assignment is not None
     )
 
 

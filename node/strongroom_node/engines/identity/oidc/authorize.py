@@ -84,12 +84,12 @@ def _require_client(engine: IdentityEngine, request: Request, provider: OIDCProv
     client_id = request.get("client_id", "")
     if not client_id:
         raise OAuthError("invalid_client_id", "client_id parameter is required")
-    found = find_client_by_id(engine, client_id)
-    if found is None:
+    named_client = find_client_by_id(engine, client_id)
+    if named_client is None:
         raise OAuthError("invalid_client_id", "client with client_id not found")
     if not provider.allows_client(client_id):
         raise OAuthError("unauthorized_client", "client is not authorized to use the provider")
-    return found
+    return named_client
 
 
 def _parse_pkce_challenge(request: Request, client: OIDCClient) -> tuple[str, str]:

@@ -25,8 +25,8 @@ def find_client_by_id(engine: IdentityEngine, client_id: str) -> tuple[str, OIDC
     """Return the name and settings of the client with this ID, or None."""
     is_id = len(client_id) <= _ID_CHARACTERS and client_id.isalnum() and client_id.isascii()
     name = engine.store.oidc.get(CLIENT_IDS + client_id) if is_id else None
-    found = None if name is None else CLIENTS.get(engine.store.oidc, name.decode())
-    return None if name is None or found is None else (name.decode(), found)
+    client_record = None if name is None else CLIENTS.get(engine.store.oidc, name.decode())
+    return None if name is None or client_record is None else (name.decode(), client_record)
 
 
 async def write_client(engine: IdentityEngine, request: Request) -> Response | None:
@@ -67,9 +67,11 @@ def _describe_with_secret(client: OIDCClient) -> dict[str, Any]:
 async def list_clients(engine: IdentityEngine, request: Request) -> Response | None:
     """List client names, with the settings of each."""
     names = CLIENTS.names(engine.store.oidc, *request.page)
-    found = ((name, CLIENTS.get(engine.store.oidc, name)) async for name in pace(names))
+    named_clients = ((name, CLIENTS.get(engine.store.oidc, name)) async for name in pace(names))
     info = {
-        name: encode_if_many(_describe_client(client), len(names)) async for name, client in found if client is not None
+        name: encode_if_many(_describe_client(client), len(names))
+        async for name, client in named_clients
+        if client is not None
     }
     return listing(names, info)
 

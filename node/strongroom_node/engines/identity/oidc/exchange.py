@@ -76,27 +76,34 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
         claims["nonce"] = grant.nonce
     if grant.authenticated:
         claims["auth_time"] = grant.authenticated
-    made = await keyring.sign(engine, key, claims)
-    answer = {"token_type": "Bearer", "access_token": access, "id_token": made, "expires_in": client.access_token_ttl}
-    return plain(answer, headers={"Pragma": "no-cache"})
+    id_token = await keyring.sign(engine, key, claims)
+    token_response = {
+        "token_type": "Bearer",
+        "access_token": access,
+        "id_token": id_token,
+        "expires_in": client.access_token_ttl,
+    }
+    return plain(token_response, headers={"Pragma": "no-cache"})
 
 
 def _authenticate_client(engine: IdentityEngine, request: Request) -> OIDCClient:
     """Authenticate the client by HTTP Basic or body fields (RFC 6749, section 2.3.1). Raise OAuthError on failure."""
     client_id, secret = request.get("client_id", ""), request.get("client_secret", "")
-    scheme, _, given = request.header("Authorization").partition(" ")
+    scheme, _, encoded_credentials = request.header("Authorization").partition(" ")
     if scheme.lower() == "basic":
         try:
-            client_id, _, secret = decode_base64(given.strip()).decode().partition(":")
+            client_id, _, secret = decode_base64(encoded_credentials.strip()).decode().partition(":")
         except (Base64Invalid, UnicodeError):
             raise _build_invalid_client_error() from None
         client_id, secret = unquote_plus(client_id), unquote_plus(secret)
     if not client_id:
         raise build_invalid_request_error("client_id parameter is required")
-    found = find_client_by_id(engine, client_id)
-    if found is None or not hmac.compare_digest(found[1].client_secret.encode(), secret.encode(errors="replace")):
+    named_client = find_client_by_id(engine, client_id)
+    if named_client is None or not hmac.compare_digest(
+        named_client[1].client_secret.encode(), secret.encode(errors="replace")
+    ):
         raise _build_invalid_client_error()
-    return found[1]
+    return named_client[1]
 
 
 def _check_client_allowed(engine: IdentityEngine, provider: OIDCProvider, client: OIDCClient) -> None:
@@ -118,10 +125,12 @@ def _verify_pkce(grant: Grant, verifier: str) -> None:
     """
     if not grant.code_challenge and not verifier:
         return
-    made = verifier
+    computed_challenge = verifier
     if grant.code_challenge_method == "S256":
-        made = encode_base64url(hashlib.sha256(verifier.encode(errors="replace")).digest())
-    if not verifier or not hmac.compare_digest(made.encode(errors="replace"), grant.code_challenge.encode()):
+        computed_challenge = encode_base64url(hashlib.sha256(verifier.encode(errors="replace")).digest())
+    if not verifier or not hmac.compare_digest(
+        computed_challenge.encode(errors="replace"), grant.code_challenge.encode()
+    ):
         raise OAuthError("invalid_grant", "invalid code_verifier for the code_challenge")
 
 
@@ -136,10 +145,10 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now:
     claims: dict[str, Any] = {}
     for name in grant.scopes:
         scope = SCOPES.get(engine.store.oidc, name)
-        made = {} if scope is None else template.render_claims(scope.template, identity, now)
-        if twice := claims.keys() & made.keys():
+        scope_claims = {} if scope is None else template.render_claims(scope.template, identity, now)
+        if twice := claims.keys() & scope_claims.keys():
             raise build_invalid_request_error(f'more than one of the requested scopes sets the claim "{min(twice)}"')
-        claims |= made
+        claims |= scope_claims
     return {**claims, "sub": identity.id}
 
 
@@ -149,8 +158,8 @@ async def handle_userinfo(engine: IdentityEngine, request: Request) -> Response 
         grant, client = _resolve_access_token(engine, request)
         return plain(_build_claims(engine, grant, client, get_unix_time(engine)))
     except OAuthError as refusal:
-        told = f'Bearer error="{refusal.error}",error_description="{refusal.description}"'
-        return refusal.to_response(authenticate=told)
+        challenge_header = f'Bearer error="{refusal.error}",error_description="{refusal.description}"'
+        return refusal.to_response(authenticate=challenge_header)
 
 
 def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, OIDCClient]:

@@ -103,8 +103,10 @@ def build_default_key(one: SigningKey, two: SigningKey, now: int) -> NamedKey:
 def build_rotated_key(key: NamedKey, new: SigningKey, now: int, verification_ttl: int) -> NamedKey:
     """Return the key after a rotation: the next pair signs, and the old public key lasts for `verification_ttl`."""
     old = SigningKey(public=key.signing.public, ends=now + verification_ttl)
-    kept = tuple(one for one in key.retired if one.ends > now)
-    return msgspec.structs.replace(key, signing=key.following, following=new, retired=(*kept, old), rotated=now)
+    unexpired_keys = tuple(one for one in key.retired if one.ends > now)
+    return msgspec.structs.replace(
+        key, signing=key.following, following=new, retired=(*unexpired_keys, old), rotated=now
+    )
 
 
 async def rotate_key(

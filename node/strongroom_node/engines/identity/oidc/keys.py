@@ -32,7 +32,7 @@ _API_KEYS: Final = Records(
 def _resolve_settings(request: Request, before: NamedKey | None) -> dict[str, Any]:
     """Return the key's settings after this write. Raise BadRequest if they are invalid."""
     old = before or _DEFAULTS
-    found: dict[str, Any] = {
+    new_settings: dict[str, Any] = {
         "algorithm": request.fields.get("algorithm", old.algorithm),
         "allowed_client_ids": tuple(
             request.fields.get("allowed_client_ids", before.allowed_client_ids if before else ())
@@ -40,13 +40,13 @@ def _resolve_settings(request: Request, before: NamedKey | None) -> dict[str, An
         "rotation_period": int(request.fields.get("rotation_period", old.rotation_period)),
         "verification_ttl": int(request.fields.get("verification_ttl", old.verification_ttl)),
     }
-    if found["algorithm"] not in ALGORITHMS:
-        raise BadRequest(f'unknown signing algorithm "{found["algorithm"][:32]}"')
-    if found["rotation_period"] < ROTATION_SECONDS_MIN:
+    if new_settings["algorithm"] not in ALGORITHMS:
+        raise BadRequest(f'unknown signing algorithm "{new_settings["algorithm"][:32]}"')
+    if new_settings["rotation_period"] < ROTATION_SECONDS_MIN:
         raise BadRequest("rotation_period must be at least one minute")
-    if found["verification_ttl"] > VERIFICATIONS_MAX * found["rotation_period"]:
+    if new_settings["verification_ttl"] > VERIFICATIONS_MAX * new_settings["rotation_period"]:
         raise BadRequest(f"verification_ttl cannot be longer than {VERIFICATIONS_MAX}x rotation_period")
-    return found
+    return new_settings
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:

@@ -73,10 +73,10 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     """List providers with their settings. With `allowed_client_id`, list only those that this client may use."""
     client_id = request.get("allowed_client_id", "")
     names = PROVIDERS.names(engine.store.oidc, *request.page)
-    found = ((name, find_provider(engine, name)) async for name in pace(names))
+    named_providers = ((name, find_provider(engine, name)) async for name in pace(names))
     shown = {
         name: encode_if_many(_describe_provider(engine, name, provider), len(names))
-        async for name, provider in found
+        async for name, provider in named_providers
         if provider is not None and (not client_id or provider.allows_client(client_id))
     }
     return listing(list(shown), shown)

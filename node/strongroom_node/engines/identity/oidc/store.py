@@ -59,8 +59,10 @@ def find_key_references(tx: Transaction, name: str) -> dict[str, dict[str, int]]
     """Return the `roles` and `clients` that use a key, each by name with its token TTL in seconds."""
     roles, clients = ROLES.all(tx), CLIENTS.all(tx)
     return {
-        "roles": {role: found.ttl for role, found in roles.items() if found.key == name},
-        "clients": {client: found.id_token_ttl for client, found in clients.items() if found.key == name},
+        "roles": {role: role_record.ttl for role, role_record in roles.items() if role_record.key == name},
+        "clients": {
+            client: role_record.id_token_ttl for client, role_record in clients.items() if role_record.key == name
+        },
     }
 
 

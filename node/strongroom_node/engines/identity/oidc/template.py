@@ -56,7 +56,10 @@ def render_claims(template: str, identity: IdentityContext, now: int) -> dict[st
     """
     if not template:
         return {}
-    text = _PLACEHOLDER.sub(lambda found: json.dumps(_resolve_placeholder(found[1].strip(), identity, now)), template)
+    text = _PLACEHOLDER.sub(
+        lambda placeholder_match: json.dumps(_resolve_placeholder(placeholder_match[1].strip(), identity, now)),
+        template,
+    )
     try:
         return msgspec.json.decode(text, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
@@ -69,15 +72,15 @@ def _resolve_placeholder(selector: str, identity: IdentityContext, now: int) -> 
         return dict(identity.metadata)
     if selector in {"identity.entity.groups.ids", "identity.entity.groups.names"}:
         return [group.id if selector.endswith("ids") else group.name for group in identity.groups]
-    if found := _ALIAS_MAP.fullmatch(selector):
-        alias = next((alias for alias in identity.aliases if alias.mount_accessor == found[1]), None)
-        return {} if alias is None else dict(getattr(alias, found[2]))
+    if alias_match := _ALIAS_MAP.fullmatch(selector):
+        alias = next((alias for alias in identity.aliases if alias.mount_accessor == alias_match[1]), None)
+        return {} if alias is None else dict(getattr(alias, alias_match[2]))
     if _TEXT.fullmatch(selector):
         return render_template(f"{{{{{selector}}}}}", identity) or ""
-    if found := _TIME.fullmatch(selector):
+    if alias_match := _TIME.fullmatch(selector):
         try:
-            moved = int(parse_duration(found[2] or 0))
+            moved = int(parse_duration(alias_match[2] or 0))
         except DurationInvalid as error:
             raise BadRequest(f"error parsing template: {error}") from None
-        return now - moved if found[1] == "minus" else now + moved
+        return now - moved if alias_match[1] == "minus" else now + moved
     raise BadRequest("error parsing template: no value could be found for one of the template directives")

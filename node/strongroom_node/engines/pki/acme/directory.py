@@ -89,10 +89,11 @@ async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Update the ACME settings that the request provides."""
 
-    def decide(before: Config | None, asked: Request) -> Config:
+    def decide(before: Config | None, config_request: Request) -> Config:
         before = before or Config()
         return _validate_config(
-            engine, apply_request_fields(before, asked, max_ttl=int(asked.get("max_ttl", before.max_ttl)))
+            engine,
+            apply_request_fields(before, config_request, max_ttl=int(config_request.get("max_ttl", before.max_ttl))),
         )
 
     config = await CONFIG.change(engine, request, decide)

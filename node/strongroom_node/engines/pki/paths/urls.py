@@ -102,7 +102,9 @@ async def read_urls(engine: PKIEngine, _request: Request) -> Response | None:
 async def write_urls(engine: PKIEngine, request: Request) -> Response | None:
     """Update the URLs that the request provides."""
     after = await URLS.change(
-        engine, request, lambda before, asked: update_urls(before or CertificateURLs(), asked, "enable_templating")
+        engine,
+        request,
+        lambda before, url_request: update_urls(before or CertificateURLs(), url_request, "enable_templating"),
     )
     return Response(data=records.describe_record(after))
 

@@ -11,17 +11,17 @@ from strongroom_storage import codec
 from strongroom_storage.errors import StorageError
 from strongroom_storage.files import is_disk_full_error, sync_directory, write_all
 
-BALLOT_FILE: Final = "ballot"
+VOTE_FILE: Final = "ballot"
 """File name in the node's directory. The file exists once the node has seen an election."""
 
 _FORMAT: Final = 1
 _CRC_BYTES: Final = 4
 
-# Space reserved for the next ballot: more than a ballot needs, and the smallest block that file systems allocate.
+# Space reserved for the next vote file: more than it needs, and the smallest block that file systems allocate.
 _RESERVE_BYTES: Final = 4096
 
 
-class Ballot(Protocol):
+class VoteStore(Protocol):
     """Storage for (term, vote). `save` returns once both are durable."""
 
     def load(self) -> tuple[int, str | None]:
@@ -29,14 +29,14 @@ class Ballot(Protocol):
         ...
 
     def save(self, term: int, vote: str | None) -> None:
-        """Persist the term and vote. Raises JournalFull if the disk is full; the previous ballot then stays valid."""
+        """Persist the term and vote. Raises JournalFull if the disk is full; the previous ones then stay valid."""
         ...
 
 
-class FileBallot:
-    """A ballot file: CRC-32 (4) | msgpack `[format, term, vote]`, replaced atomically and synced with its directory.
+class FileVoteStore:
+    """A vote file: CRC-32 (4) | msgpack `[format, term, vote]`, replaced atomically and synced with its directory.
 
-    Space for the next ballot is reserved in advance, so that a node with a full disk can still follow a new leader.
+    Space for the next vote is reserved in advance, so that a node with a full disk can still follow a new leader.
     """
 
     def __init__(self, path: Path) -> None:
@@ -89,7 +89,7 @@ class FileBallot:
         self._reserve()
 
     def _reserve(self) -> None:
-        """Reserve space for the next ballot if the disk has any. A file left by a crash may be reused."""
+        """Reserve space for the next vote if the disk has any. A file left by a crash may be reused."""
         try:
             if not _is_reserve(self._draft):
                 self._draft.unlink(missing_ok=True)
