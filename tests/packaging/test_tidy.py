@@ -23,8 +23,6 @@ LEFTOVERS = re.compile(
     rf"\b({'TO' + 'DO'}|{'FIX' + 'ME'}|{'X' * 3}|{'HA' + 'CK'})\b|raise {'NotImplemented' + 'Error'}"
 )
 PARAPHRASES = re.compile(r"\b(nobody|somebody|whoever|anew|under way|takes? back)\b", re.IGNORECASE)
-LOG_EVENT = re.compile(r'log\.(debug|info|warning|error)\("[^"]*"')
-"""Log events keep their released wording, because operators' alerts match it."""
 VAGUE_CLASS_NAMES = {"Place", "Wish", "Asked", "Answer"}
 PACKAGE_MODULES_MAX = 25
 FLAT_PACKAGES = {"commands"}
@@ -78,8 +76,7 @@ def test_source_uses_the_technical_terms() -> None:
         f"{shown(path)}:{number}"
         for _, path in modules()
         for number, line in enumerate(path.read_text().splitlines(), 1)
-        if PARAPHRASES.search(LOG_EVENT.sub("", line))
-        or (line.startswith("class ") and re.split(r"\W", line)[1] in VAGUE_CLASS_NAMES)
+        if PARAPHRASES.search(line) or (line.startswith("class ") and re.split(r"\W", line)[1] in VAGUE_CLASS_NAMES)
     ]
     assert not found
 
