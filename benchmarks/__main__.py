@@ -1,4 +1,4 @@
-"""`python -m benchmarks PROGRAM [options]`; README.md tells what each measures."""
+"""Run a benchmark: `python -m benchmarks PROGRAM [options]`. README.md describes each program."""
 
 import importlib
 import sys

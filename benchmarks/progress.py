@@ -1,4 +1,4 @@
-"""Tells on a terminal how far a measurement is; says nothing into a file or a pipe."""
+"""A progress bar that is shown only on a terminal."""
 
 import sys
 import time
@@ -10,15 +10,15 @@ CLEAR = "\r\x1b[K"
 
 
 class Progress:
-    """A bar below what is printed. `step` before each part; `say` prints a line above the bar."""
+    """A bar below the output. Call `step` before each step, and `print` to write a line above the bar."""
 
-    def __init__(self, parts: int, stream: TextIO = sys.stderr) -> None:
-        self._parts = parts
+    def __init__(self, total: int, stream: TextIO = sys.stderr) -> None:
+        self._total = total
         self._done = -1
         self._label = ""
         self._stream = stream
         self._is_shown = stream.isatty()
-        self._began = time.monotonic()
+        self._started_at = time.monotonic()
 
     def __enter__(self) -> Self:
         return self
@@ -26,10 +26,10 @@ class Progress:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._put(CLEAR)
+        self._write(CLEAR)
 
     def step(self, label: str) -> None:
-        """The next part begins."""
+        """Start the next step."""
         self._done += 1
         self.label(label)
 
@@ -37,23 +37,23 @@ class Progress:
         self._label = label
         self._draw()
 
-    def say(self, line: str) -> None:
-        self._put(CLEAR)
+    def print(self, line: str) -> None:
+        self._write(CLEAR)
         print(line, flush=True)
         self._draw()
 
     def _draw(self) -> None:
-        self._put(CLEAR + as_bar(self._done, self._parts, time.monotonic() - self._began, self._label))
+        self._write(CLEAR + format_bar(self._done, self._total, time.monotonic() - self._started_at, self._label))
 
-    def _put(self, text: str) -> None:
+    def _write(self, text: str) -> None:
         if self._is_shown:
             self._stream.write(text)
             self._stream.flush()
 
 
-def as_bar(done: int, parts: int, seconds: float, label: str) -> str:
-    """What is shown when so many parts took so many seconds."""
-    done, parts = max(done, 0), max(parts, 1)
-    filled = min(WIDTH, WIDTH * done // parts)
-    left = f", {seconds / done * (parts - done):.0f} s left" if done else ""
-    return f"[{'#' * filled}{'.' * (WIDTH - filled)}] {done}/{parts}{left}  {label}"
+def format_bar(done: int, total: int, seconds: float, label: str) -> str:
+    """Format the bar for `done` of `total` steps after `seconds`."""
+    done, total = max(done, 0), max(total, 1)
+    filled = min(WIDTH, WIDTH * done // total)
+    left = f", {seconds / done * (total - done):.0f} s left" if done else ""
+    return f"[{'#' * filled}{'.' * (WIDTH - filled)}] {done}/{total}{left}  {label}"

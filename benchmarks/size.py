@@ -1,7 +1,7 @@
-"""How many cores, how much memory and disk a load needs: `python -m benchmarks.size --reads 5000 --writes 100`.
+"""Estimate the cores, memory and disk for a load: `python -m benchmarks.size --reads 5000 --writes 100`.
 
-The model is small, so that its figures can be read: what a request costs all nodes together, times the load, with room to spare. A test
-holds it against the newest measured result. docs/size.md explains it.
+The model multiplies the CPU time per request of all nodes by the request rate, and adds headroom. A test compares it
+with the latest measurement. docs/size.md explains it.
 """
 
 import argparse
@@ -13,19 +13,19 @@ from pathlib import Path
 RESULTS = Path(__file__).with_name("results")
 
 READ_US, WRITE_US, LOGIN_US = 90, 396, 63_000
-"""Processor time of all nodes together; a read or write through any of three nodes, a login with a password."""
+"""CPU time of all nodes for a read or write through any of three nodes, and for a password login."""
 
 MIXED = 1.65
-"""Reads and writes beside each other cost more than each alone: fewer writes share a sync."""
+"""Mixed reads and writes cost more than each alone, because fewer writes share a sync."""
 
 BUSY = 0.5
-"""The share of a core that is planned for, since load comes in waves."""
+"""The planned utilization of a core, which leaves headroom for bursts."""
 
 WRITES_MAX = 2800
-"""A second, in one cluster: one process orders them."""
+"""Writes per second in one cluster, limited by the single process that orders them."""
 
 SECRET_BYTES, VERSION_BYTES = 860, 500
-"""In the store, for a secret of 200 bytes, and for each further version of it."""
+"""Stored size of a 200-byte secret, and of each further version."""
 
 MIB = 1 << 20
 NODE_BYTES, WORKER_BYTES = 90 * MIB, 70 * MIB
@@ -34,7 +34,7 @@ JOURNAL_BYTES, SPOOL_BYTES = 256 * MIB, 4096 * MIB
 
 @dataclass(frozen=True)
 class Load:
-    """Requests a second at the busiest time, and what is stored."""
+    """Peak requests per second, and the amount of stored data."""
 
     reads: float = 0
     writes: float = 0
@@ -44,8 +44,8 @@ class Load:
 
 
 @dataclass(frozen=True)
-class Need:
-    """Of each node, such that the others bear the load when one is away."""
+class Requirements:
+    """The resources of each node, such that the others can carry the load when one fails."""
 
     cores: int
     memory_bytes: int
@@ -53,21 +53,21 @@ class Need:
     clusters: int
 
 
-def request_us(load: Load) -> float:
-    """Processor time of a mean request, over all nodes."""
+def estimate_request_us(load: Load) -> float:
+    """Return the mean CPU time per request, over all nodes."""
     rate = load.reads + load.writes + load.logins
     alone = (load.reads * READ_US + load.writes * WRITE_US + load.logins * LOGIN_US) / rate
     return alone * (MIXED if load.reads and load.writes else 1)
 
 
-def need(load: Load, nodes: int = 3) -> Need:
-    """For a cluster of so many nodes."""
+def estimate_requirements(load: Load, nodes: int = 3) -> Requirements:
+    """Return the requirements for a cluster of `nodes` nodes."""
     rate = load.reads + load.writes + load.logins
-    busy = rate * request_us(load) / 1e6 if rate else 0.0
+    busy = rate * estimate_request_us(load) / 1e6 if rate else 0.0
     cores = max(2, math.ceil(busy / max(nodes - 1, 1) / BUSY))
     store = load.secrets * (SECRET_BYTES + (load.versions - 1) * VERSION_BYTES)
     workers = min(max(cores - 1, 0), 7) if cores > 2 else 0
-    return Need(
+    return Requirements(
         cores,
         NODE_BYTES + workers * WORKER_BYTES + store,
         3 * store + JOURNAL_BYTES + SPOOL_BYTES,
@@ -75,34 +75,34 @@ def need(load: Load, nodes: int = 3) -> Need:
     )
 
 
-def measured() -> dict[str, float]:
-    """Processor time by workload, in microseconds, of three nodes that are all asked; from the newest result."""
-    newest = max(RESULTS.glob("*-compare.json"))
-    rows = json.loads(newest.read_text())["rows"]
-    wanted = {"workload", "nodes", "to"}
+def load_measured_costs() -> dict[str, float]:
+    """Return the latest measured CPU microseconds by workload, for requests to all of three nodes."""
+    latest = max(RESULTS.glob("*-compare.json"))
+    rows = json.loads(latest.read_text())["rows"]
+    case_fields = {"workload", "nodes", "to"}
     return {
         row["case"]["workload"]: row["strongroom"]["cpu_us"]
         for row in rows
-        if row["case"].keys() == wanted and (row["case"]["nodes"], row["case"]["to"]) == (3, "all")
+        if row["case"].keys() == case_fields and (row["case"]["nodes"], row["case"]["to"]) == (3, "all")
     }
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="benchmarks.size", description="What a load needs.")
-    for name, text in (("reads", "a second"), ("writes", "a second"), ("logins", "with passwords, a second")):
+    parser = argparse.ArgumentParser(prog="benchmarks.size", description="Estimate the resources that a load needs.")
+    for name, text in (("reads", "per second"), ("writes", "per second"), ("logins", "with passwords, per second")):
         parser.add_argument(f"--{name}", type=float, default=0, help=text)
-    parser.add_argument("--secrets", type=int, default=0, help="that are stored")
-    parser.add_argument("--versions", type=int, default=1, help="of each")
-    parser.add_argument("--nodes", type=int, default=3, help="of the cluster")
-    given = vars(parser.parse_args())
-    nodes = given.pop("nodes")
-    found = need(Load(**given), nodes)
+    parser.add_argument("--secrets", type=int, default=0, help="the number of stored secrets")
+    parser.add_argument("--versions", type=int, default=1, help="versions per secret")
+    parser.add_argument("--nodes", type=int, default=3, help="nodes in the cluster")
+    options = vars(parser.parse_args())
+    nodes = options.pop("nodes")
+    requirements = estimate_requirements(Load(**options), nodes)
     print(
-        f"each of {nodes} nodes: {found.cores} cores, {found.memory_bytes / MIB:,.0f} MiB of memory,"
-        f" {found.disk_bytes / MIB:,.0f} MiB of disk"
+        f"each of {nodes} nodes: {requirements.cores} cores, {requirements.memory_bytes / MIB:,.0f} MiB of memory,"
+        f" {requirements.disk_bytes / MIB:,.0f} MiB of disk"
     )
-    if found.clusters > 1:
-        print(f"{found.clusters} clusters: one takes some {WRITES_MAX:,} writes a second")
+    if requirements.clusters > 1:
+        print(f"{requirements.clusters} clusters: one takes some {WRITES_MAX:,} writes a second")
 
 
 if __name__ == "__main__":

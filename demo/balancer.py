@@ -1,7 +1,7 @@
-"""A stand-in for a load balancer: passes TCP connections to servers in turn, and goes to the next where one is refused.
+"""A minimal load balancer: round robin over TCP connections, skipping servers that refuse the connection.
 
-`python demo/balancer.py --listen 8200 8210 8220 8230` listens on 127.0.0.1:8200. It knows nothing of HTTP: every server
-answers whatever it is passed.
+`python demo/balancer.py --listen 8200 8210 8220 8230` listens on 127.0.0.1:8200. It does not parse HTTP, because any
+node can handle any request.
 """
 
 import argparse
@@ -10,8 +10,8 @@ import contextlib
 import itertools
 from collections.abc import Sequence
 
-PATIENCE_SECONDS = 5.0
-PAUSE_SECONDS = 0.05
+CONNECT_TIMEOUT_SECONDS = 5.0
+RETRY_INTERVAL_SECONDS = 0.05
 CHUNK_BYTES = 64 << 10
 
 
@@ -21,59 +21,59 @@ class Balancer:
     def __init__(self, ports: Sequence[int], port: int = 0) -> None:
         self.port = port
         self._ports = ports
-        self._turns = itertools.count()
+        self._counter = itertools.count()
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
-        """Listen."""
-        self._server = await asyncio.start_server(self._take, "127.0.0.1", self.port)
+        """Start listening."""
+        self._server = await asyncio.start_server(self._accept, "127.0.0.1", self.port)
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def stop(self) -> None:
-        """End, with all connections."""
+        """Stop listening and close all connections."""
         if self._server is not None:
             self._server.close()
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def _take(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         try:
-            await self._carry(reader, writer)
+            await self._proxy(reader, writer)
         except (OSError, asyncio.CancelledError):  # `stop` cancels; asyncio's own callback cannot take a cancelled task
             writer.transport.abort()
 
-    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        upstream = await self._reach()
+    async def _proxy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        upstream = await self._connect_upstream()
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(_pass_on(reader, upstream[1]))
-                group.create_task(_pass_on(upstream[0], writer))
+                group.create_task(_copy_stream(reader, upstream[1]))
+                group.create_task(_copy_stream(upstream[0], writer))
         finally:
             upstream[1].transport.abort()
             writer.transport.abort()
 
-    async def _reach(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _connect_upstream(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connect to the next server that accepts. Raise OSError if none does before the timeout."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + PATIENCE_SECONDS
+        deadline = loop.time() + CONNECT_TIMEOUT_SECONDS
         while True:
-            first = next(self._turns)
+            first = next(self._counter)
             for number in range(len(self._ports)):
                 port = self._ports[(first + number) % len(self._ports)]
                 with contextlib.suppress(OSError):
                     return await asyncio.open_connection("127.0.0.1", port)
             if loop.time() > deadline:
                 raise ConnectionRefusedError("no server takes connections")
-            await asyncio.sleep(PAUSE_SECONDS)
+            await asyncio.sleep(RETRY_INTERVAL_SECONDS)
 
 
-async def _pass_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     try:
         while data := await reader.read(CHUNK_BYTES):
             writer.write(data)

@@ -21,21 +21,21 @@ seal "static" {{
 """
 
 
-def begin(run: Path) -> Nodes:
+def create_cluster(run: Path) -> Nodes:
     """Create and initialize a cluster in the run directory."""
-    nodes = Nodes.prepared(run, SEAL.format(key=run / "seal-key"))
+    nodes = Nodes.create(run, SEAL.format(key=run / "seal-key"))
     nodes.write_private("seal-key", secrets.token_hex(32))
     first = nodes.nodes[0]
     nodes.start(first)
-    made = json.loads(_put(f"{first.address}/v1/sys/init", {"recovery_shares": 1, "recovery_threshold": 1}))
-    nodes.write_private("token", made["root_token"])
+    init_result = json.loads(_put(f"{first.address}/v1/sys/init", {"recovery_shares": 1, "recovery_threshold": 1}))
+    nodes.write_private("token", init_result["root_token"])
     nodes.wait(lambda: first.health() == 200, "the first node is active")
     _put(
         f"{first.address}/v1/sys/storage/raft/autopilot/configuration",
-        {"server_stabilization_time": "1s"},  # a new node votes once it has kept up for so long
-        made["root_token"],
+        {"server_stabilization_time": "1s"},  # how long a new node must keep up before it becomes a voter
+        init_result["root_token"],
     )
-    nodes.write_private("recovery-key", made["recovery_keys_base64"][0])
+    nodes.write_private("recovery-key", init_result["recovery_keys_base64"][0])
     return nodes
 
 
@@ -43,35 +43,35 @@ def _put(url: str, body: object, token: str = "") -> bytes:
     request = urllib.request.Request(  # noqa: S310 -- our own loopback address
         url, json.dumps(body).encode(), {"X-Vault-Token": token}, method="PUT"
     )
-    with urllib.request.urlopen(request, timeout=30) as answer:  # noqa: S310 -- the same
-        return answer.read()
+    with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 -- the same
+        return response.read()
 
 
 def start(nodes: Nodes) -> None:
-    """Start what does not run, and wait until every node serves."""
+    """Start the processes that are not running, and wait until every node serves."""
     for node in nodes.nodes:
         if nodes.pid(node.name) is None:
             nodes.start(node)
     if nodes.pid("balancer") is None:
-        nodes.start_front()
+        nodes.start_balancer()
     nodes.active()
     for node in nodes.nodes:
         nodes.wait(lambda node=node: node.health() in {200, 429}, f"{node.name} serves")
     nodes.wait_for_voters((nodes.run / "token").read_text().strip())
 
 
-def tell(nodes: Nodes) -> None:
-    where = nodes.run.relative_to(PROJECT)
+def print_status(nodes: Nodes) -> None:
+    run_directory = nodes.run.relative_to(PROJECT)
     print(f"{'node':<10}{'address':<26}{'process':<10}state")
     for node in nodes.nodes:
         state = {200: "active", 429: "standby"}.get(node.health() or 0, "unavailable")
         print(f"{node.name:<10}{node.address:<26}{nodes.pid(node.name) or '':<10}{state}")
     print(f"""
-load balancer  {nodes.front}
-web UI         {nodes.front}/ui/
-root token     in {where}/token, readable by you only
-logs           {where}/node-1.log and so on
-try            export VAULT_ADDR={nodes.front} VAULT_TOKEN=$(cat {where}/token)
+load balancer  {nodes.balancer_address}
+web UI         {nodes.balancer_address}/ui/
+root token     in {run_directory}/token, readable by you only
+logs           {run_directory}/node-1.log and so on
+try            export VAULT_ADDR={nodes.balancer_address} VAULT_TOKEN=$(cat {run_directory}/token)
                .venv/bin/strongroom operator members
 drill          {nodes.drill_command}
 stop           make stop-cluster""")
@@ -87,16 +87,16 @@ def main() -> None:
         return
     if options.fresh:
         stop_left_over(RUN)
-    nodes = None if options.fresh or not (RUN / "token").exists() else Nodes.found(RUN)
+    nodes = None if options.fresh or not (RUN / "token").exists() else Nodes.load(RUN)
     try:
-        nodes = nodes or begin(RUN)
+        nodes = nodes or create_cluster(RUN)
         start(nodes)
     except (DemoFailed, OSError) as error:
-        found = nodes or Nodes.found(RUN)
-        print(found.logs() if found else "")
+        existing = nodes or Nodes.load(RUN)
+        print(existing.logs() if existing else "")
         stop_left_over(RUN)
         raise SystemExit(f"\nThe cluster did not start: {error}") from error
-    tell(nodes)
+    print_status(nodes)
 
 
 if __name__ == "__main__":

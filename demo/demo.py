@@ -17,9 +17,9 @@ from typing import NoReturn
 import asyncpg
 import hvac
 import hvac.exceptions
-from load import Load, missing
+from load import Load, list_missing
 from nodes import BINARY, PROJECT, DemoFailed, Node, Nodes, stop_left_over
-from postgres import ADMIN, PASSWORD, Postgres, programs, running_postgres
+from postgres import ADMIN, PASSWORD, Postgres, find_programs, running_postgres
 
 RUN = PROJECT / "run" / "demo"
 SHARES, THRESHOLD = 5, 3
@@ -52,32 +52,32 @@ END
 }"""
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     print(text, flush=True)
 
 
-def step(number: int, title: str) -> None:
-    say(f"\n{number}. {title}")
+def print_step(number: int, title: str) -> None:
+    print_line(f"\n{number}. {title}")
 
 
-def detail(text: str) -> None:
+def print_detail(text: str) -> None:
     for line in text.rstrip().splitlines():
-        say(f"     {line}".rstrip())
+        print_line(f"     {line}".rstrip())
 
 
-def command(address: str, token: str, *arguments: str, shown: str = "") -> str:
-    """Run the command line and show it. `shown` replaces what must not be printed. Returns its output."""
-    say(f"     $ strongroom {shown or ' '.join(arguments)}")
+def run_cli(address: str, token: str, *arguments: str, shown: str = "") -> str:
+    """Print and run a CLI command, and return its output. `shown` replaces arguments that must not be printed."""
+    print_line(f"     $ strongroom {shown or ' '.join(arguments)}")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("VAULT_", "BAO_"))}
     environment |= {"VAULT_ADDR": address, "VAULT_TOKEN": token}
-    answer = subprocess.run(
+    result = subprocess.run(
         [BINARY, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False
     )
-    if answer.returncode != 0:
+    if result.returncode != 0:
         raise DemoFailed(
-            f"`strongroom {shown or arguments[0]}` exited with {answer.returncode}: {answer.stderr.strip()}"
+            f"`strongroom {shown or arguments[0]}` exited with {result.returncode}: {result.stderr.strip()}"
         )
-    return answer.stdout
+    return result.stdout
 
 
 # --- The steps ---------------------------------------------------------------------------------
@@ -85,66 +85,70 @@ def command(address: str, token: str, *arguments: str, shown: str = "") -> str:
 
 def start_first(nodes: Nodes) -> None:
     first = nodes.nodes[0]
-    detail((first.folder / "server.hcl").read_text())
+    print_detail((first.folder / "server.hcl").read_text())
     nodes.start(first)
-    detail(f"\nlistening at {first.address}, process {nodes.pid(first.name)}, not initialized yet")
+    print_detail(f"\nlistening at {first.address}, process {nodes.pid(first.name)}, not initialized yet")
 
 
 def initialize(nodes: Nodes) -> tuple[list[str], str]:
-    made = hvac.Client(url=nodes.nodes[0].address).sys.initialize(secret_shares=SHARES, secret_threshold=THRESHOLD)
-    shares, token = made["keys_base64"], made["root_token"]
+    init_result = hvac.Client(url=nodes.nodes[0].address).sys.initialize(
+        secret_shares=SHARES, secret_threshold=THRESHOLD
+    )
+    shares, token = init_result["keys_base64"], init_result["root_token"]
     nodes.write_private("unseal-shares", "\n".join(shares))
     nodes.write_private("token", token)
-    detail(f"The root key now exists only as {SHARES} shares, any {THRESHOLD} of which unseal a node.")
-    detail("In production each goes to a different key holder; here they are in run/demo/unseal-shares.")
+    print_detail(f"The root key now exists only as {SHARES} shares, any {THRESHOLD} of which unseal a node.")
+    print_detail("In production each goes to a different key holder; here they are in run/demo/unseal-shares.")
     return shares, token
 
 
 def unseal(node: Node, shares: list[str]) -> None:
     for number, share in enumerate(shares[:THRESHOLD], 1):
         shown = f"operator unseal <share {number}>"
-        answer = json.loads(command(node.address, "", "operator", "unseal", "-format=json", share, shown=shown))
-        detail("  unsealed" if not answer["sealed"] else f"  sealed, {answer['progress']} of {answer['t']} shares")
+        status = json.loads(run_cli(node.address, "", "operator", "unseal", "-format=json", share, shown=shown))
+        print_detail(
+            "  unsealed" if not status["sealed"] else f"  sealed, {status['progress']} of {status['t']} shares"
+        )
 
 
 def start_the_others(nodes: Nodes, shares: list[str], token: str) -> None:
     """Start the other nodes on a database storage, where every unsealed node is a member."""
     for node in nodes.nodes[1:]:
         nodes.start(node)
-        say("")
-        detail(f"{node.name} found the cluster in the database, and is unsealed with the same shares:")
+        print_line("")
+        print_detail(f"{node.name} found the cluster in the database, and is unsealed with the same shares:")
         unseal(node, shares)
         nodes.wait(lambda node=node: node.health() in SERVES, f"{node.name} serves")
-    say("")
-    detail(command(nodes.nodes[0].address, token, "operator", "members"))
+    print_line("")
+    print_detail(run_cli(nodes.nodes[0].address, token, "operator", "members"))
 
 
 def join_the_others(nodes: Nodes, shares: list[str], token: str) -> None:
     first = nodes.nodes[0]
     nodes.wait(lambda: first.health() == 200, "node-1 is active")
-    command(first.address, token, "operator", "raft", "autopilot", "set-config", "-server-stabilization-time=1s")
+    run_cli(first.address, token, "operator", "raft", "autopilot", "set-config", "-server-stabilization-time=1s")
     for node in nodes.nodes[1:]:
         nodes.start(node)
         nodes.wait(lambda node=node: node.health() == 503, f"{node.name} found the cluster")
-        say("")
-        detail(f"{node.name} was started with `retry_join`, and joins once it is unsealed with the same shares:")
+        print_line("")
+        print_detail(f"{node.name} was started with `retry_join`, and joins once it is unsealed with the same shares:")
         unseal(node, shares)
         nodes.wait(lambda node=node: node.health() in SERVES, f"{node.name} serves")
     nodes.wait_for_voters(token)
-    say("")
-    detail(command(first.address, token, "operator", "raft", "list-peers"))
+    print_line("")
+    print_detail(run_cli(first.address, token, "operator", "raft", "list-peers"))
 
 
 def write_and_read_with_hvac(nodes: Nodes, token: str, password: str) -> None:
-    writing, reading = (hvac.Client(url=node.address, token=token) for node in nodes.nodes[1:])
-    writing.sys.enable_secrets_engine("kv", path="secret", options={"version": "2"})
-    writing.secrets.kv.v2.create_or_update_secret("team/db", {"user": "app", "password": "first"})
-    written = writing.secrets.kv.v2.create_or_update_secret("team/db", {"user": "app", "password": password})
-    detail(f"wrote secret/team/db through node-2, a standby: version {written['data']['version']}")
+    writer, reader = (hvac.Client(url=node.address, token=token) for node in nodes.nodes[1:])
+    writer.sys.enable_secrets_engine("kv", path="secret", options={"version": "2"})
+    writer.secrets.kv.v2.create_or_update_secret("team/db", {"user": "app", "password": "first"})
+    written = writer.secrets.kv.v2.create_or_update_secret("team/db", {"user": "app", "password": password})
+    print_detail(f"wrote secret/team/db through node-2, a standby: version {written['data']['version']}")
     for version in (1, 2):
-        found = reading.secrets.kv.v2.read_secret_version("team/db", version=version, raise_on_deleted_version=True)
-        detail(f"read version {version} through node-3, a standby too: {found['data']['data']}")
-    if found["data"]["data"]["password"] != password:
+        secret = reader.secrets.kv.v2.read_secret_version("team/db", version=version, raise_on_deleted_version=True)
+        print_detail(f"read version {version} through node-3, a standby too: {secret['data']['data']}")
+    if secret["data"]["data"]["password"] != password:
         raise DemoFailed("hvac read a value other than the one that was written")
 
 
@@ -152,25 +156,25 @@ def use_a_limited_token(nodes: Nodes, token: str) -> None:
     client = hvac.Client(url=nodes.nodes[0].address, token=token)
     client.sys.create_or_update_policy("team", POLICY)
     limited_token = client.auth.token.create(policies=["team"], ttl="1h")["auth"]["client_token"]
-    detail(POLICY)
-    say("")
+    print_detail(POLICY)
+    print_line("")
     limited = hvac.Client(url=nodes.nodes[2].address, token=limited_token)
     keys = limited.secrets.kv.v2.list_secrets("team")["data"]["keys"]
-    detail(f"a token with this policy lists secret/team/: {keys}")
+    print_detail(f"a token with this policy lists secret/team/: {keys}")
     try:
         limited.secrets.kv.v2.delete_latest_version_of_secret("team/db")
     except hvac.exceptions.Forbidden:
-        detail("and may not delete: permission denied")
+        print_detail("and may not delete: permission denied")
     else:
         raise DemoFailed("a token without the capability could delete")
 
 
 def read_with_command_line(address: str, token: str, password: str) -> None:
-    detail(command(address, token, "kv", "get", "-mount=secret", "team/db"))
-    say("")
-    if command(address, token, "kv", "get", "-mount=secret", "-field=password", "team/db").strip() != password:
+    print_detail(run_cli(address, token, "kv", "get", "-mount=secret", "team/db"))
+    print_line("")
+    if run_cli(address, token, "kv", "get", "-mount=secret", "-field=password", "team/db").strip() != password:
         raise DemoFailed("the CLI read a value other than the one that was written")
-    detail(password)
+    print_detail(password)
 
 
 def kill_the_leader(nodes: Nodes, shares: list[str], token: str) -> None:
@@ -182,7 +186,7 @@ def kill_the_leader(nodes: Nodes, shares: list[str], token: str) -> None:
         before = len(load.acknowledged)
         killed = time.monotonic()
         nodes.kill(leader)
-        detail(f"{before} writes acknowledged; {leader.name}, the leader, is killed (SIGKILL)")
+        print_detail(f"{before} writes acknowledged; {leader.name}, the leader, is killed (SIGKILL)")
         active = nodes.active()
         time.sleep(LOAD_SECONDS)
     finally:
@@ -191,27 +195,29 @@ def kill_the_leader(nodes: Nodes, shares: list[str], token: str) -> None:
     after = len(load.acknowledged) - before
     if not after:
         raise DemoFailed("no write was acknowledged after the leader was killed")
-    detail(f"{active.name} took over: the longest time without an acknowledged write was {gap:.0f} ms")
-    detail(f"{after} writes acknowledged since; {load.repeated} got no response, and were retried on another node")
-    say("")
+    print_detail(f"{active.name} took over: the longest time without an acknowledged write was {gap:.0f} ms")
+    print_detail(f"{after} writes acknowledged since; {load.retried} got no response, and were retried on another node")
+    print_line("")
     nodes.start(leader)
     nodes.wait(lambda: leader.health() == 503, f"{leader.name} is back, sealed")
-    detail(f"{leader.name} is restarted:")
+    print_detail(f"{leader.name} is restarted:")
     unseal(leader, shares)
     nodes.wait(lambda: leader.health() in SERVES, f"{leader.name} serves again")
     for node in nodes.nodes:
-        gone = missing(load.acknowledged, node, token)
-        if gone:
-            raise DemoFailed(f"{len(gone)} acknowledged writes are missing on {node.name}: {gone[:3]}")
-    detail(
+        missing_paths = list_missing(load.acknowledged, node, token)
+        if missing_paths:
+            raise DemoFailed(
+                f"{len(missing_paths)} acknowledged writes are missing on {node.name}: {missing_paths[:3]}"
+            )
+    print_detail(
         f"all {len(load.acknowledged)} acknowledged writes are readable through each of the {len(nodes.nodes)} nodes"
     )
 
 
 def generate_database_credentials(address: str, token: str) -> None:
-    folder = programs()
+    folder = find_programs()
     if folder is None:
-        detail("skipped: PostgreSQL is not installed (Debian: apt install postgresql)")
+        print_detail("skipped: PostgreSQL is not installed (Debian: apt install postgresql)")
         return
     with running_postgres(folder) as port:
         client = hvac.Client(url=address, token=token)
@@ -227,15 +233,15 @@ def generate_database_credentials(address: str, token: str) -> None:
             },
         )
         client.write_data("database/roles/app", data={"db_name": "demo", "creation_statements": CREATION})
-        made = client.read("database/creds/app")
-        user = {"user": made["data"]["username"], "password": made["data"]["password"]}
+        credentials = client.read("database/creds/app")
+        user = {"user": credentials["data"]["username"], "password": credentials["data"]["password"]}
         username = asyncio.run(query_current_user(port, **user))
-        detail(f"a client reads database/creds/app, and logs in to PostgreSQL as {username}")
-        client.sys.revoke_lease(made["lease_id"])
+        print_detail(f"a client reads database/creds/app, and logs in to PostgreSQL as {username}")
+        client.sys.revoke_lease(credentials["lease_id"])
         try:
             asyncio.run(query_current_user(port, **user))
         except asyncpg.InvalidPasswordError:
-            detail("revoking the lease drops that user")
+            print_detail("revoking the lease drops that user")
         else:
             raise DemoFailed("a user could log in after its lease was revoked")
         client.sys.disable_secrets_engine("database")
@@ -260,96 +266,96 @@ def check_storage(nodes: Nodes, password: str, token: str, database: Postgres | 
     if any(secret.encode() in part for part in content for secret in (password, token)):
         raise DemoFailed("a secret is stored in plaintext")
     size = sum(len(part) for part in content)
-    detail(f"{size:,} bytes in {len(content)} files; neither the password nor the root token is in them")
+    print_detail(f"{size:,} bytes in {len(content)} files; neither the password nor the root token is in them")
 
 
 def render_with_the_agent(nodes: Nodes, token: str, password: str) -> None:
-    client = hvac.Client(url=nodes.front, token=token)
+    client = hvac.Client(url=nodes.balancer_address, token=token)
     client.sys.enable_auth_method("approle")
     client.auth.approle.create_or_update_approle("app", token_policies=["team"], token_ttl="1h")
     nodes.write_private("role-id", client.auth.approle.read_role_id("app")["data"]["role_id"])
     nodes.write_private("secret-id", client.auth.approle.generate_secret_id("app")["data"]["secret_id"])
-    config = nodes.write_private("agent.hcl", AGENT_CONFIGURATION.replace("ADDRESS", nodes.front))
-    detail(config.read_text())
-    say("\n     $ strongroom agent -config=agent.hcl &")
+    config = nodes.write_private("agent.hcl", AGENT_CONFIGURATION.replace("ADDRESS", nodes.balancer_address))
+    print_detail(config.read_text())
+    print_line("\n     $ strongroom agent -config=agent.hcl &")
     nodes.start_agent(config)
     file = nodes.run / "app.conf"
     nodes.wait(lambda: file.exists() and password in file.read_text(), "the agent writes its file")
-    detail(f"  app.conf: {file.read_text()}")
-    command(nodes.front, token, "kv", "patch", "secret/team/db", "password=rotated")
+    print_detail(f"  app.conf: {file.read_text()}")
+    run_cli(nodes.balancer_address, token, "kv", "patch", "secret/team/db", "password=rotated")
     changed = time.monotonic()
     nodes.wait(lambda: "rotated" in file.read_text(), "the agent rewrites its file")
-    detail(f"  app.conf: {file.read_text().strip()}   ({(time.monotonic() - changed) * 1000:.0f} ms later)")
+    print_detail(f"  app.conf: {file.read_text().strip()}   ({(time.monotonic() - changed) * 1000:.0f} ms later)")
 
 
 def run(folder: Path | None = None) -> None:
-    """`folder` has the PostgreSQL programs, if that is the storage."""
+    """Run the demo. `folder` holds the PostgreSQL programs, if that is the storage."""
     if stop_left_over(RUN):
-        say("Stopped the servers of an earlier demo.")
+        print_line("Stopped the servers of an earlier demo.")
     database = Postgres(folder) if folder else None
-    nodes = Nodes.prepared(RUN, database=database.url if database else "")
+    nodes = Nodes.create(RUN, database=database.url if database else "")
     if database:
         nodes.start_database(database)
     password = "correct-horse-battery-staple"
 
-    step(1, "Start a server with this configuration file")
+    print_step(1, "Start a server with this configuration file")
     start_first(nodes)
 
-    step(2, f"Initialize it: {SHARES} shares, threshold {THRESHOLD}")
+    print_step(2, f"Initialize it: {SHARES} shares, threshold {THRESHOLD}")
     shares, token = initialize(nodes)
 
-    step(3, "Unseal it with the CLI")
+    print_step(3, "Unseal it with the CLI")
     unseal(nodes.nodes[0], shares)
 
-    step(4, "Join two more nodes")
+    print_step(4, "Join two more nodes")
     (start_the_others if database else join_the_others)(nodes, shares, token)
 
-    step(5, "Write through one node and read through another, with hvac")
+    print_step(5, "Write through one node and read through another, with hvac")
     write_and_read_with_hvac(nodes, token, password)
 
-    step(6, "Restrict a token with a policy")
+    print_step(6, "Restrict a token with a policy")
     use_a_limited_token(nodes, token)
 
-    step(7, "Read the same secret with the CLI, through the load balancer")
-    nodes.start_front()
-    read_with_command_line(nodes.front, token, password)
+    print_step(7, "Read the same secret with the CLI, through the load balancer")
+    nodes.start_balancer()
+    read_with_command_line(nodes.balancer_address, token, password)
 
-    step(8, "Kill the leader while clients write through all nodes")
+    print_step(8, "Kill the leader while clients write through all nodes")
     kill_the_leader(nodes, shares, token)
 
-    step(9, "Generate dynamic database credentials, and revoke their lease")
-    generate_database_credentials(nodes.front, token)
+    print_step(9, "Generate dynamic database credentials, and revoke their lease")
+    generate_database_credentials(nodes.balancer_address, token)
 
-    step(10, "Check that the storage has no plaintext")
+    print_step(10, "Check that the storage has no plaintext")
     check_storage(nodes, password, token, database)
 
-    step(11, "Render the secret to a file with the agent, and update the secret")
+    print_step(11, "Render the secret to a file with the agent, and update the secret")
     render_with_the_agent(nodes, token, password)
     print_next_steps(nodes)
 
 
 def print_next_steps(nodes: Nodes) -> None:
-    where = RUN.relative_to(PROJECT)
+    run_directory = RUN.relative_to(PROJECT)
     addresses = ", ".join(node.address for node in nodes.nodes)
-    say(f"""
+    print_line(f"""
 The servers and the agent keep running.
-  address     {nodes.front}   (a load balancer in front of {addresses})
-  web UI      {nodes.front}/ui/
-  root token  in {where}/token, readable by you only
-  logs        {where}/node-1.log and so on
-  try         export VAULT_ADDR={nodes.front} VAULT_TOKEN=$(cat {where}/token)
+  address     {nodes.balancer_address}   (a load balancer in front of {addresses})
+  web UI      {nodes.balancer_address}/ui/
+  root token  in {run_directory}/token, readable by you only
+  logs        {run_directory}/node-1.log and so on
+  try         export VAULT_ADDR={nodes.balancer_address} VAULT_TOKEN=$(cat {run_directory}/token)
               .venv/bin/strongroom kv get -mount=secret team/db
               .venv/bin/strongroom operator members
-  agent       keeps {where}/app.conf current; try: .venv/bin/strongroom kv patch secret/team/db password=mine
+  agent       keeps {run_directory}/app.conf current; try: .venv/bin/strongroom kv patch secret/team/db password=mine
   drill       {nodes.drill_command}
   stop        make stop-demo""")
 
 
 def fail(error: Exception) -> NoReturn:
-    nodes = Nodes.found(RUN)
+    nodes = Nodes.load(RUN)
     if nodes is not None:
-        say("\nThe last lines of the servers' logs:")
-        detail(nodes.logs())
+        print_line("\nThe last lines of the servers' logs:")
+        print_detail(nodes.logs())
         nodes.stop()
     raise SystemExit(f"\nThe demo failed: {error}")
 
@@ -360,11 +366,11 @@ def main() -> None:
     parser.add_argument("--postgresql", action="store_true", help="use PostgreSQL storage, if it is installed")
     options = parser.parse_args()
     if options.stop:
-        say("The demo's servers are stopped." if stop_left_over(RUN) else "No demo server is running.")
+        print_line("The demo's servers are stopped." if stop_left_over(RUN) else "No demo server is running.")
         return
-    folder = programs() if options.postgresql else None
+    folder = find_programs() if options.postgresql else None
     if options.postgresql and folder is None:
-        say("PostgreSQL is not installed (Debian: apt install postgresql).")
+        print_line("PostgreSQL is not installed (Debian: apt install postgresql).")
         return
     try:
         run(folder)

@@ -1,4 +1,4 @@
-"""Writers that go on whatever happens, and what they were promised: every acknowledged write, and when."""
+"""Writers that retry through failures, and record each acknowledged write with its time."""
 
 import http.client
 import itertools
@@ -13,30 +13,30 @@ from nodes import Node
 
 WRITERS = 6
 TIMEOUT_SECONDS = 5.0
-ANSWER_SECONDS_MAX = 30.0
+RETRY_SECONDS_MAX = 30.0
 PAUSE_SECONDS = 0.005
 
 
 @dataclass
 class Load:
-    """Writers over all nodes, between `start` and `stop`; each takes the next node when one does not answer."""
+    """Writers that use all nodes between `start` and `stop`. Each moves to the next node when a request fails."""
 
     nodes: list[Node]
     token: str
-    acknowledged: dict[str, float] = field(default_factory=dict)  # path to when, on the monotonic clock
-    repeated: int = 0  # writes that were not answered, and were made again
-    _is_ending: threading.Event = field(default_factory=threading.Event)
+    acknowledged: dict[str, float] = field(default_factory=dict)  # monotonic time of the acknowledgement, by path
+    retried: int = 0  # writes that failed and were retried
+    _is_stopping: threading.Event = field(default_factory=threading.Event)
     _threads: list[threading.Thread] = field(default_factory=list)
 
     def start(self) -> None:
-        """Let the writers go."""
+        """Start the writers."""
         self._threads = [threading.Thread(target=self._write, args=(number,)) for number in range(WRITERS)]
         for thread in self._threads:
             thread.start()
 
     def stop(self) -> None:
-        """Let every write that is under way end."""
-        self._is_ending.set()
+        """Wait for the writes in flight, and stop the writers."""
+        self._is_stopping.set()
         for thread in self._threads:
             thread.join()
 
@@ -49,11 +49,11 @@ class Load:
         turn = writer
         for number in itertools.count():
             path = f"secret/data/load/{writer}-{number}"
-            while not self._is_ending.is_set():
+            while not self._is_stopping.is_set():
                 if self._is_acknowledged(self.nodes[turn % len(self.nodes)], path):
                     self.acknowledged[path] = time.monotonic()
                     break
-                self.repeated += 1
+                self.retried += 1
                 turn += 1
                 time.sleep(PAUSE_SECONDS)
             else:
@@ -62,32 +62,32 @@ class Load:
 
     def _is_acknowledged(self, node: Node, path: str) -> bool:
         body = json.dumps({"data": {"path": path}}).encode()
-        status, _ = ask(node, "POST", path, self.token, body)
+        status, _ = send_request(node, "POST", path, self.token, body)
         return status == 200
 
 
-def missing(paths: Iterable[str], node: Node, token: str) -> list[str]:
+def list_missing(paths: Iterable[str], node: Node, token: str) -> list[str]:
     """List the secrets of `Load` that a node lacks. Retry while the node is unavailable."""
-    gone = []
-    deadline = time.monotonic() + ANSWER_SECONDS_MAX
+    missing = []
+    deadline = time.monotonic() + RETRY_SECONDS_MAX
     for path in paths:
-        status, raw = ask(node, "GET", path, token)
+        status, raw = send_request(node, "GET", path, token)
         while status in {0, 503} and time.monotonic() < deadline:
             time.sleep(PAUSE_SECONDS)
-            status, raw = ask(node, "GET", path, token)
+            status, raw = send_request(node, "GET", path, token)
         if status != 200 or json.loads(raw)["data"]["data"] != {"path": path}:
-            gone.append(path)
-    return gone
+            missing.append(path)
+    return missing
 
 
-def ask(node: Node, method: str, path: str, token: str, body: bytes | None = None) -> tuple[int, bytes]:
-    """One request; the status is 0 where there was no answer."""
+def send_request(node: Node, method: str, path: str, token: str, body: bytes | None = None) -> tuple[int, bytes]:
+    """Return the status and body of a response. The status is 0 if there was none."""
     connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=TIMEOUT_SECONDS)
     with suppress(OSError, http.client.HTTPException):
         connection.request(method, f"/v1/{path}", body, {"X-Vault-Token": token})
-        answer = connection.getresponse()
-        found = answer.status, answer.read()
+        response = connection.getresponse()
+        result = response.status, response.read()
         connection.close()
-        return found
+        return result
     connection.close()
     return 0, b""

@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 PROJECT = Path(__file__).resolve().parents[1]
 BINARY = Path(os.environ.get("STRONGROOM_BINARY") or Path(sys.executable).with_name("strongroom"))
-FRONT_PORT = 8200  # the port every client tries first; another one is taken where it is in use
+BALANCER_PORT = 8200  # the clients' default port; another is used if it is taken
 NODE_PORTS = (8210, 8220, 8230)
 SECONDS_MAX = 30.0
 STOP_SECONDS_MAX = 15.0
-PAUSE_SECONDS = 0.02
+POLL_INTERVAL_SECONDS = 0.02
 
 RAFT = """\
 storage "raft" {{
@@ -62,12 +62,12 @@ workers      = 0              # three nodes share this machine
 
 
 class DemoFailed(Exception):
-    """A step did not do what it should; the message says which."""
+    """A step of the demo failed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One server: its name, its folder below the run folder, and its port."""
+    """One server, with its directory below the run directory."""
 
     name: str
     folder: Path
@@ -75,7 +75,7 @@ class Node:
 
     @property
     def address(self) -> str:
-        """Where clients find it."""
+        """The API address."""
         return f"http://127.0.0.1:{self.port}"
 
     def health(self) -> int | None:
@@ -91,15 +91,15 @@ class Node:
 
 
 class Nodes:
-    """The cluster in a run folder."""
+    """The cluster in a run directory."""
 
     def __init__(self, run: Path) -> None:
         self.run = run
         self.nodes: list[Node] = []
-        self.front = ""
+        self.balancer_address = ""
 
     @classmethod
-    def prepared(cls, run: Path, seal: str = "", database: str = "") -> "Nodes":
+    def create(cls, run: Path, seal: str = "", database: str = "") -> "Nodes":
         """Create the directories and files of a new cluster, and delete any earlier ones.
 
         `seal` is a stanza, empty for key shares. `database` is the address of a PostgreSQL storage, if any.
@@ -107,7 +107,7 @@ class Nodes:
         shutil.rmtree(run, ignore_errors=True)
         run.mkdir(mode=0o700, parents=True)
         nodes = cls(run)
-        ports = [_port_from(port) for port in NODE_PORTS]
+        ports = [_choose_port(port) for port in NODE_PORTS]
         for number, port in enumerate(ports, 1):
             node = Node(f"node-{number}", run / f"node-{number}", port)
             (node.folder / "data").mkdir(mode=0o700, parents=True)
@@ -119,34 +119,32 @@ class Nodes:
             storage = (POSTGRESQL if database else RAFT).format(
                 name=node.name, folder=node.folder, joins=joins, database=database
             )
-            text = CONFIGURATION.format(storage=storage, port=port, cluster_port=_port_from(port + 1), seal=seal)
+            text = CONFIGURATION.format(storage=storage, port=port, cluster_port=_choose_port(port + 1), seal=seal)
             nodes.write_private(f"{node.name}/server.hcl", text)
             nodes.nodes.append(node)
-        nodes.write_private("ports", json.dumps({"front": _port_from(FRONT_PORT), "nodes": ports}))
-        nodes._look()
+        nodes.write_private("ports", json.dumps({"front": _choose_port(BALANCER_PORT), "nodes": ports}))
+        nodes._load_ports()
         return nodes
 
     @classmethod
-    def found(cls, run: Path) -> "Nodes | None":
+    def load(cls, run: Path) -> "Nodes | None":
         """Load the cluster that an earlier run left, whether or not it is running."""
         nodes = cls(run)
         try:
-            nodes._look()
+            nodes._load_ports()
         except (OSError, ValueError, KeyError):
             return None
         return nodes
 
     @property
     def drill_command(self) -> str:
-        """A command line that rehearses a failover of this cluster, to be pasted in the project folder."""
+        """The command that runs a failover drill on this cluster, from the project directory."""
         token_file = self.run.relative_to(PROJECT) / "token"
-        return (
-            f"VAULT_ADDR={self.front} VAULT_TOKEN=$(cat {token_file}) .venv/bin/strongroom operator drill silence -yes"
-        )
+        return f"VAULT_ADDR={self.balancer_address} VAULT_TOKEN=$(cat {token_file}) .venv/bin/strongroom operator drill silence -yes"
 
-    def _look(self) -> None:
+    def _load_ports(self) -> None:
         ports = json.loads((self.run / "ports").read_text())
-        self.front = f"http://127.0.0.1:{ports['front']}"
+        self.balancer_address = f"http://127.0.0.1:{ports['front']}"
         self.nodes = [
             Node(f"node-{number}", self.run / f"node-{number}", port) for number, port in enumerate(ports["nodes"], 1)
         ]
@@ -167,15 +165,15 @@ class Nodes:
         self._spawn(node.name, [BINARY, "server", f"-config={node.folder}/server.hcl"])
         self.wait(lambda: self._is_responding(node), f"{node.name} responds")
 
-    def start_front(self) -> None:
+    def start_balancer(self) -> None:
         """Start the load balancer and wait until it accepts connections."""
-        port = self.front.rpartition(":")[2]
+        port = self.balancer_address.rpartition(":")[2]
         program = Path(__file__).with_name("balancer.py")
         self._spawn("balancer", [sys.executable, program, "--listen", port, *(str(node.port) for node in self.nodes)])
-        self.wait(lambda: self._front_listens(int(port)), "the load balancer accepts connections")
+        self.wait(lambda: self._is_balancer_listening(int(port)), "the load balancer accepts connections")
 
     def start_database(self, server: "Postgres") -> None:
-        """Start the database that keeps everything, and wait until it accepts connections."""
+        """Start the storage database, and wait until it accepts connections."""
         self.write_private("postgres.home", str(server.home))
         self._spawn("postgres", server.command, **server.options)
         self.wait(server.is_ready, "PostgreSQL accepts connections")
@@ -195,14 +193,14 @@ class Nodes:
                 start_new_session=True,  # it outlives this program
                 **options,
             )
-        self.write_private(f"{name}.pid", f"{process.pid} {_born(process.pid)}")
+        self.write_private(f"{name}.pid", f"{process.pid} {_read_start_time(process.pid)}")
 
     def _is_responding(self, node: Node) -> bool:
         if self.pid(node.name) is None:
             raise DemoFailed(f"{node.name} exited")
         return node.health() is not None
 
-    def _front_listens(self, port: int) -> bool:
+    def _is_balancer_listening(self, port: int) -> bool:
         if self.pid("balancer") is None:
             raise DemoFailed("the load balancer exited")
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=2):
@@ -215,15 +213,15 @@ class Nodes:
         The start time is compared too, because the ID may have been reused.
         """
         try:
-            pid, _, born = (self.run / f"{name}.pid").read_text().strip().partition(" ")
+            pid, _, start_time = (self.run / f"{name}.pid").read_text().strip().partition(" ")
         except OSError:
             return None
         with contextlib.suppress(ChildProcessError):
             os.waitpid(int(pid), os.WNOHANG)
-        return int(pid) if born and _born(int(pid)) == born else None
+        return int(pid) if start_time and _read_start_time(int(pid)) == start_time else None
 
     def kill(self, node: Node) -> None:
-        """As a power switch would."""
+        """Kill a node with SIGKILL."""
         pid = self.pid(node.name)
         if pid is None:
             raise DemoFailed(f"{node.name} is not running")
@@ -231,7 +229,7 @@ class Nodes:
         self.wait(lambda: self.pid(node.name) is None, f"{node.name} has exited")
 
     def stop(self) -> bool:
-        """End everything; whether something ran."""
+        """Stop all processes, and return whether any was running."""
         names = ["agent", "balancer", *(node.name for node in self.nodes), "postgres"]
         running = {name: pid for name in names if (pid := self.pid(name)) is not None}
         for pid in running.values():
@@ -242,12 +240,12 @@ class Nodes:
                 if time.monotonic() > deadline:
                     with contextlib.suppress(ProcessLookupError):
                         os.kill(pid, signal.SIGKILL)
-                time.sleep(PAUSE_SECONDS)
+                time.sleep(POLL_INTERVAL_SECONDS)
         with contextlib.suppress(OSError):
             shutil.rmtree((self.run / "postgres.home").read_text().strip())
         return bool(running)
 
-    # --- looking
+    # --- status
 
     def wait_for_voters(self, token: str) -> None:
         """Wait until autopilot has promoted every node; before that, the cluster survives no failure."""
@@ -263,22 +261,22 @@ class Nodes:
 
     def active(self) -> Node:
         """Wait for the active node and return it."""
-        found: list[Node] = []
+        active_nodes: list[Node] = []
 
-        def look() -> bool:
-            found[:] = [node for node in self.nodes if node.health() == 200]
-            return bool(found)
+        def find_active() -> bool:
+            active_nodes[:] = [node for node in self.nodes if node.health() == 200]
+            return bool(active_nodes)
 
-        self.wait(look, "a node is active")
-        return found[0]
+        self.wait(find_active, "a node is active")
+        return active_nodes[0]
 
-    def wait(self, condition: Callable[[], bool], what: str) -> None:
-        """Until the condition holds. Raises DemoFailed."""
+    def wait(self, condition: Callable[[], bool], description: str) -> None:
+        """Wait until the condition holds. Raises DemoFailed after a timeout."""
         deadline = time.monotonic() + SECONDS_MAX
         while not condition():
             if time.monotonic() > deadline:
-                raise DemoFailed(f"timed out after {SECONDS_MAX:.0f} s waiting until {what}")
-            time.sleep(PAUSE_SECONDS)
+                raise DemoFailed(f"timed out after {SECONDS_MAX:.0f} s waiting until {description}")
+            time.sleep(POLL_INTERVAL_SECONDS)
 
     def logs(self, lines: int = 10) -> str:
         """Return the last lines of each server's log."""
@@ -291,13 +289,13 @@ class Nodes:
 
 
 def stop_left_over(run: Path) -> bool:
-    """End what an earlier run left in the folder; whether something ran."""
-    left = Nodes.found(run)
+    """Stop the processes of an earlier run, and return whether any was running."""
+    left = Nodes.load(run)
     return left is not None and left.stop()
 
 
-def _born(pid: int) -> str:
-    """When a process began, in the kernel's ticks since the boot; empty if there is none."""
+def _read_start_time(pid: int) -> str:
+    """Return a process's start time in ticks since boot, or an empty string if it does not exist."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
@@ -305,9 +303,9 @@ def _born(pid: int) -> str:
     return "" if fields[0] == "Z" else fields[19]
 
 
-def _port_from(wanted: int) -> int:
-    """Return `wanted` if that port is free, and otherwise any free port."""
-    for port in (wanted, 0):
+def _choose_port(preferred: int) -> int:
+    """Return `preferred` if that port is free, and otherwise any free port."""
+    for port in (preferred, 0):
         with socket.socket() as listener, contextlib.suppress(OSError):
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             listener.bind(("127.0.0.1", port))

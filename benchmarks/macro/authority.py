@@ -1,7 +1,7 @@
-"""One authority with a million certificates, and one with a million revoked ones: what a request, a list and tidying cost then.
+"""Measure issuance, CRL builds and tidy on a CA with a million stored or revoked certificates.
 
-One process without a network. Everything is told in CPU time. The certificates are written to the store
-as issuing writes them, but signed once: only their serial numbers differ.
+The engine runs in one process without a network, and all figures are CPU time. The certificates are stored in the same
+form as issued ones, but signed only once: only their serial numbers differ.
 """
 
 import argparse
@@ -35,17 +35,17 @@ from strongroom_storage.crypto.entropy import random_bytes
 FEW, MANY = 1_000, 1_000_000
 BATCH = 1_000
 DAY = 86_400
-ASKED = 3_000
+REQUEST_COUNT = 3_000
 """The first 200 requests after the store was filled in bulk take up to 1.4 times as long as all later ones."""
 
 GROWTH_MAX = 1.2
 PAGE_MS_MAX = 20.0
-LIST_SECONDS_MAX = 0.3
-TURN_MS_MAX = 20.0
+CRL_SECONDS_MAX = 0.3
+READ_MS_MAX = 20.0
 
 
-async def mounted(folder: Path) -> Mounted:
-    """An authority in a store of its own."""
+async def mount_ca(folder: Path) -> Mounted:
+    """Mount a PKI engine with a root CA in a new store."""
     clock = Clock(time.time())
     store = open_store(folder, clock=clock)
     await store.start()
@@ -58,89 +58,90 @@ async def mounted(folder: Path) -> Mounted:
     return pki
 
 
-async def add(pki: Mounted, count: int, ttl: str, *, revoked: bool = False) -> None:
-    """Store so many certificates that end after `ttl`, a thousand in each second."""
-    made = await pki.body("update", "issue/r", {"common_name": "a.example.com", "ttl": ttl})
-    known = x509.load_pem_x509_certificate(made["certificate"].encode())
-    der, number = encode_der(known), known.serial_number.to_bytes(20)
-    at, ends, names = (
+async def store_certificates(pki: Mounted, count: int, ttl: str, *, revoked: bool = False) -> None:
+    """Store `count` certificates that expire after `ttl`, a thousand per second of the fake clock."""
+    issued = await pki.body("update", "issue/r", {"common_name": "a.example.com", "ttl": ttl})
+    template = x509.load_pem_x509_certificate(issued["certificate"].encode())
+    der, number = encode_der(template), template.serial_number.to_bytes(20)
+    serial_offset, not_after, names = (
         der.index(number),
-        int(known.not_valid_after_utc.timestamp()),
+        int(template.not_valid_after_utc.timestamp()),
         tuple(extract_indexed_names(ParsedCertificate(der))),
     )
-    (authority,) = map_cas_to_issuers(pki.engine)
+    (ca_id,) = map_cas_to_issuers(pki.engine)
     for _ in range(count // BATCH):
         with pki.view.transaction() as tx:
             for serial in [generate_serial(pki.engine.now()) for _ in range(BATCH)]:
                 key = format_serial_key(serial)
                 if revoked:
-                    note = RevocationRecord(authority=authority, time=pki.engine.now(), ends=ends)
-                    tx.put(REVOKED + key, records.encode(note))
-                    put_pending_entry(tx, authority, ends, key, encode_entry(serial, pki.engine.now()))
+                    revocation = RevocationRecord(authority=ca_id, time=pki.engine.now(), ends=not_after)
+                    tx.put(REVOKED + key, records.encode(revocation))
+                    put_pending_entry(tx, ca_id, not_after, key, encode_entry(serial, pki.engine.now()))
                     continue
                 stored = records.StoredCertificate(
-                    certificate=der[:at] + serial.to_bytes(20) + der[at + 20 :], role="r"
+                    certificate=der[:serial_offset] + serial.to_bytes(20) + der[serial_offset + 20 :], role="r"
                 )
                 tx.put(CERTIFICATES + key, records.encode(stored))
-                for one in build_index_keys(ends, key, names):
-                    tx.put(one, b"")
+                for index_key in build_index_keys(not_after, key, names):
+                    tx.put(index_key, b"")
         await tx.commit()
         pki.clock.advance(1)
 
 
-async def cpu_ms(*asks: Callable[[], Awaitable[Any]], times: int = ASKED) -> list[float]:
-    """CPU time of each kind of request, the median of many. They take turns, so that a slow minute hits all."""
-    spent: list[list[float]] = [[] for _ in asks]
+async def measure_cpu_ms(*requests: Callable[[], Awaitable[Any]], times: int = REQUEST_COUNT) -> list[float]:
+    """Return the median CPU time of each request. The requests alternate, so that noise affects all equally."""
+    samples_by_request: list[list[float]] = [[] for _ in requests]
     for _ in range(times):
-        for ask, own in zip(asks, spent, strict=True):
+        for request, samples in zip(requests, samples_by_request, strict=True):
             began = time.process_time()
-            await ask()
-            own.append((time.process_time() - began) * 1000)
-    return [statistics.median(own) for own in spent]
+            await request()
+            samples.append((time.process_time() - began) * 1000)
+    return [statistics.median(samples) for samples in samples_by_request]
 
 
-async def turns(until: "asyncio.Task[Any]", ask: Callable[[], Awaitable[Any]]) -> list[float]:
-    """How long each request took while something else went on: CPU time of everything that came between, in ms."""
-    found = []
-    while not until.done():
+async def measure_latencies(background: "asyncio.Task[Any]", request: Callable[[], Awaitable[Any]]) -> list[float]:
+    """Repeat a request until a background task completes. Return the process's CPU milliseconds during each one."""
+    latencies = []
+    while not background.done():
         began = time.process_time()
-        await ask()
+        await request()
         await asyncio.sleep(0)
-        found.append((time.process_time() - began) * 1000)
-    await until
-    return found
+        latencies.append((time.process_time() - began) * 1000)
+    await background
+    return latencies
 
 
-def p99(found: Sequence[float]) -> float:
-    """What 99 of 100 do not exceed."""
-    return sorted(found)[len(found) * 99 // 100]
+def compute_p99(samples: Sequence[float]) -> float:
+    return sorted(samples)[len(samples) * 99 // 100]
 
 
-async def stored(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
-    """With many stored certificates: figures with their bounds, 0 for none."""
-    small, pki = await mounted(folder / "small"), await mounted(folder / "large")
+async def measure_stored(folder: Path, count: int) -> Iterator[tuple[str, float, float]]:
+    """Return the figures for `count` stored certificates."""
+    small, pki = await mount_ca(folder / "small"), await mount_ca(folder / "large")
 
-    async def issue(by: Mounted = pki) -> None:
-        assert await by.body("update", "issue/r", {"common_name": "b.example.com"}) is not None
+    async def issue(engine: Mounted = pki) -> None:
+        assert await engine.body("update", "issue/r", {"common_name": "b.example.com"}) is not None
 
-    await add(small, FEW, "24h")
-    await add(pki, many // 2, "1h")
-    await add(pki, many // 2, "24h")
-    before, after = await cpu_ms(lambda: issue(small), issue)
+    await store_certificates(small, FEW, "24h")
+    await store_certificates(pki, count // 2, "1h")
+    await store_certificates(pki, count // 2, "24h")
+    before, after = await measure_cpu_ms(lambda: issue(small), issue)
     await small.store.close()
-    (page,) = await cpu_ms(lambda: pki.body("read", "inventory", {"name": "example.com", "limit": 100}), times=50)
+    (page,) = await measure_cpu_ms(
+        lambda: pki.body("read", "inventory", {"name": "example.com", "limit": 100}), times=50
+    )
     pki.clock.advance(2 * 3600)
-    wanted = {"tidy_cert_store": True, "safety_buffer": "1m"}
+    tidy_options = {"tidy_cert_store": True, "safety_buffer": "1m"}
     began = time.process_time()
 
-    async def tidied() -> None:
-        await pki.request("update", "tidy", wanted)
+    async def run_tidy() -> None:
+        await pki.request("update", "tidy", tidy_options)
         while (await pki.body("read", "tidy-status"))["state"] == "Running":
             await tidy.run_periodic_tidy(pki.engine)
 
-    waited = await turns(asyncio.create_task(tidied()), issue)
+    latencies = await measure_latencies(asyncio.create_task(run_tidy()), issue)
     removed = (await pki.body("read", "tidy-status"))["cert_store_deleted_count"]
-    assert removed >= many // 2, removed
+    assert removed >= count // 2, removed
     await pki.store.close()
     return iter(
         (
@@ -149,54 +150,54 @@ async def stored(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
             ("a page of the inventory, CPU ms", page, PAGE_MS_MAX),
             ("certificates removed by tidy", removed, 0.0),
             ("tidy, CPU s including concurrent issuance", time.process_time() - began, 0.0),
-            ("issue during tidy, p99 CPU ms of all work", p99(waited), 0.0),
+            ("issue during tidy, p99 CPU ms of all work", compute_p99(latencies), 0.0),
         )
     )
 
 
-async def revoked(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
-    """With many revoked certificates."""
-    pki = await mounted(folder)
-    (authority,) = map_cas_to_issuers(pki.engine)
-    for _ in range(many // 50_000):
-        await add(pki, 50_000, "24h", revoked=True)
-        await publish_crl(pki.engine, authority)
-    made = await pki.body("update", "issue/r", {"common_name": "a.example.com"})
+async def measure_revoked(folder: Path, count: int) -> Iterator[tuple[str, float, float]]:
+    """Return the figures for `count` revoked certificates."""
+    pki = await mount_ca(folder)
+    (ca_id,) = map_cas_to_issuers(pki.engine)
+    for _ in range(count // 50_000):
+        await store_certificates(pki, 50_000, "24h", revoked=True)
+        await publish_crl(pki.engine, ca_id)
+    issued = await pki.body("update", "issue/r", {"common_name": "a.example.com"})
     began = time.process_time()
-    await pki.request("update", "revoke", {"serial_number": made["serial_number"]})
-    alone = time.process_time() - began
-    again = asyncio.create_task(pki.request("read", "crl/rotate"))
-    waited = await turns(again, lambda: pki.request("read", f"cert/{made['serial_number']}"))
+    await pki.request("update", "revoke", {"serial_number": issued["serial_number"]})
+    revoke_seconds = time.process_time() - began
+    rebuild = asyncio.create_task(pki.request("read", "crl/rotate"))
+    latencies = await measure_latencies(rebuild, lambda: pki.request("read", f"cert/{issued['serial_number']}"))
     response = await pki.request("read", "crl")
     assert response is not None
     assert response.stream is not None
     path, root = folder / "list.der", folder / "root.pem"
-    path.write_bytes(b"".join([piece async for piece in response.stream.pieces]))
+    path.write_bytes(b"".join([chunk async for chunk in response.stream.pieces]))
     root.write_bytes((await pki.request("read", "ca/pem")).raw.body)  # type: ignore[union-attr]  # there is one
     command = ["openssl", "crl", "-inform", "DER", "-in", path, "-noout", "-CAfile", root]
-    shown = subprocess.run(command, capture_output=True, text=True, check=True)
-    assert "verify OK" in shown.stderr, shown.stderr
+    result = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert "verify OK" in result.stderr, result.stderr
     await pki.store.close()
     return iter(
         (
-            ("a revocation with a CRL rebuild, CPU s", alone, LIST_SECONDS_MAX),
+            ("a revocation with a CRL rebuild, CPU s", revoke_seconds, CRL_SECONDS_MAX),
             ("bytes of the CRL, verified by openssl", path.stat().st_size, 0.0),
-            ("reads during the rebuild, p99 CPU ms of all work", p99(waited), TURN_MS_MAX),
+            ("reads during the rebuild, p99 CPU ms of all work", compute_p99(latencies), READ_MS_MAX),
         )
     )
 
 
-async def measure_all(many: int) -> list[Figure]:
+async def measure_all(count: int) -> list[Figure]:
     figures: list[Figure] = []
-    for measure in (stored, revoked):
+    for measure in (measure_stored, measure_revoked):
         with tempfile.TemporaryDirectory(prefix="strongroom-authority-") as folder:
-            figures += await measure(Path(folder), many)
+            figures += await measure(Path(folder), count)
     return figures
 
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="authority", description=__doc__)
-    parser.add_argument("--many", type=int, default=MANY, help="how many certificates")
+    parser.add_argument("--many", type=int, default=MANY, help="the number of certificates")
     parser.add_argument("--no-write", action="store_true", help="print only")
     options = parser.parse_args(arguments)
     machine = results.describe_machine()

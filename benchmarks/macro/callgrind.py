@@ -11,10 +11,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks.macro import counted, generator
-from benchmarks.macro.cases import EVERY, Case
+from benchmarks.macro.cases import ALL_WORKLOADS, Case
 from benchmarks.macro.counted import Command
-from benchmarks.macro.peers import OURS, PATIENCE_SECONDS, Peer, running
-from benchmarks.macro.workloads import Spread
+from benchmarks.macro.peers import OURS, TIMEOUT_SECONDS, Peer, running_peer
+from benchmarks.macro.workloads import UncachedReads
 
 PACKAGE_DIRECTORIES = ("client", "cluster", "node", "storage")
 BURST_REQUESTS = 32
@@ -37,11 +37,11 @@ class CountedNode:
 
     def prepare_workload(self, name: str) -> Iterator[bytes]:
         """Create what a workload needs and warm the node up. Return the endless requests that follow."""
-        workload = EVERY[name]
+        workload = ALL_WORKLOADS[name]
         texts = workload.requests(self.peer, self.peer.token, Case(name).value_bytes)
-        if not isinstance(workload, Spread):
+        if not isinstance(workload, UncachedReads):
             texts = texts[:WINDOW_REQUESTS]
-        requests = generator.turns([text.encode() for text in texts])
+        requests = generator.cycle_requests([text.encode() for text in texts])
         self._send_bursts(requests, WARM_UP_REQUESTS)
         return requests
 
@@ -88,10 +88,10 @@ class CountedNode:
         for caller in callers.idle:
             caller.channel.send(next(requests))
         self._control.sendall(Command.PAUSE)
-        tally, deadline = generator.Tally(), time.monotonic() + PATIENCE_SECONDS
+        tally, deadline = generator.Tally(), time.monotonic() + TIMEOUT_SECONDS
         while len(tally.latencies) < BURST_REQUESTS and (seconds_left := deadline - time.monotonic()) > 0:
-            for _, response in callers.answered(seconds_left):
-                tally.note(0.0, response)
+            for _, response in callers.poll_responses(seconds_left):
+                tally.record(0.0, response)
         if tally.bad or len(tally.latencies) < BURST_REQUESTS:
             raise SystemExit(f"the node failed some requests: {tally.bad or 'timeout'}")
 
@@ -100,7 +100,7 @@ class CountedNode:
         return log.read_bytes().count(b"\n") if log.exists() else 0
 
     def _wait_for_audit_records(self, count: int) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         time.sleep(counted.SHORT_TIMER_SECONDS_MAX)  # lets the delivery's timer expire
         while self._count_audit_records() < count:
             if time.monotonic() > deadline:
@@ -135,8 +135,8 @@ def run_counted_node(source: Path, folder: Path, configuration: str) -> Iterator
     )
     with (
         socket.create_server(control_path, family=socket.AF_UNIX) as listener,
-        running(OURS, folder / "node", 1, f"workers = 0\n{configuration}", command) as peer,
+        running_peer(OURS, folder / "node", 1, f"workers = 0\n{configuration}", command) as peer,
         listener.accept()[0] as control,
     ):
-        control.settimeout(PATIENCE_SECONDS)
+        control.settimeout(TIMEOUT_SECONDS)
         yield CountedNode(peer, control, folder)

@@ -1,4 +1,4 @@
-"""What is compared: the cases of a short and of a full run, and the ratios that are promised."""
+"""The cases of a short and of a full comparison, and their target ratios."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import MISSING, dataclass, fields, replace
@@ -7,12 +7,12 @@ from typing import Any
 from benchmarks.macro.certificates import CERTIFICATES
 from benchmarks.macro.workloads import NAMESPACE_WORKLOADS, WORKLOADS
 
-EVERY = {**WORKLOADS, **CERTIFICATES, **NAMESPACE_WORKLOADS}
-"""All workloads by their names; certificates have a plan of their own."""
+ALL_WORKLOADS = {**WORKLOADS, **CERTIFICATES, **NAMESPACE_WORKLOADS}
+"""All workloads by name. The PKI workloads have their own plan."""
 
 CLOSED, OPEN = "closed", "open"
 HEAVY = ("kv-read", "kv-write", "encrypt", "token-lookup")
-"""What most requests of most installations are."""
+"""The most frequent requests in typical installations."""
 
 COMMON = (*HEAVY, "kv-mixed", "kv-list", "decrypt", "sign", "token-create", "login")
 """The workloads that are also compared with Vault."""
@@ -20,7 +20,7 @@ COMMON = (*HEAVY, "kv-mixed", "kv-list", "decrypt", "sign", "token-create", "log
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One workload in one situation."""
+    """A workload with its cluster and client configuration."""
 
     workload: str
     nodes: int = 1
@@ -34,10 +34,10 @@ class Case:
 
     @property
     def differences(self) -> dict[str, Any]:
-        """The workload and what is not as usual; `Case(**differences)` is the same case."""
-        given = {field.name: getattr(self, field.name) for field in fields(self)}
-        usual = {field.name: field.default for field in fields(self) if field.default is not MISSING}
-        return {name: value for name, value in given.items() if name not in usual or value != usual[name]}
+        """The workload and the non-default fields; `Case(**differences)` is the same case."""
+        values = {field.name: getattr(self, field.name) for field in fields(self)}
+        defaults = {field.name: field.default for field in fields(self) if field.default is not MISSING}
+        return {name: value for name, value in values.items() if name not in defaults or value != defaults[name]}
 
     @property
     def is_production(self) -> bool:
@@ -68,11 +68,13 @@ PRODUCTION_ROUNDS_MIN, PRODUCTION_SECONDS_MIN = 3, 1.5
 """The README quotes these cases, so even the short plan measures them for this long."""
 
 SECONDS_MIN: Mapping[str, float] = {"login": 5.0}
-"""How long a window must be at least. A server that works on all logins at once answers them together, about once a
-second: a shorter one sees the answers and only a part of the work.
+"""Minimum duration of a round.
+
+A server that processes all logins concurrently responds in bursts, about once a second, so a shorter round counts the
+responses but only part of the work.
 """
 
-CPU_WANTED: Mapping[str, float] = {
+CPU_TARGETS: Mapping[str, float] = {
     "kv-read": 7.0,
     "kv-read-new": 7.0,
     "kv-write": 5.0,
@@ -91,52 +93,52 @@ CPU_WANTED: Mapping[str, float] = {
     "pki-revoke": 8.0,
     "pki-revoke-full": 50.0,
 }
-"""How many times as much CPU a request costs the peer, at least; one node, 32 connections, 1 KiB."""
+"""Target ratio of the peer's CPU time per request to ours, on one node with 32 connections and 1 KiB values."""
 
-CPU_WANTED_CLUSTER: Mapping[tuple[str, str], float] = {
+CLUSTER_CPU_TARGETS: Mapping[tuple[str, str], float] = {
     ("kv-write", "leader"): 5.0,
     ("kv-write", "standby"): 5.0,
     ("kv-read", "standby"): 6.0,
 }
-"""The same for three nodes, by the node that is asked; CPU of all of them."""
+"""Target CPU ratio on three nodes, by the node that receives the request. The CPU time of all nodes counts."""
 
-SPEED_WANTED_CLUSTER: Mapping[tuple[str, str], float] = {("kv-write", "leader"): 4.0, ("kv-mixed", "all"): 5.0}
-"""How many times as many requests of 1 KiB three nodes answer, on 32 connections or more."""
+CLUSTER_SPEED_TARGETS: Mapping[tuple[str, str], float] = {("kv-write", "leader"): 4.0, ("kv-mixed", "all"): 5.0}
+"""Target throughput ratio on three nodes, with 1 KiB values and at least 32 connections."""
 
-CPU_WANTED_AUDITED = 3.5
-CPU_WANTED_TLS = 4.0
+AUDITED_CPU_TARGET = 3.5
+TLS_CPU_TARGET = 4.0
 
 
-def cpu_wanted(case: Case) -> float:
-    """The promised ratio; 0 where none is."""
-    usual = Case(case.workload)
-    if case == usual:
-        return CPU_WANTED.get(case.workload, 0.0)
+def get_cpu_target(case: Case) -> float:
+    """Return the target CPU ratio of a case, or 0 if it has none."""
+    default_case = Case(case.workload)
+    if case == default_case:
+        return CPU_TARGETS.get(case.workload, 0.0)
     if case == Case(case.workload, nodes=3, to=case.to):
-        return CPU_WANTED_CLUSTER.get((case.workload, case.to), 0.0)
-    if case.workload in CPU_WANTED and case == replace(usual, audit=True):
-        return CPU_WANTED_AUDITED
-    if case.workload in CPU_WANTED and case == replace(usual, tls=True):
-        return CPU_WANTED_TLS
+        return CLUSTER_CPU_TARGETS.get((case.workload, case.to), 0.0)
+    if case.workload in CPU_TARGETS and case == replace(default_case, audit=True):
+        return AUDITED_CPU_TARGET
+    if case.workload in CPU_TARGETS and case == replace(default_case, tls=True):
+        return TLS_CPU_TARGET
     return 0.0
 
 
-def missed(case: Case, row: Mapping[str, Any]) -> str:
-    """What was promised and not measured, as a line; empty if there is nothing to complain of."""
-    wanted = cpu_wanted(case)
-    if row["cpu_ratio"] < wanted:
-        return f"{case}: CPU {row['cpu_ratio']}x, wanted {wanted}x"
-    is_promised = case.nodes == 3 and case.connections >= 32 and case.value_bytes == 1024
-    wanted = SPEED_WANTED_CLUSTER.get((case.workload, case.to), 0.0) if is_promised else 0.0
-    if row["speed_ratio"] < wanted:
-        return f"{case}: throughput {row['speed_ratio']}x, wanted {wanted}x"
+def describe_missed_target(case: Case, row: Mapping[str, Any]) -> str:
+    """Return a line that describes the missed target, or an empty string."""
+    target = get_cpu_target(case)
+    if row["cpu_ratio"] < target:
+        return f"{case}: CPU {row['cpu_ratio']}x, wanted {target}x"
+    has_target = case.nodes == 3 and case.connections >= 32 and case.value_bytes == 1024
+    target = CLUSTER_SPEED_TARGETS.get((case.workload, case.to), 0.0) if has_target else 0.0
+    if row["speed_ratio"] < target:
+        return f"{case}: throughput {row['speed_ratio']}x, wanted {target}x"
     ours, theirs = row["strongroom"]["p99_us"], row["openbao"]["p99_us"]
     if case.loop == OPEN and ours >= theirs:
         return f"{case}: p99 {ours} us, the peer's {theirs} us"
     return ""
 
 
-def short() -> Iterator[Case]:
+def list_short_cases() -> Iterator[Case]:
     """Yield the cases that the README, the summary of the report and the sizing page need."""
     yield from map(Case, (*COMMON, "kv-read-new"))
     yield from (Case(name, loop=OPEN) for name in ("kv-read", "kv-write", "encrypt"))
@@ -146,8 +148,8 @@ def short() -> Iterator[Case]:
     yield from PRODUCTION
 
 
-def full() -> Iterator[Case]:
-    """One thing changed at a time."""
+def list_full_cases() -> Iterator[Case]:
+    """Yield cases that vary one parameter at a time."""
     for name in WORKLOADS:
         yield Case(name)
         yield Case(name, loop=OPEN)
@@ -164,24 +166,23 @@ def full() -> Iterator[Case]:
     yield from PRODUCTION
 
 
-def certificates() -> Iterator[Case]:
-    """What is asked of an authority."""
+def list_pki_cases() -> Iterator[Case]:
     yield from map(Case, CERTIFICATES)
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Which cases are compared, and how long a round of each takes."""
+    """The cases to compare, and the duration of each round."""
 
     cases: Callable[[], Iterator[Case]]
     seconds: float
     kind: str = "compare"
-    """Of the result file."""
+    """The kind of the result file."""
     rounds: int = 3
 
 
 PLANS = {
-    "short": Plan(short, 0.6, rounds=2),
-    "full": Plan(full, 1.5),
-    "certificates": Plan(certificates, 1.5, "certificates", rounds=7),  # single rounds of `sign` differ by a fifth
+    "short": Plan(list_short_cases, 0.6, rounds=2),
+    "full": Plan(list_full_cases, 1.5),
+    "certificates": Plan(list_pki_cases, 1.5, "certificates", rounds=7),  # single rounds of `sign` differ by a fifth
 }

@@ -1,4 +1,4 @@
-"""What is asked of an authority: the workloads of the plan `certificates`. Keys are P-256 where nothing else is said."""
+"""The PKI workloads of the `certificates` plan. Keys are P-256 unless stated otherwise."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -13,13 +13,13 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509 import ocsp
 
-from benchmarks.macro.workloads import ITEMS, Items, Server, Workload, as_text
+from benchmarks.macro.workloads import ITEMS, Items, Server, Workload, encode_request
 from strongroom_node.sdk.parsing.encoding import encode_base64
 
-LISTED = 5_000
+CRL_ENTRIES = 5_000
 BATCH = 2_000
 MOUNT, FULL = "pki", "pki-full"
-NAMED = {"common_name": "app.example.com"}
+ISSUE_BODY = {"common_name": "app.example.com"}
 ROLE = {"allowed_domains": "example.com", "allow_subdomains": True, "max_ttl": "72h"}
 ROLES = {
     "stored": {"key_type": "ec"},
@@ -28,81 +28,82 @@ ROLES = {
 }
 
 
-def authority(server: Server, _size: int, mount: str = MOUNT) -> Items:
-    """An authority with its roles; its certificate and its key."""
+def create_ca(server: Server, _size: int, mount: str = MOUNT) -> Items:
+    """Create a root CA with its roles, and return its certificate and key."""
     server.request("POST", f"sys/mounts/{mount}", {"type": "pki"})
-    wanted = {"common_name": "Root", "key_type": "ec", "ttl": "700h"}
-    made = server.request("POST", f"{mount}/root/generate/exported", wanted)["data"]
-    for name, more in ROLES.items():
-        server.request("POST", f"{mount}/roles/{name}", {**ROLE, **more})
-    key = load_pem_private_key(made["private_key"].encode(), None)
-    return [x509.load_pem_x509_certificate(made["certificate"].encode()), key]
+    fields = {"common_name": "Root", "key_type": "ec", "ttl": "700h"}
+    root = server.request("POST", f"{mount}/root/generate/exported", fields)["data"]
+    for name, role_fields in ROLES.items():
+        server.request("POST", f"{mount}/roles/{name}", {**ROLE, **role_fields})
+    key = load_pem_private_key(root["private_key"].encode(), None)
+    return [x509.load_pem_x509_certificate(root["certificate"].encode()), key]
 
 
-def request(server: Server, size: int) -> Items:
-    """One request for a certificate."""
-    server.items(authority, size)
-    return [NAMED]
+def prepare_issue_body(server: Server, size: int) -> Items:
+    """Return the body of an issue request."""
+    server.items(create_ca, size)
+    return [ISSUE_BODY]
 
 
-def csr(server: Server, size: int) -> Items:
-    """One CSR."""
-    server.items(authority, size)
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, NAMED["common_name"])])
-    made = x509.CertificateSigningRequestBuilder(subject).sign(ec.generate_private_key(ec.SECP256R1()), SHA256())
-    return [{"csr": made.public_bytes(Encoding.PEM).decode()}]
+def prepare_csr(server: Server, size: int) -> Items:
+    """Return the body of a sign request."""
+    server.items(create_ca, size)
+    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, ISSUE_BODY["common_name"])])
+    csr = x509.CertificateSigningRequestBuilder(subject).sign(ec.generate_private_key(ec.SECP256R1()), SHA256())
+    return [{"csr": csr.public_bytes(Encoding.PEM).decode()}]
 
 
-def questions(server: Server, size: int, *, with_nonce: bool) -> Items:
-    """OCSP requests about a certificate, as they stand in URLs."""
-    issuer, _ = server.items(authority, size)
-    made = server.request("POST", f"{MOUNT}/issue/stored", NAMED)["data"]["certificate"]
-    leaf = x509.load_pem_x509_certificate(made.encode())
-    found = []
+def prepare_ocsp_requests(server: Server, size: int, *, with_nonce: bool) -> Items:
+    """Return URL-encoded OCSP requests for one certificate."""
+    issuer, _ = server.items(create_ca, size)
+    leaf_pem = server.request("POST", f"{MOUNT}/issue/stored", ISSUE_BODY)["data"]["certificate"]
+    leaf = x509.load_pem_x509_certificate(leaf_pem.encode())
+    encoded_requests = []
     for number in range(ITEMS if with_nonce else 1):
         builder = ocsp.OCSPRequestBuilder().add_certificate(leaf, issuer, SHA256())
         if with_nonce:
             builder = builder.add_extension(x509.OCSPNonce(number.to_bytes(16)), critical=False)
-        found.append(quote(encode_base64(builder.build().public_bytes(Encoding.DER)), safe=""))
-    return found
+        encoded_requests.append(quote(encode_base64(builder.build().public_bytes(Encoding.DER)), safe=""))
+    return encoded_requests
 
 
-def full_list(server: Server, size: int) -> Items:
-    """An authority with some thousand revoked certificates; its certificate and its key."""
-    made = authority(server, size, FULL)
-    server.request("POST", f"{FULL}/config/crl", {"auto_rebuild": True})  # else the peer makes a list for each of them
-    server.send(Revocation("", "", FULL, lambda *_: made, LISTED), size)
+def create_ca_with_full_crl(server: Server, size: int) -> Items:
+    """Create a CA with thousands of revoked certificates, and return its certificate and key."""
+    ca = create_ca(server, size, FULL)
+    # otherwise the peer rebuilds the CRL for each revocation
+    server.request("POST", f"{FULL}/config/crl", {"auto_rebuild": True})
+    server.send(Revocation("", "", FULL, lambda *_: ca, CRL_ENTRIES), size)
     server.request("POST", f"{FULL}/config/crl", {"auto_rebuild": False})
-    return made
+    return ca
 
 
-def leaves(issuer: x509.Certificate, key: Any, count: int) -> list[str]:
-    """Certificates that the authority could have issued, in PEM."""
-    now, own = datetime.now(UTC), ec.generate_private_key(ec.SECP256R1()).public_key()
-    builder = x509.CertificateBuilder(issuer.subject, issuer.subject, own, None, now, now + timedelta(days=3))
-    made = (builder.serial_number(x509.random_serial_number()).sign(key, SHA256()) for _ in range(count))
-    return [each.public_bytes(Encoding.PEM).decode() for each in made]
+def sign_leaves(issuer: x509.Certificate, key: Any, count: int) -> list[str]:
+    """Return PEM certificates signed with the CA's key."""
+    now, public_key = datetime.now(UTC), ec.generate_private_key(ec.SECP256R1()).public_key()
+    builder = x509.CertificateBuilder(issuer.subject, issuer.subject, public_key, None, now, now + timedelta(days=3))
+    certificates = (builder.serial_number(x509.random_serial_number()).sign(key, SHA256()) for _ in range(count))
+    return [each.public_bytes(Encoding.PEM).decode() for each in certificates]
 
 
 @dataclass(frozen=True, slots=True)
 class Revocation:
-    """Each request revokes another certificate, so they are made anew for each round."""
+    """A workload that revokes a different certificate in each request, so each round needs new certificates."""
 
     name: str
     summary: str
     mount: str
-    authority: Callable[[Server, int], Items]
+    create_ca: Callable[[Server, int], Items]
     count: int = BATCH
 
     def requests(self, server: Server, token: str, size: int) -> list[str]:
-        """As those of a workload."""
-        made = leaves(*server.items(self.authority, size), self.count)
-        return [as_text("POST", f"{self.mount}/revoke", token, {"certificate": one}) for one in made]
+        """Return the encoded requests."""
+        pems = sign_leaves(*server.items(self.create_ca, size), self.count)
+        return [encode_request("POST", f"{self.mount}/revoke", token, {"certificate": pem}) for pem in pems]
 
 
 @dataclass(frozen=True, slots=True)
-class Fetching:
-    """The item is the end of the path."""
+class GetWorkload:
+    """A workload of GET requests, with each item appended to the path."""
 
     name: str
     summary: str
@@ -110,31 +111,57 @@ class Fetching:
     items: Callable[[Server, int], Items]
 
     def requests(self, server: Server, token: str, size: int) -> list[str]:
-        """As those of a workload."""
-        return [as_text("GET", self.path + item, token) for item in server.items(self.items, size)]
+        """Return the encoded requests."""
+        return [encode_request("GET", self.path + item, token) for item in server.items(self.items, size)]
 
 
-def files(server: Server, size: int) -> Items:
-    """The authority's certificate."""
-    server.items(authority, size)
+def prepare_ca_formats(server: Server, size: int) -> Items:
+    """Return the path suffix of the CA certificate."""
+    server.items(create_ca, size)
     return ["pem"]
 
 
-CERTIFICATES: dict[str, Workload | Revocation | Fetching] = {
+CERTIFICATES: dict[str, Workload | Revocation | GetWorkload] = {
     workload.name: workload
     for workload in (
         Workload(
-            "pki-issue", "issue and store a certificate with a new key", "POST", "pki/issue/stored", request, dict
+            "pki-issue",
+            "issue and store a certificate with a new key",
+            "POST",
+            "pki/issue/stored",
+            prepare_issue_body,
+            dict,
         ),
-        Workload("pki-sign", "sign a CSR and store the certificate", "POST", "pki/sign/stored", csr, dict),
+        Workload("pki-sign", "sign a CSR and store the certificate", "POST", "pki/sign/stored", prepare_csr, dict),
         Workload(
-            "pki-issue-plain", "pki-issue without storing the certificate", "POST", "pki/issue/plain", request, dict
+            "pki-issue-plain",
+            "pki-issue without storing the certificate",
+            "POST",
+            "pki/issue/plain",
+            prepare_issue_body,
+            dict,
         ),
-        Workload("pki-issue-rsa", "issue a certificate with an RSA-2048 key", "POST", "pki/issue/rsa", request, dict),
-        Fetching("pki-ocsp", "query a certificate's OCSP status", "pki/ocsp/", partial(questions, with_nonce=False)),
-        Fetching("pki-ocsp-nonce", "pki-ocsp with a nonce", "pki/ocsp/", partial(questions, with_nonce=True)),
-        Fetching("pki-ca", "fetch the CA certificate", "pki/ca/", files),
-        Revocation("pki-revoke", "revoke a certificate and rebuild the CRL", MOUNT, authority),
-        Revocation("pki-revoke-full", f"pki-revoke with {LISTED:,} entries in the CRL", FULL, full_list),
+        Workload(
+            "pki-issue-rsa",
+            "issue a certificate with an RSA-2048 key",
+            "POST",
+            "pki/issue/rsa",
+            prepare_issue_body,
+            dict,
+        ),
+        GetWorkload(
+            "pki-ocsp",
+            "query a certificate's OCSP status",
+            "pki/ocsp/",
+            partial(prepare_ocsp_requests, with_nonce=False),
+        ),
+        GetWorkload(
+            "pki-ocsp-nonce", "pki-ocsp with a nonce", "pki/ocsp/", partial(prepare_ocsp_requests, with_nonce=True)
+        ),
+        GetWorkload("pki-ca", "fetch the CA certificate", "pki/ca/", prepare_ca_formats),
+        Revocation("pki-revoke", "revoke a certificate and rebuild the CRL", MOUNT, create_ca),
+        Revocation(
+            "pki-revoke-full", f"pki-revoke with {CRL_ENTRIES:,} entries in the CRL", FULL, create_ca_with_full_crl
+        ),
     )
 }

@@ -16,15 +16,15 @@ from support.servers.conda import ENVIRONMENTS
 
 from benchmarks import processes, results
 from benchmarks.macro import cases, rounds
-from benchmarks.macro.cases import EVERY, Case
-from benchmarks.macro.peers import OURS, THEIRS, VAULT, AuditMissing, Peer, add_configuration, start_peers
+from benchmarks.macro.cases import ALL_WORKLOADS, Case
+from benchmarks.macro.peers import OURS, THEIRS, VAULT, AuditMissing, Peer, add_configuration_option, start_peers
 from benchmarks.progress import Progress
 
 STARTS = 3
 HEADING = f"{'':<38} {'CPU us':>8} {'OpenBao':>8} {'cheaper':>8} {'req/s':>8} {'OpenBao':>8} {'faster':>7} {'p99 us':>8} {'OpenBao':>9}"
 
 
-def as_text(case: Case, row: dict[str, Any]) -> str:
+def format_row(case: Case, row: dict[str, Any]) -> str:
     ours, theirs, vault = row[OURS], row[THEIRS], row.get(VAULT)
     suffix = f"   Vault: {vault['cpu_ratio']:.1f}x cheaper, {vault['speed_ratio']:.1f}x faster" if vault else ""
     return (
@@ -35,7 +35,7 @@ def as_text(case: Case, row: dict[str, Any]) -> str:
 
 
 class Comparison:
-    """A run over some cases, and what came of it."""
+    """Runs a list of cases and collects their results."""
 
     def __init__(self, options: argparse.Namespace, progress: Progress) -> None:
         self.rows: list[dict[str, Any]] = []
@@ -45,7 +45,7 @@ class Comparison:
         self._progress = progress
 
     def run(self, chosen: Sequence[Case]) -> None:
-        """All cases, those of one number of nodes after the other."""
+        """Run all cases, grouped by their number of nodes."""
         for nodes in sorted({case.nodes for case in chosen}):
             group = [case for case in chosen if case.nodes == nodes]
             needs_vault = self._options.vault and any(case.includes_vault for case in group)
@@ -67,25 +67,25 @@ class Comparison:
                 for peer in peers if case.audit else ():
                     stack.enter_context(peer.audited())
                 row = rounds.compare(peers, case, self._options.rounds, self._options.seconds)
-        except (AuditMissing, rounds.BadAnswers) as error:
+        except (AuditMissing, rounds.RequestsFailed) as error:
             self.missed.append(str(error))
-            self._progress.say(str(error))
+            self._progress.print(str(error))
             return
         self.rows.append(row)
-        self._progress.say(as_text(case, row))
-        if line := cases.missed(case, row):
+        self._progress.print(format_row(case, row))
+        if line := cases.describe_missed_target(case, row):
             self.missed.append(line)
 
     def _add_footprints(self, nodes: int, *peers: Peer) -> None:
         for peer in peers:
             self._progress.label(f"{peer.name} at rest")
-            found = footprint(peer, self._options.seconds * 2)
+            found = measure_footprint(peer, self._options.seconds * 2)
             self.footprints.append({"nodes": nodes, "peer": peer.name, **found})
-            self._progress.say(f"{peer.name}, {nodes} of it: {found}")
+            self._progress.print(f"{peer.name}, {nodes} of it: {found}")
 
 
-def footprint(peer: Peer, seconds: float) -> dict[str, float]:
-    """Of one node: share of a core and memory while nobody asks, and how long a start takes until it serves."""
+def measure_footprint(peer: Peer, seconds: float) -> dict[str, float]:
+    """Return one node's idle CPU and memory use, and its startup time."""
     count = len(peer.pids)
     before = peer.cpu_seconds()
     time.sleep(seconds)
@@ -107,18 +107,18 @@ def footprint(peer: Peer, seconds: float) -> dict[str, float]:
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="compare", description=__doc__)
-    parser.add_argument("--plan", choices=list(cases.PLANS), default="short", help="which cases")
-    parser.add_argument("--only", action="append", choices=list(EVERY), help="of them, only this workload (repeatable)")
-    parser.add_argument("--nodes", type=int, help="of them, only those with so many nodes")
-    parser.add_argument("--rounds", type=int, help="rounds a server, which alternate; default: as the plan says")
-    parser.add_argument("--seconds", type=float, help="length of one round; default: as the plan says")
+    parser.add_argument("--plan", choices=list(cases.PLANS), default="short", help="the set of cases")
     parser.add_argument(
-        "--no-footprint", dest="footprint", action="store_false", help="leave out what a node takes at rest"
+        "--only", action="append", choices=list(ALL_WORKLOADS), help="run only this workload (repeatable)"
     )
-    parser.add_argument("--production", action="store_true", help="of them, only the production configuration")
+    parser.add_argument("--nodes", type=int, help="run only the cases with this number of nodes")
+    parser.add_argument("--rounds", type=int, help="alternating rounds per server; default: from the plan")
+    parser.add_argument("--seconds", type=float, help="length of one round; default: from the plan")
+    parser.add_argument("--no-footprint", dest="footprint", action="store_false", help="skip the idle resource use")
+    parser.add_argument("--production", action="store_true", help="run only the production configuration")
     parser.add_argument("--no-vault", dest="vault", action="store_false", help="omit Vault, which needs micromamba")
     parser.add_argument("--no-write", action="store_true", help="print only")
-    add_configuration(parser)
+    add_configuration_option(parser)
     options = parser.parse_args(arguments)
     plan = cases.PLANS[options.plan]
     options.seconds, options.rounds = options.seconds or plan.seconds, options.rounds or plan.rounds

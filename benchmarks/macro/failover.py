@@ -1,6 +1,6 @@
-"""How long writes stop when the active node of three is killed: from SIGKILL to the first one acknowledged by another node.
+"""Measure failover on three nodes: from SIGKILL of the active node to the first acknowledged write.
 
-Beside OpenBao, and on ours again with many secrets and leases.
+OpenBao is measured empty, and Strongroom both empty and with many secrets and leases.
 """
 
 import argparse
@@ -15,22 +15,21 @@ from typing import Any
 from support.harness.clusters.cluster import Node, Unanswered
 
 from benchmarks import results
-from benchmarks.macro.peers import OURS, THEIRS, Peer, running
+from benchmarks.macro.peers import OURS, THEIRS, Peer, running_peer
 from benchmarks.macro.scale import KINDS, grow
 from benchmarks.progress import Progress
 
-MEDIAN_MS_WANTED, MAX_MS_WANTED = 600, 1000
+MEDIAN_MS_TARGET, MAX_MS_TARGET = 600, 1000
 REST_SECONDS = 1.0
 SECONDS_MAX = 60.0
-ANSWER_SECONDS_MAX = 5.0
+REQUEST_TIMEOUT_SECONDS = 5.0
 
 
-def first_write(peer: Peer, node: Node, until: float) -> None:
-    """Write through a node again and again until it is acknowledged."""
-    while time.monotonic() < until:
+def write_until_acknowledged(peer: Peer, node: Node, deadline: float) -> None:
+    while time.monotonic() < deadline:
         try:
             if (
-                node.request("POST", "kv/data/probe", {"data": {}}, peer.token, seconds=ANSWER_SECONDS_MAX).status
+                node.request("POST", "kv/data/probe", {"data": {}}, peer.token, seconds=REQUEST_TIMEOUT_SECONDS).status
                 == 200
             ):
                 return
@@ -40,12 +39,12 @@ def first_write(peer: Peer, node: Node, until: float) -> None:
 
 
 def fail_over(peer: Peer) -> float:
-    """Kill the active node; milliseconds until a client of any other node has written. The killed one is back at the end."""
+    """Kill the active node, and return the milliseconds until another node acknowledges a write. Then restart it."""
     leader, others = peer.cluster.leader(), peer.cluster.standbys()
     with ThreadPoolExecutor(len(others)) as clients:
         began = time.monotonic()
         peer.cluster.kill(leader)
-        writes = [clients.submit(first_write, peer, node, began + SECONDS_MAX) for node in others]
+        writes = [clients.submit(write_until_acknowledged, peer, node, began + SECONDS_MAX) for node in others]
         done, _ = wait(writes, return_when=FIRST_COMPLETED)
         took = time.monotonic() - began
         for write in done:
@@ -68,41 +67,41 @@ def measure(peer: Peer, secrets: int, times: int, progress: Progress) -> dict[st
         "max_ms": max(gaps),
         "times": times,
     }
-    progress.say(
+    progress.print(
         f"{peer.name:<12} {secrets:>10,} secrets: median {row['median_ms']:.0f} ms, longest {row['max_ms']:.0f} ms"
     )
     return row
 
 
-def missed(rows: Sequence[dict[str, Any]]) -> list[str]:
+def list_missed_targets(rows: Sequence[dict[str, Any]]) -> list[str]:
     return [
-        f"{row['secrets']:,} secrets: {name} {row[name]:.0f}, wanted below {wanted}"
+        f"{row['secrets']:,} secrets: {name} {row[name]:.0f}, wanted below {target}"
         for row in rows
         if row["peer"] == OURS
-        for name, wanted in (("median_ms", MEDIAN_MS_WANTED), ("max_ms", MAX_MS_WANTED))
-        if row[name] >= wanted
+        for name, target in (("median_ms", MEDIAN_MS_TARGET), ("max_ms", MAX_MS_TARGET))
+        if row[name] >= target
     ]
 
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="failover", description=__doc__)
-    parser.add_argument("--secrets", type=int, default=300_000, help="how many are many")
-    parser.add_argument("--leases", type=int, default=60_000, help="and of these")
-    parser.add_argument("--times", type=int, default=7, help="failovers of each")
+    parser.add_argument("--secrets", type=int, default=300_000, help="the number of stored secrets")
+    parser.add_argument("--leases", type=int, default=60_000, help="the number of stored leases")
+    parser.add_argument("--times", type=int, default=7, help="failovers per configuration")
     parser.add_argument("--no-write", action="store_true", help="print only")
     options = parser.parse_args(arguments)
     machine = results.describe_machine()
     rows = []
     with Progress(options.times * 3) as progress, tempfile.TemporaryDirectory(prefix="strongroom-failover-") as folder:
-        with running(THEIRS, Path(folder) / THEIRS, 3) as peer:
+        with running_peer(THEIRS, Path(folder) / THEIRS, 3) as peer:
             rows.append(measure(peer, 0, options.times, progress))
-        with running(OURS, Path(folder) / OURS, 3) as peer:
+        with running_peer(OURS, Path(folder) / OURS, 3) as peer:
             rows.append(measure(peer, 0, options.times, progress))
             for kind, count in (("secrets", options.secrets), ("leases", options.leases)):
                 progress.label(f"writing {count:,} {kind}")
                 grow(peer, KINDS[kind], 0, count)
             rows.append(measure(peer, options.secrets, options.times, progress))
-    failed = missed(rows)
+    failed = list_missed_targets(rows)
     print("\nmissed targets:\n  " + "\n  ".join(failed) if failed else "\nall targets were met")
     if not options.no_write:
         method = {"kill": "SIGKILL", "clients": "one on each other node", "leases": options.leases}

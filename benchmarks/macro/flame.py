@@ -1,10 +1,10 @@
-"""A flame graph as one HTML page: who called whom from the top down, as wide as the time it took. A click makes a frame as wide as the page."""
+"""Render a flame graph as one HTML page. Callers are above their callees, and a click zooms in on a frame."""
 
 import html
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from benchmarks.macro.steps import ORDER, step_of
+from benchmarks.macro.steps import ORDER, find_step
 
 SHARE_MIN = 0.001  # of all samples: thinner than a pixel
 
@@ -34,7 +34,7 @@ document.body.onclick = event => {{
 
 @dataclass(slots=True)
 class Frame:
-    """A function and line with everything that it called."""
+    """A function and line, with its callees."""
 
     name: str
     step: str = ""
@@ -47,7 +47,7 @@ class Frame:
         for name in stack:
             path += f";{name}"
             if name not in frame.calls:
-                frame.calls[name] = Frame(name, step_of(path))
+                frame.calls[name] = Frame(name, find_step(path))
             frame = frame.calls[name]
             frame.samples += samples
 
@@ -62,7 +62,7 @@ class Frame:
 
 
 def draw(title: str, folded: Iterable[str]) -> str:
-    """The page for stacks as py-spy folds them."""
+    """Return the page for py-spy's folded stacks."""
     root = Frame("all", ORDER[0])
     for line in folded:
         stack, _, count = line.rpartition(" ")

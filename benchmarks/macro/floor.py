@@ -1,4 +1,4 @@
-"""Servers that do nothing: what reading a request and writing an answer cost at least. `python floor.py aiohttp|uvloop PORT`."""
+"""Minimal HTTP servers, as a lower bound for the cost of a request: `python floor.py aiohttp|uvloop PORT`."""
 
 import asyncio
 import json
@@ -8,31 +8,31 @@ import uvloop
 from aiohttp import web
 
 BODY = json.dumps({"data": {"value": "v" * 1024}}).encode()
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s" % (len(BODY), BODY)
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s" % (len(BODY), BODY)
 
 
-class Echo(asyncio.Protocol):
-    """Answers whatever ends with an empty line, without looking at it."""
+class FixedResponseProtocol(asyncio.Protocol):
+    """Responds to any data that ends with an empty line, without parsing it."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.write = transport.write
 
     def data_received(self, data: bytes) -> None:
         if data.endswith(b"\r\n\r\n"):
-            self.write(ANSWER)
+            self.write(RESPONSE)
 
 
-async def answer(_request: web.Request) -> web.Response:
+async def handle_request(_request: web.Request) -> web.Response:
     return web.Response(body=BODY, content_type="application/json")
 
 
 async def serve(kind: str, port: int) -> None:
     loop = asyncio.get_running_loop()
     if kind == "uvloop":
-        await loop.create_server(Echo, "127.0.0.1", port)
+        await loop.create_server(FixedResponseProtocol, "127.0.0.1", port)
     else:
         application = web.Application()
-        application.router.add_get("/{path:.*}", answer)
+        application.router.add_get("/{path:.*}", handle_request)
         runner = web.AppRunner(application, access_log=None)
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", port).start()

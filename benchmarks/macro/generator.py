@@ -1,10 +1,11 @@
-"""A cheap HTTP/1.1 load generator: keep-alive connections over one epoll, requests built beforehand, answers only framed and counted.
+"""A cheap HTTP/1.1 load generator: keep-alive connections on one epoll, prebuilt requests, and unparsed responses.
 
-Run as a process of its own, so that its CPU time is not the server's. Reads one JSON job from standard input, prints "measuring" when
-the window begins and one JSON result when it ends.
+It runs in its own process, so that its CPU time is not counted for the server. It reads one JSON job from standard
+input, prints "measuring" when the window starts, and prints one JSON result when it ends.
 
-Closed loop: a connection asks again as soon as it is answered. Open loop (the job has a `rate`): requests fall due at a constant rate
-whatever the server does, and a latency counts from that moment, so that what callers would have waited is not left out.
+In a closed loop, a connection sends its next request as soon as it has a response. In an open loop (the job has a
+`rate`), requests are scheduled at a constant rate. Latency counts from the scheduled time, which avoids coordinated
+omission.
 """
 
 import gc
@@ -20,41 +21,41 @@ from dataclasses import dataclass, field
 
 HEADER_END = b"\r\n\r\n"
 LAST_CHUNK = b"\r\n0\r\n\r\n"
-READ_BYTES = 1 << 16  # a large buffer costs more than most answers, for it is allocated each time
-END_SECONDS_MAX = 30.0
+READ_BYTES = 1 << 16  # the buffer is allocated for each read, so a large one costs more than most responses
+DRAIN_SECONDS_MAX = 30.0
 PAUSE_SECONDS = 0.01
-TURN = "<the turn>"
-"""This JSON string stands in a request for how often its connection has been through its requests, as a number: the version to check and set."""
+PASS_PLACEHOLDER = "<the pass>"
+"""A placeholder for the number of passes that a connection has completed, used as the check-and-set version."""
 
 
 @dataclass(slots=True)
 class Tally:
-    """What all connections counted together: seconds from when a request was due to its answer, and answers that were not 2xx."""
+    """The latencies of all connections, from the scheduled time to the response, and the counts of non-2xx responses."""
 
     latencies: list[float] = field(default_factory=list)
     bad: dict[str, int] = field(default_factory=dict)
 
-    def note(self, seconds: float, answer: bytes) -> None:
+    def record(self, seconds: float, response: bytes) -> None:
         self.latencies.append(seconds)
-        if answer[9:10] != b"2":
-            status = answer[9:12].decode("latin-1") or "closed"
+        if response[9:10] != b"2":
+            status = response[9:12].decode("latin-1") or "closed"
             self.bad[status] = self.bad.get(status, 0) + 1
 
 
-class Plain:
-    """Bytes as they are."""
+class PlainChannel:
+    """A connection without TLS."""
 
     def __init__(self, connection: socket.socket) -> None:
         self.send = connection.sendall
         self._connection = connection
 
     def receive(self) -> bytes | None:
-        """What has come; empty at the end."""
+        """Return the received bytes, or empty bytes at EOF."""
         return self._connection.recv(READ_BYTES)
 
 
-class Encrypted:
-    """TLS over a socket that is read only when something has come, so that neither side of it ever waits."""
+class TLSChannel:
+    """TLS over a socket that is read only when it is readable, so that no call blocks."""
 
     def __init__(self, connection: socket.socket, context: ssl.SSLContext) -> None:
         self._connection = connection
@@ -75,26 +76,26 @@ class Encrypted:
         self._connection.sendall(self._out.read())
 
     def receive(self) -> bytes | None:
-        """What has come, None if that was no whole record yet; empty at the end."""
+        """Return the received bytes, None for an incomplete TLS record, or empty bytes at EOF."""
         data = self._connection.recv(READ_BYTES)
         if not data:
             return data
         self._in.write(data)
-        parts = []
+        chunks = []
         try:
-            while part := self._tls.read(READ_BYTES):
-                parts.append(part)
+            while chunk := self._tls.read(READ_BYTES):
+                chunks.append(chunk)
         except ssl.SSLWantReadError:
             pass
-        return b"".join(parts) or None
+        return b"".join(chunks) or None
 
 
 @dataclass(slots=True, eq=False)
 class Caller:
-    """One connection, and the requests it has still to send."""
+    """A connection and its remaining requests."""
 
     connection: socket.socket
-    channel: Plain | Encrypted
+    channel: PlainChannel | TLSChannel
     requests: Iterator[bytes]
     buffer: bytes = b""
     since: float = 0.0
@@ -107,22 +108,22 @@ class Callers:
         self.idle: list[Caller] = []
         self._context = context
         self._epoll = select.epoll()
-        self._of: dict[int, Caller] = {}
+        self._by_descriptor: dict[int, Caller] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._of)
+        return bool(self._by_descriptor)
 
     def add(self, host: str, port: int, requests: Iterator[bytes]) -> None:
-        connection = socket.create_connection((host, port), END_SECONDS_MAX)
+        connection = socket.create_connection((host, port), DRAIN_SECONDS_MAX)
         connection.settimeout(None)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        channel = Encrypted(connection, self._context) if self._context else Plain(connection)
-        caller = self._of[connection.fileno()] = Caller(connection, channel, requests)
+        channel = TLSChannel(connection, self._context) if self._context else PlainChannel(connection)
+        caller = self._by_descriptor[connection.fileno()] = Caller(connection, channel, requests)
         self._epoll.register(connection, select.EPOLLIN)
         self.idle.append(caller)
 
     def request(self, caller: Caller, since: float) -> None:
-        """Send the connection's next request, which fell due at that moment. Without another one it is closed."""
+        """Send the connection's next request, which was scheduled at `since`. Close the connection if it has none."""
         request = next(caller.requests, None)
         if request is None:
             self.close(caller)
@@ -130,13 +131,13 @@ class Callers:
         caller.since = since
         caller.channel.send(request)
 
-    def answered(self, seconds: float, *, exactly: bool = False) -> Iterator[tuple[Caller, bytes]]:
-        """Connections whose answer is complete, waiting at most so long for one; the answer is empty if the server hung up."""
-        if exactly:  # epoll's own timeout has milliseconds only, far more than an answer takes
+    def poll_responses(self, seconds: float, *, exactly: bool = False) -> Iterator[tuple[Caller, bytes]]:
+        """Yield the connections with a complete response, waiting up to `seconds`. An empty response means EOF."""
+        if exactly:  # epoll's timeout has millisecond resolution, far more than a response takes
             select.select([self._epoll], [], [], max(seconds, 0.0))
             seconds = 0.0
         for number, _ in self._epoll.poll(max(seconds, 0.0)):
-            caller = self._of[number]
+            caller = self._by_descriptor[number]
             try:
                 data = caller.channel.receive()
             except (ConnectionError, ssl.SSLError):
@@ -147,118 +148,119 @@ class Callers:
                 self.close(caller)
                 yield caller, b""
                 continue
-            answer = caller.buffer + data if caller.buffer else data
-            if is_whole(answer):
+            response = caller.buffer + data if caller.buffer else data
+            if is_complete_response(response):
                 caller.buffer = b""
-                yield caller, answer
+                yield caller, response
             else:
-                caller.buffer = answer
+                caller.buffer = response
 
     def close(self, caller: Caller) -> None:
-        self._of.pop(caller.connection.fileno(), None)
+        self._by_descriptor.pop(caller.connection.fileno(), None)
         if caller in self.idle:
             self.idle.remove(caller)
         caller.connection.close()
 
     def stop(self) -> None:
-        """Send nothing more: a connection that is answered is closed."""
-        for caller in self._of.values():
+        """Send no more requests, so that each connection closes after its current response."""
+        for caller in self._by_descriptor.values():
             caller.requests = iter(())
 
 
-def is_whole(answer: bytes) -> bool:
-    """Whether the buffer holds one complete answer (the only one: there is no pipelining)."""
-    end = answer.find(HEADER_END)
+def is_complete_response(response: bytes) -> bool:
+    """Return whether the buffer holds a complete response. There is no pipelining, so it holds at most one."""
+    end = response.find(HEADER_END)
     if end < 0:
         return False
-    head = answer[:end].lower()
+    head = response[:end].lower()
     at = head.find(b"content-length: ")
     if at >= 0:
-        return len(answer) - end - 4 >= int(head[at + 16 :].split(b"\r\n", 1)[0])
+        return len(response) - end - 4 >= int(head[at + 16 :].split(b"\r\n", 1)[0])
     if b"transfer-encoding: chunked" in head:
-        return answer.endswith(LAST_CHUNK)
-    return answer[9:12] in {b"204", b"304"}
+        return response.endswith(LAST_CHUNK)
+    return response[9:12] in {b"204", b"304"}
 
 
 # --- loops -------------------------------------------------------------------------------------------
 
 
 def run_closed(callers: Callers, seconds: float, tally: Tally) -> None:
-    """Every connection asks again as soon as it is answered, for so long, and until there was an answer at all."""
+    """Run a closed loop for `seconds`, and at least until the first response."""
     clock = time.perf_counter
     until = clock() + seconds
     while callers.idle:
         callers.request(callers.idle.pop(), clock())
-    while callers and ((left := until - clock()) > 0 or (not tally.latencies and left > -END_SECONDS_MAX)):
-        for caller, answer in callers.answered(max(left, PAUSE_SECONDS)):
+    while callers and ((left := until - clock()) > 0 or (not tally.latencies and left > -DRAIN_SECONDS_MAX)):
+        for caller, response in callers.poll_responses(max(left, PAUSE_SECONDS)):
             now = clock()
-            tally.note(now - caller.since, answer)
-            if answer:
+            tally.record(now - caller.since, response)
+            if response:
                 callers.request(caller, now)
 
 
 def run_open(callers: Callers, rate: float, count: int, tally: Tally) -> None:
-    """So many requests, due at a constant rate, each on any connection that is free. Returns when the last is answered.
+    """Send `count` requests at a constant rate on any idle connection, and return after the last response.
 
-    One that finds no connection free waits for it, and that counts. The tally has as "late" what was never answered.
+    The wait for an idle connection counts as latency. Requests without a response are counted as "late".
     """
     clock = time.perf_counter
     start, sent, done = clock(), 0, 0
-    end = start + count / rate + END_SECONDS_MAX
+    end = start + count / rate + DRAIN_SECONDS_MAX
     while done < count and callers and clock() < end:
         while callers.idle and sent < count and (due := start + sent / rate) <= clock():
-            callers.request(callers.idle.pop(0), due)  # each in turn: servers hang up on who is silent from the start
+            # round robin, because servers close connections that never send a request
+            callers.request(callers.idle.pop(0), due)
             sent += 1
         next_moment = start + sent / rate if callers.idle and sent < count else end
-        for caller, answer in callers.answered(next_moment - clock(), exactly=True):
-            tally.note(clock() - caller.since, answer)
+        for caller, response in callers.poll_responses(next_moment - clock(), exactly=True):
+            tally.record(clock() - caller.since, response)
             done += 1
-            if answer:
+            if response:
                 callers.idle.append(caller)
     if done < count:
         tally.bad["late"] = count - done
 
 
 def send_all(host: str, port: int, requests: Iterator[bytes], connections: int) -> Tally:
-    """Send every request once, over so many connections; the tally of what was answered."""
+    """Send every request once over `connections` connections, and return the tally."""
     callers, tally = Callers(), Tally()
     for _ in range(connections):
         callers.add(host, port, requests)
     while callers:
-        run_closed(callers, END_SECONDS_MAX, tally)
+        run_closed(callers, DRAIN_SECONDS_MAX, tally)
     return tally
 
 
 # --- a job -------------------------------------------------------------------------------------------
 
 
-def share_of(requests: Sequence[bytes], number: int, connections: int) -> Sequence[bytes]:
-    """The requests of one connection of several. No two have the same one, unless there are too few."""
-    start, end = (len(requests) * place // connections for place in (number, number + 1))
+def select_requests(requests: Sequence[bytes], number: int, connections: int) -> Sequence[bytes]:
+    """Return one connection's share of the requests. Shares overlap only if there are too few requests."""
+    start, end = (len(requests) * position // connections for position in (number, number + 1))
     return requests[start:end] or [requests[start]]
 
 
-def turns(requests: Sequence[bytes]) -> Iterator[bytes]:
-    """The same requests again and again, with the number of the turn where one has a place for it."""
-    mark = json.dumps(TURN).encode()
-    has_mark = any(mark in request for request in requests)
-    for turn in itertools.count():
-        if has_mark:
-            yield from (request.replace(mark, b"%*d" % (len(mark), turn)) for request in requests)
+def cycle_requests(requests: Sequence[bytes]) -> Iterator[bytes]:
+    """Repeat the requests endlessly, replacing the placeholder with the number of the pass."""
+    placeholder = json.dumps(PASS_PLACEHOLDER).encode()
+    has_placeholder = any(placeholder in request for request in requests)
+    for pass_number in itertools.count():
+        if has_placeholder:
+            yield from (request.replace(placeholder, b"%*d" % (len(placeholder), pass_number)) for request in requests)
         else:
             yield from requests
 
 
-def percentiles(seconds: list[float]) -> dict[str, float]:
-    """Microseconds below which so many of a hundred are."""
+def compute_percentiles(seconds: list[float]) -> dict[str, float]:
+    """Return the p50, p99 and p99.9 in microseconds."""
     times = sorted(seconds) or [0.0]
     last = len(times) - 1
     shares = {"p50": 0.5, "p99": 0.99, "p999": 0.999}
     return {name: round(times[min(last, int(share * len(times)))] * 1e6) for name, share in shares.items()}
 
 
-def run(job: dict, say: Callable[[str], None]) -> None:
-    """Play a job; its fields are those that `rounds.measure` sends."""
+def run(job: dict, report: Callable[[str], None]) -> None:
+    """Run a job with the fields that `rounds.measure` sends."""
     context = None
     if job["tls"]:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -267,15 +269,15 @@ def run(job: dict, say: Callable[[str], None]) -> None:
     requests = [request.encode() for request in job["requests"]]
     for number in range(job["connections"]):
         host, port = job["targets"][number % len(job["targets"])]
-        callers.add(host, port, turns(share_of(requests, number, job["connections"])))
+        callers.add(host, port, cycle_requests(select_requests(requests, number, job["connections"])))
     gc.disable()
     rate, seconds, warm_seconds = job["rate"], job["seconds"], job["warm_seconds"]
     if rate:
         run_open(callers, rate, max(1, int(rate * warm_seconds)), Tally())
     else:
         run_closed(callers, warm_seconds, Tally())
-    say("measuring")
-    start, own = time.perf_counter(), time.process_time()
+    report("measuring")
+    start, cpu_start = time.perf_counter(), time.process_time()
     if rate:
         run_open(callers, rate, max(1, int(rate * seconds)), tally)
     else:
@@ -283,13 +285,13 @@ def run(job: dict, say: Callable[[str], None]) -> None:
     result = {
         "requests": len(tally.latencies),
         "seconds": time.perf_counter() - start,
-        "own_cpu_seconds": time.process_time() - own,
+        "own_cpu_seconds": time.process_time() - cpu_start,
         "bad": tally.bad,
-        "latency_us": percentiles(tally.latencies),
+        "latency_us": compute_percentiles(tally.latencies),
     }
-    say(json.dumps(result))
+    report(json.dumps(result))
     callers.stop()
-    run_closed(callers, END_SECONDS_MAX, Tally())
+    run_closed(callers, DRAIN_SECONDS_MAX, Tally())
 
 
 if __name__ == "__main__":

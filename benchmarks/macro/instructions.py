@@ -12,8 +12,8 @@ from pathlib import Path
 
 from benchmarks.macro import budget
 from benchmarks.macro.callgrind import CountedNode, run_counted_node
-from benchmarks.macro.cases import EVERY
-from benchmarks.macro.peers import add_configuration
+from benchmarks.macro.cases import ALL_WORKLOADS
+from benchmarks.macro.peers import add_configuration_option
 
 REPOSITORY = Path(__file__).parents[2]
 AUDIT_SUFFIX = "+audit"
@@ -26,14 +26,14 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
         "cases",
         nargs="*",
         metavar="WORKLOAD",
-        help=f"one of {', '.join(EVERY)}; append {AUDIT_SUFFIX} for a file audit device; default: those with a budget",
+        help=f"one of {', '.join(ALL_WORKLOADS)}; append {AUDIT_SUFFIX} for a file audit device; default: those with a budget",
     )
     parser.add_argument("--commit", help="count the server of this commit instead of the working tree")
     parser.add_argument("--keep", metavar="FILE", help="leave FILE.WORKLOAD for callgrind_annotate")
     parser.add_argument("--set-budget", action="store_true", help=f"write the counts to {budget.FILE.name}")
-    add_configuration(parser)
+    add_configuration_option(parser)
     options = parser.parse_args(arguments)
-    if unknown := [case for case in options.cases if case.removesuffix(AUDIT_SUFFIX) not in EVERY]:
+    if unknown := [case for case in options.cases if case.removesuffix(AUDIT_SUFFIX) not in ALL_WORKLOADS]:
         parser.error(f"no such workload: {', '.join(unknown)}")
     if options.set_budget and (options.commit or options.configure):
         parser.error("the budget is for the working tree in its default configuration")

@@ -20,7 +20,7 @@ from support.harness.clusters.sites import DR
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
 from benchmarks.macro.callgrind import BURST_REQUESTS, WINDOW_REQUESTS, CountedNode, run_counted_node
-from benchmarks.macro.peers import PATIENCE_SECONDS, Peer
+from benchmarks.macro.peers import TIMEOUT_SECONDS, Peer
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, LinkKeys
 from strongroom_node.sites import messages
@@ -39,7 +39,7 @@ class ScriptedSecondary:
         primary.request("POST", DR + "primary/enable")
         wrapped = primary.request("POST", DR + "primary/secondary-token", {"id": "bench"})
         self._token = messages.decode_token(wrapped["wrap_info"]["token"])
-        self._connection = HTTPConnection(*primary.targets("leader")[0], timeout=PATIENCE_SECONDS)
+        self._connection = HTTPConnection(*primary.targets("leader")[0], timeout=TIMEOUT_SECONDS)
         self._keys = LinkKeys(os.urandom(KEYS_BYTES))
         self._view = messages.SiteView("bench", "stream-wals", (self._token.timeline,), (), LATEST_FORMAT)
         self._position, self._keyring_hash, self._ticket = self._token.timeline.start, b"", b""

@@ -1,4 +1,7 @@
-"""Measures a case on each server in turn. A ratio is the median of the rounds' ratios, so that a slow minute of the machine hits both."""
+"""Measure a case on each server in alternating rounds.
+
+A ratio is the median of the rounds' ratios, so that noise on the machine affects both servers.
+"""
 
 import json
 import math
@@ -11,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from benchmarks.macro.cases import EVERY, OPEN, PRODUCTION_ROUNDS_MIN, PRODUCTION_SECONDS_MIN, SECONDS_MIN, Case
+from benchmarks.macro.cases import ALL_WORKLOADS, OPEN, PRODUCTION_ROUNDS_MIN, PRODUCTION_SECONDS_MIN, SECONDS_MIN, Case
 from benchmarks.macro.peers import OURS, THEIRS, VAULT, Peer
 
 GENERATOR = Path(__file__).with_name("generator.py")
@@ -20,11 +23,11 @@ WARM_SECONDS = 0.3
 Measured = dict[str, float]
 
 
-class BadAnswers(Exception):
-    """Not every answer was 2xx, so what was measured is not what was asked for."""
+class RequestsFailed(Exception):
+    """A response was not 2xx, so the measurement is invalid."""
 
 
-def play(
+def run_generator(
     targets: Sequence[tuple[str, int]],
     requests: Sequence[str],
     cpu_seconds: Callable[[], float],
@@ -34,7 +37,7 @@ def play(
     tls: bool = False,
     rate: float = 0.0,
 ) -> dict[str, Any]:
-    """One window of a load generator that is a process of its own: its result, and the CPU time used meanwhile as `cpu_seconds`."""
+    """Run the load generator in its own process, and return its result with the servers' `cpu_seconds`."""
     job = {
         "targets": targets,
         "requests": requests,
@@ -51,7 +54,7 @@ def play(
         json.dump(job, generator.stdin)
         generator.stdin.close()
         if generator.stdout.readline() != "measuring\n":
-            raise BadAnswers("the generator ended before it measured")
+            raise RequestsFailed("the generator ended before it measured")
         before = cpu_seconds()
         result: dict[str, Any] = json.loads(generator.stdout.readline())
         result["cpu_seconds"] = cpu_seconds() - before
@@ -60,28 +63,28 @@ def play(
 
 @contextmanager
 def under_load(peer: Peer, workload: str, seconds: float, connections: int = 32) -> Iterator[None]:
-    """For the length of the block the active node answers a workload, at least for so long. Leaves when the last answer has come."""
-    has_begun = threading.Event()
-    requests = EVERY[workload].requests(peer, peer.token, Case(workload).value_bytes)
+    """Send a workload to the active node during the block, and for at least `seconds`."""
+    has_started = threading.Event()
+    requests = ALL_WORKLOADS[workload].requests(peer, peer.token, Case(workload).value_bytes)
 
-    def begin() -> float:
-        has_begun.set()
+    def mark_started() -> float:
+        has_started.set()
         return 0.0
 
-    arguments = (peer.targets("leader"), requests, begin, seconds)
-    load = threading.Thread(target=play, args=arguments, kwargs={"connections": connections})
+    arguments = (peer.targets("leader"), requests, mark_started, seconds)
+    load = threading.Thread(target=run_generator, args=arguments, kwargs={"connections": connections})
     load.start()
-    has_begun.wait()
+    has_started.wait()
     try:
         yield
     finally:
         load.join()
 
 
-def figures(result: dict[str, Any]) -> Measured:
-    """What was measured, a request. Raises BadAnswers."""
+def compute_figures(result: dict[str, Any]) -> Measured:
+    """Return the figures per request. Raises RequestsFailed."""
     if result["bad"] or not result["requests"]:
-        raise BadAnswers(f"answers that are not 2xx: {result['bad'] or 'none came at all'}")
+        raise RequestsFailed(f"responses that are not 2xx: {result['bad'] or 'no response'}")
     return {
         "cpu_us": round(result["cpu_seconds"] / result["requests"] * 1e6, 1),
         "per_second": round(result["requests"] / result["seconds"], 1),
@@ -91,20 +94,23 @@ def figures(result: dict[str, Any]) -> Measured:
 
 
 def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0) -> Measured:
-    """One round of a case. Raises BadAnswers."""
-    requests = EVERY[case.workload].requests(peer, peer.token, case.value_bytes)
+    """Measure one round of a case. Raises RequestsFailed."""
+    requests = ALL_WORKLOADS[case.workload].requests(peer, peer.token, case.value_bytes)
     targets = peer.targets(case.to, tls=case.tls)
-    result = play(targets, requests, peer.cpu_seconds, seconds, connections=case.connections, tls=case.tls, rate=rate)
+    result = run_generator(
+        targets, requests, peer.cpu_seconds, seconds, connections=case.connections, tls=case.tls, rate=rate
+    )
     try:
-        return figures(result)
-    except BadAnswers as error:
-        raise BadAnswers(f"{case}, {peer.name}: {error}") from error
+        return compute_figures(result)
+    except RequestsFailed as error:
+        raise RequestsFailed(f"{case}, {peer.name}: {error}") from error
 
 
 def compare(peers: Sequence[Peer], case: Case, rounds: int, seconds: float) -> dict[str, Any]:
-    """Measure a case in alternating rounds on Strongroom, OpenBao and, if given, Vault. Raises BadAnswers.
+    """Measure a case in alternating rounds on Strongroom, OpenBao and, if given, Vault. Raises RequestsFailed.
 
-    An open loop runs at half of OpenBao's throughput, in rounds twice as long, because a percentile needs many requests.
+    An open loop runs at half of OpenBao's throughput, in rounds twice as long, because a percentile needs many
+    requests.
     """
     rate, window = 0.0, max(seconds, SECONDS_MIN.get(case.workload, 0.0))
     if case.loop == OPEN:
@@ -114,14 +120,14 @@ def compare(peers: Sequence[Peer], case: Case, rounds: int, seconds: float) -> d
         rounds, seconds = max(rounds, PRODUCTION_ROUNDS_MIN), max(seconds, PRODUCTION_SECONDS_MIN)
     else:
         rounds, seconds = math.ceil(rounds * (seconds / window)), window
-    return as_row(case, [[measure(peer, case, seconds, rate) for peer in peers] for _ in range(rounds)])
+    return build_row(case, [[measure(peer, case, seconds, rate) for peer in peers] for _ in range(rounds)])
 
 
-def as_row(case: Case, rounds: Sequence[Sequence[Measured]]) -> dict[str, Any]:
+def build_row(case: Case, rounds: Sequence[Sequence[Measured]]) -> dict[str, Any]:
     """Summarize rounds, each with the figures of Strongroom, OpenBao and optionally Vault, as a row of a result file."""
     series = dict(zip((OURS, THEIRS, VAULT), zip(*rounds, strict=True), strict=False))
     row = {"case": case.differences, **compute_ratios(series[OURS], series[THEIRS])}
-    row |= {name: medians(list(measured)) for name, measured in series.items()}
+    row |= {name: compute_medians(list(measured)) for name, measured in series.items()}
     if VAULT in series:
         row[VAULT] |= compute_ratios(series[OURS], series[VAULT])
     return row
@@ -138,6 +144,6 @@ def compute_ratios(ours: Sequence[Measured], theirs: Sequence[Measured]) -> dict
     }
 
 
-def medians(rounds: list[Measured]) -> Measured:
-    """Of each figure, the median of the rounds."""
-    return {name: round(statistics.median(one[name] for one in rounds), 1) for name in rounds[0]}
+def compute_medians(rounds: list[Measured]) -> Measured:
+    """Return the median of each figure over the rounds."""
+    return {name: round(statistics.median(figures[name] for figures in rounds), 1) for name in rounds[0]}

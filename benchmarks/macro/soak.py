@@ -1,7 +1,8 @@
-"""Minutes or hours of mixed load on one node: does anything grow, slow down or fail?
+"""Run a mixed load on one node for minutes or hours, and detect leaks, slowdowns and failures.
 
-Requests fall due at a constant rate: reads, writes, encryption, and tokens that end after a minute, with a file audit device. Every
-minute is one sample; then the audit log is rotated. The last third of the samples is held against the second; what the first shows is the server getting warm.
+Reads, writes, encryptions and one-minute tokens arrive at a constant rate, with a file audit device. Each minute is one
+sample, after which the audit log is rotated. The last third of the samples is compared with the second; the first third
+is the warm-up.
 """
 
 import argparse
@@ -15,38 +16,40 @@ from typing import Any
 
 from benchmarks import processes, results
 from benchmarks.macro import rounds
-from benchmarks.macro.peers import OURS, AuditMissing, Peer, add_configuration, running
+from benchmarks.macro.peers import OURS, AuditMissing, Peer, add_configuration_option, running_peer
 from benchmarks.macro.workloads import BRIEF_TOKEN, ENCRYPT, READ, WRITE, Mix
 from benchmarks.progress import Progress
 
-MIX = Mix("soak", "what an installation sees", ((READ, 10), (WRITE, 4), (ENCRYPT, 4), (BRIEF_TOKEN, 2)))
+MIX = Mix("soak", "a typical mix of requests", ((READ, 10), (WRITE, 4), (ENCRYPT, 4), (BRIEF_TOKEN, 2)))
 SAMPLES_MIN = 9
 VALUE_BYTES = 1024
 
 GROWTH_MAX: Mapping[str, tuple[float, float]] = {
     "anonymous_mib": (1.05, 2.0),
     "descriptors": (1.0, 4.0),
-    "disk_mib": (1.1, 128.0),  # the journal is cut when it has 64 MiB
+    "disk_mib": (1.1, 128.0),  # the journal is truncated at 64 MiB
     "cpu_us": (1.25, 10.0),
     "p99_us": (2.0, 5000.0),
 }
-"""What a median of the last third may be: so many times that of the second, and so much more."""
+"""The limit of each median in the last third: a factor and an offset applied to the median of the second third."""
 
 
-def judge(samples: Sequence[Mapping[str, float]]) -> list[str]:
-    """What was not flat, as lines. Any bad answer is one too many."""
+def find_regressions(samples: Sequence[Mapping[str, float]]) -> list[str]:
+    """Return a line for each figure that grew, and one if any request failed."""
     third = len(samples) // 3
-    found = [f"{failed:.0f} requests were answered badly" for failed in [sum(one["bad"] for one in samples)] if failed]
-    for name, (times, more) in GROWTH_MAX.items():
-        before = statistics.median(one[name] for one in samples[third : 2 * third])
-        after = statistics.median(one[name] for one in samples[2 * third :])
-        if after > before * times + more:
-            found.append(f"{name} grew from {before:g} to {after:g}")
-    return found
+    problems = [f"{failed:.0f} requests failed" for failed in [sum(sample["bad"] for sample in samples)] if failed]
+    for name, (factor, offset) in GROWTH_MAX.items():
+        before = statistics.median(sample[name] for sample in samples[third : 2 * third])
+        after = statistics.median(sample[name] for sample in samples[2 * third :])
+        if after > before * factor + offset:
+            problems.append(f"{name} grew from {before:g} to {after:g}")
+    return problems
 
 
-def sample(peer: Peer, requests: Sequence[str], rate: float, seconds: float) -> dict[str, Any]:
-    result = rounds.play(peer.targets("leader"), requests, peer.cpu_seconds, seconds - rounds.WARM_SECONDS, rate=rate)
+def take_sample(peer: Peer, requests: Sequence[str], rate: float, seconds: float) -> dict[str, Any]:
+    result = rounds.run_generator(
+        peer.targets("leader"), requests, peer.cpu_seconds, seconds - rounds.WARM_SECONDS, rate=rate
+    )
     pid = peer.pids[0]
     return {
         "requests": result["requests"],
@@ -55,7 +58,7 @@ def sample(peer: Peer, requests: Sequence[str], rate: float, seconds: float) -> 
         "p50_us": result["latency_us"]["p50"],
         "p99_us": result["latency_us"]["p99"],
         "anonymous_mib": round(processes.anonymous_bytes(pid) / 2**20, 1),
-        "descriptors": processes.descriptors(pid),
+        "descriptors": processes.count_descriptors(pid),
         "disk_mib": round(processes.disk_bytes(peer.cluster.folder / "n0" / "data") / 2**20, 1),
     }
 
@@ -65,7 +68,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--minutes", type=float, default=30.0)
     parser.add_argument("--rate", type=float, default=1000.0, help="requests a second")
     parser.add_argument("--no-write", action="store_true", help="print only")
-    add_configuration(parser)
+    add_configuration_option(parser)
     options = parser.parse_args(arguments)
     machine = results.describe_machine()
     count = max(SAMPLES_MIN, round(options.minutes))
@@ -73,7 +76,7 @@ def main(arguments: Sequence[str]) -> int:
     samples: list[dict[str, Any]] = []
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="strongroom-soak-"))
-        peer = stack.enter_context(running(OURS, Path(folder), configuration=options.configure))
+        peer = stack.enter_context(running_peer(OURS, Path(folder), configuration=options.configure))
         try:
             stack.enter_context(peer.audited())
         except AuditMissing:
@@ -83,11 +86,11 @@ def main(arguments: Sequence[str]) -> int:
         began = time.monotonic()
         for _ in range(count):
             progress.step(f"{options.rate:.0f} requests a second")
-            found = sample(peer, requests, options.rate, seconds)
+            found = take_sample(peer, requests, options.rate, seconds)
             samples.append({"minute": round((time.monotonic() - began) / 60, 1), **found})
-            progress.say(", ".join(f"{name} {value}" for name, value in samples[-1].items()))
+            progress.print(", ".join(f"{name} {value}" for name, value in samples[-1].items()))
             peer.rotate_audit_log()
-    failed = judge(samples)
+    failed = find_regressions(samples)
     print("\nnot flat:\n  " + "\n  ".join(failed) if failed else "\nflat")
     if not options.no_write:
         results.write(

@@ -26,9 +26,9 @@ async def measure(kind: str, count: int, folder: Path) -> list[Figure]:
         await node.request("update", "sys/audit/file", type="file", options={"file_path": "discard"})
         tune_interpreter()
         for request in requests:
-            with pauses() as found:
+            with pauses() as stalls:
                 encode_response("id", await send(node, *request))
-            figures.append((f"{kind}: {request[0]} {request[1]}, ms", found.longest * 1000, STALL_MS_MAX))
+            figures.append((f"{kind}: {request[0]} {request[1]}, ms", stalls.longest * 1000, STALL_MS_MAX))
     return figures
 
 

@@ -1,4 +1,4 @@
-"""Which step of a request's way a sampled stack belongs to."""
+"""Assign sampled stacks to the steps of a request."""
 
 import re
 from collections import Counter
@@ -31,7 +31,7 @@ FILES = (
     ("strongroom_node/quotas/", "quota"),
     ("strongroom_cluster/", "log"),
 )
-"""Storage, SDK and libraries count to whoever calls them."""
+"""Time in the storage layer, the SDK and libraries counts toward the calling step."""
 
 REST = "event loop"
 ORDER = (
@@ -52,28 +52,28 @@ ORDER = (
 )
 
 
-def step_of(stack: str) -> str:
-    """The step of the innermost frame that belongs to one; `stack` has its frames from the outermost, with semicolons between."""
+def find_step(stack: str) -> str:
+    """Return the step of the innermost frame that has one. `stack` lists frames outermost first, with semicolons."""
     step = REST
     for frame in _FRAME.finditer(stack):
         file, function = frame["file"], frame["function"]
         name = FUNCTIONS.get(("/".join(file.split("/")[-2:]), function))
         if name is None:
-            name = next((found for start, found in FILES if start in file), None)
+            name = next((candidate for start, candidate in FILES if start in file), None)
         step = name or step
     return step
 
 
-def at_work(folded: Iterable[str]) -> list[str]:
-    """Without threads that wait for work or for the disk, which the sampler cannot always tell from busy ones."""
+def remove_idle_stacks(folded: Iterable[str]) -> list[str]:
+    """Remove threads that wait for work or for the disk, which the sampler sometimes reports as busy."""
     return [line for line in folded if not _WAITS.search(line)]
 
 
-def shares(folded: Iterable[str]) -> dict[str, float]:
-    """Which share of the samples each step has, in the order of a request's way."""
-    found: Counter[str] = Counter()
+def compute_shares(folded: Iterable[str]) -> dict[str, float]:
+    """Return each step's share of the samples, in pipeline order."""
+    samples: Counter[str] = Counter()
     for line in folded:
         stack, _, count = line.rpartition(" ")
-        found[step_of(stack)] += int(count)
-    total = found.total() or 1
-    return {name: found[name] / total for name in ORDER if found[name]}
+        samples[find_step(stack)] += int(count)
+    total = samples.total() or 1
+    return {name: samples[name] / total for name in ORDER if samples[name]}

@@ -19,7 +19,7 @@ from benchmarks.figures import Figure, report_figures
 from benchmarks.macro import rounds
 from benchmarks.macro.cases import Case
 from benchmarks.macro.failover import fail_over
-from benchmarks.macro.peers import OURS, Peer, running
+from benchmarks.macro.peers import OURS, Peer, running_peer
 from benchmarks.progress import Progress
 
 NODES = 3
@@ -76,7 +76,7 @@ def main(arguments: Sequence[str]) -> int:
         for storage in ("raft", *DATABASES):
             progress.label(f"starting {storage}")
             url = "" if storage == "raft" else stack.enter_context(running_database(storage, is_durable=True)).url
-            peers[storage] = stack.enter_context(running(OURS, Path(folder) / storage, NODES, database_url=url))
+            peers[storage] = stack.enter_context(running_peer(OURS, Path(folder) / storage, NODES, database_url=url))
         figures = list(compare_storages(peers, options.rounds, options.seconds, progress))
     method = (
         "Three nodes for each storage, with the database on the same machine. KV v2 values have 1 KiB."

@@ -10,7 +10,7 @@ from benchmarks import results
 from benchmarks.figures import Figure, report_figures
 from benchmarks.macro import rounds
 from benchmarks.macro.cases import Case
-from benchmarks.macro.peers import OURS, running
+from benchmarks.macro.peers import OURS, running_peer
 
 CASE = Case("kv-read", connections=64, tls=True)
 
@@ -19,7 +19,7 @@ def measure(process_counts: Sequence[int], round_count: int, seconds: float) -> 
     """Run a node for each number of processes, and measure them in alternating rounds."""
     with tempfile.TemporaryDirectory(prefix="strongroom-workers-") as folder, ExitStack() as stack:
         peers = [
-            stack.enter_context(running(OURS, Path(folder) / str(count), configuration=f"workers = {count - 1}"))
+            stack.enter_context(running_peer(OURS, Path(folder) / str(count), configuration=f"workers = {count - 1}"))
             for count in process_counts
         ]
         for peer in peers:  # lets the workers start and fills their caches
@@ -27,7 +27,7 @@ def measure(process_counts: Sequence[int], round_count: int, seconds: float) -> 
         measured = [[rounds.measure(peer, CASE, seconds) for peer in peers] for _ in range(round_count)]
     figures: list[Figure] = []
     for count, series in zip(process_counts, zip(*measured, strict=True), strict=True):
-        median, label = rounds.medians(list(series)), f"{count} process{'es' if count > 1 else ''}"
+        median, label = rounds.compute_medians(list(series)), f"{count} process{'es' if count > 1 else ''}"
         figures.append((f"{label}, reads/s", round(median["per_second"]), 0))
         figures.append((f"{label}, CPU us per read", round(median["cpu_us"]), 0))
     return figures

@@ -1,6 +1,7 @@
-"""What is asked of a server: each workload declared once, for every program here.
+"""The workloads of all benchmarks.
 
-A workload is a request that is repeated. Its `items` are what the repetitions differ by; they are made, or written to the server, beforehand.
+A workload is a repeated request. Its `items` are the values that differ between repetitions. They are generated, or
+written to the server, beforehand.
 """
 
 import base64
@@ -10,59 +11,59 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
-from benchmarks.macro.generator import TURN
+from benchmarks.macro.generator import PASS_PLACEHOLDER
 
 ITEMS = 1000
 ITEMS_BYTES_MAX = 8 << 20  # of all values of one size, so that there are fewer large ones
 BATCH = 100
-MANY = 20_000  # more than a node keeps decoded: each is found in the store again when its turn comes
+MANY = 20_000  # more than a node caches, so that each read goes to the store
 CALLERS = 1000
 PASSWORD = "correct horse battery staple"
 
 Items = Sequence[Any]
-MakeItems = Callable[["Server", int], Items]
+ItemFactory = Callable[["Server", int], Items]
 
 
 class Server(Protocol):
-    """What a preparation may ask of a server, with its root token."""
+    """The operations that prepare a server for a workload, with the root token."""
 
     def request(self, method: str, path: str, body: object = None) -> Any:
-        """One request; the body of its answer."""
+        """Send a request and return the response body."""
 
-    def send(self, workload: "Sendable", size: int) -> None:
-        """Every request of a workload, once."""
+    def send(self, workload: "RequestSource", size: int) -> None:
+        """Send every request of a workload once."""
 
-    def items(self, make: MakeItems, size: int) -> Items:
-        """What `make` gives, made once for each size."""
+    def items(self, create_items: ItemFactory, size: int) -> Items:
+        """Return the result of `create_items`, cached for each size."""
 
 
-class Sendable(Protocol):
-    """Anything that makes requests."""
+class RequestSource(Protocol):
+    """A workload of any kind."""
 
     def requests(self, server: "Server", token: str, size: int) -> list[str]:
-        """The requests, ready to be sent."""
+        """Return the encoded requests."""
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
     """One kind of request.
 
-    In the path `{size}` is that of the values, `{n}` the item's number and `{run}` a number that no other run has had.
+    In the path, `{size}` is the value size, `{n}` the item's number, and `{run}` a number unique to the run.
     """
 
     name: str
     summary: str
     method: str
     path: str
-    items: MakeItems
+    items: ItemFactory
     body: Callable[[Any], Any] | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
 
     def requests(self, server: Server, token: str, size: int) -> list[str]:
-        """The requests, ready to be sent; what they need is then on the server."""
+        """Prepare the server, and return the encoded requests."""
         run = next(_RUNS)
         return [
-            as_text(
+            encode_request(
                 self.method,
                 self.path.format(size=size, n=number, run=run),
                 token,
@@ -75,34 +76,34 @@ class Workload:
 
 @dataclass(frozen=True, slots=True)
 class Mix:
-    """Several workloads in turn, each as often as its share says."""
+    """Several interleaved workloads, each with a weight."""
 
     name: str
     summary: str
     parts: Sequence[tuple[Workload, int]]
 
     def requests(self, server: Server, token: str, size: int) -> list[str]:
-        """As those of a workload."""
-        parts = [(workload.requests(server, token, size), share) for workload, share in self.parts]
-        rounds = max(len(requests) // share for requests, share in parts)
-        endless = [(itertools.cycle(requests), share) for requests, share in parts]
-        return [next(requests) for _ in range(rounds) for requests, share in endless for _ in range(share)]
+        """Return the encoded requests."""
+        weighted = [(workload.requests(server, token, size), weight) for workload, weight in self.parts]
+        rounds = max(len(requests) // weight for requests, weight in weighted)
+        endless = [(itertools.cycle(requests), weight) for requests, weight in weighted]
+        return [next(requests) for _ in range(rounds) for requests, weight in endless for _ in range(weight)]
 
 
 @dataclass(frozen=True, slots=True)
-class Spread:
-    """Reads that never repeat: of many secrets in turn, with many tokens."""
+class UncachedReads:
+    """Reads of many different secrets with many different tokens."""
 
     name: str
     summary: str
 
     def requests(self, server: Server, _token: str, size: int) -> list[str]:
-        """As those of a workload, each with a token of its own."""
-        tokens = server.items(callers, 0)
+        """Return the encoded requests, each with a different token."""
+        tokens = server.items(create_tokens, 0)
         return [
-            as_text("GET", f"kv/data/many{size}/{number}", token)
+            encode_request("GET", f"kv/data/many{size}/{number}", token)
             for number, token in zip(
-                range(len(server.items(many_secrets, size))), itertools.cycle(tokens), strict=False
+                range(len(server.items(write_many_secrets, size))), itertools.cycle(tokens), strict=False
             )
         ]
 
@@ -110,8 +111,10 @@ class Spread:
 _RUNS = itertools.count()
 
 
-def as_text(method: str, path: str, token: str, body: object = None, headers: Mapping[str, str] | None = None) -> str:
-    """An HTTP/1.1 request."""
+def encode_request(
+    method: str, path: str, token: str, body: object = None, headers: Mapping[str, str] | None = None
+) -> str:
+    """Return the text of an HTTP/1.1 request."""
     content = "" if body is None else json.dumps(body)
     lines = {"Host": "127.0.0.1", "X-Vault-Token": token, **(headers or {})}
     if content:
@@ -123,53 +126,55 @@ def as_text(method: str, path: str, token: str, body: object = None, headers: Ma
 # --- items -------------------------------------------------------------------------------------------
 
 
-def values(_server: Server, size: int) -> Items:
-    """Texts of that many bytes, each another one."""
+def generate_values(_server: Server, size: int) -> Items:
+    """Return distinct strings of `size` bytes."""
     count = max(1, min(ITEMS, ITEMS_BYTES_MAX // size))
     return [(base64.b64encode(number.to_bytes(3, "big")).decode() * (size // 4 + 1))[:size] for number in range(count)]
 
 
-def one_value(server: Server, size: int) -> Items:
-    """For a request that is always the same."""
-    return values(server, size)[:1]
+def generate_one_value(server: Server, size: int) -> Items:
+    """Return a single item, for a request that never varies."""
+    return generate_values(server, size)[:1]
 
 
-def secrets(server: Server, size: int) -> Items:
-    """Values that the server has, each under its number."""
+def write_secrets(server: Server, size: int) -> Items:
+    """Write the values to the server, each under its number, and return them."""
     server.send(WRITE, size)
-    return server.items(values, size)
+    return server.items(generate_values, size)
 
 
-def many_values(_server: Server, size: int) -> Items:
-    """Texts of that many bytes, for `many_secrets`."""
+def generate_many_values(_server: Server, size: int) -> Items:
+    """Return the values for `write_many_secrets`."""
     return [f"{number:08}" * (size // 8) for number in range(MANY)]
 
 
-def many_secrets(server: Server, size: int) -> Items:
-    """The numbers of secrets that the server has."""
+def write_many_secrets(server: Server, size: int) -> Items:
+    """Write `MANY` secrets, and return their numbers."""
     server.send(WRITE_MANY, size)
     return range(MANY)
 
 
-def callers(server: Server, _size: int) -> Items:
-    """Tokens that may do the same."""
-    wanted = {"policies": ["bench"], "ttl": "24h", "no_parent": True}
-    return [server.request("POST", "auth/token/create", wanted)["auth"]["client_token"] for _ in range(CALLERS)]
+def create_tokens(server: Server, _size: int) -> Items:
+    """Return many tokens with the same policy."""
+    fields = {"policies": ["bench"], "ttl": "24h", "no_parent": True}
+    return [server.request("POST", "auth/token/create", fields)["auth"]["client_token"] for _ in range(CALLERS)]
 
 
-def batch(server: Server, size: int) -> Items:
-    """One batch to encrypt."""
-    return [{"batch_input": [_encoded("plaintext")(value) for value in values(server, size)[:BATCH]]}]
+def build_batch(server: Server, size: int) -> Items:
+    """Return the body of one batch encryption."""
+    return [
+        {"batch_input": [_build_body_encoder("plaintext")(value) for value in generate_values(server, size)[:BATCH]]}
+    ]
 
 
-def ciphertexts(server: Server, size: int) -> Items:
-    """What the server makes of a batch."""
-    answer = server.request("POST", "transit/encrypt/bench", batch(server, size)[0])
-    return [result["ciphertext"] for result in answer["data"]["batch_results"]]
+def encrypt_batch(server: Server, size: int) -> Items:
+    """Encrypt a batch on the server, and return the ciphertexts."""
+    response = server.request("POST", "transit/encrypt/bench", build_batch(server, size)[0])
+    return [result["ciphertext"] for result in response["data"]["batch_results"]]
 
 
-def _encoded(name: str) -> Callable[[str], dict[str, str]]:
-    """A body with the item's base64 under a name."""
+def _build_body_encoder(name: str) -> Callable[[str], dict[str, str]]:
+    """Return a function that builds a body with the base64 of an item in the field `name`."""
     return lambda value: {name: base64.b64encode(value.encode()).decode()}
 
 
@@ -180,30 +185,35 @@ WRITE = Workload(
     "write a new version of a secret",
     "POST",
     "kv/data/{size}/{n}",
-    values,
+    generate_values,
     lambda value: {"data": {"value": value}},
 )
 
-WRITE_MANY = replace(WRITE, path="kv/data/many{size}/{n}", items=many_values)
+WRITE_MANY = replace(WRITE, path="kv/data/many{size}/{n}", items=generate_many_values)
 
-READ = Workload("kv-read", "read the latest version of a secret", "GET", "kv/data/{size}/{n}", secrets)
+READ = Workload("kv-read", "read the latest version of a secret", "GET", "kv/data/{size}/{n}", write_secrets)
 ENCRYPT = Workload(
-    "encrypt", "encrypt a value with AES-256-GCM", "POST", "transit/encrypt/bench", values, _encoded("plaintext")
+    "encrypt",
+    "encrypt a value with AES-256-GCM",
+    "POST",
+    "transit/encrypt/bench",
+    generate_values,
+    _build_body_encoder("plaintext"),
 )
 BRIEF_TOKEN = Workload(
     "brief-token",
     "create a token with a TTL of one minute",
     "POST",
     "auth/token/create",
-    one_value,
+    generate_one_value,
     lambda _: {"ttl": "1m"},
 )
 
-WORKLOADS: dict[str, Workload | Mix | Spread] = {
+WORKLOADS: dict[str, Workload | Mix | UncachedReads] = {
     workload.name: workload
     for workload in (
         READ,
-        Spread("kv-read-new", f"read one of {MANY:,} secrets in turn, with one of {CALLERS:,} tokens"),
+        UncachedReads("kv-read-new", f"read one of {MANY:,} secrets in turn, with one of {CALLERS:,} tokens"),
         WRITE,
         Mix("kv-mixed", "nine reads, then a write", ((READ, 9), (WRITE, 1))),
         Workload(
@@ -211,38 +221,50 @@ WORKLOADS: dict[str, Workload | Mix | Spread] = {
             "write a new version with check-and-set",
             "POST",
             "kv/data/cas{run}/{n}",
-            values,
-            lambda value: {"data": {"value": value}, "options": {"cas": TURN}},
+            generate_values,
+            lambda value: {"data": {"value": value}, "options": {"cas": PASS_PLACEHOLDER}},
         ),
-        Workload("kv-list", "list all secrets under a prefix", "GET", "kv/metadata/{size}?list=true", secrets),
+        Workload("kv-list", "list all secrets under a prefix", "GET", "kv/metadata/{size}?list=true", write_secrets),
         ENCRYPT,
         Workload(
             "decrypt",
             "decrypt a value with AES-256-GCM",
             "POST",
             "transit/decrypt/bench",
-            ciphertexts,
+            encrypt_batch,
             lambda ciphertext: {"ciphertext": ciphertext},
         ),
         Workload(
-            "encrypt-batch", f"encrypt {BATCH} values in one request", "POST", "transit/encrypt/bench", batch, dict
+            "encrypt-batch",
+            f"encrypt {BATCH} values in one request",
+            "POST",
+            "transit/encrypt/bench",
+            build_batch,
+            dict,
         ),
-        Workload("sign", "sign a value with Ed25519", "POST", "transit/sign/signer", values, _encoded("input")),
+        Workload(
+            "sign",
+            "sign a value with Ed25519",
+            "POST",
+            "transit/sign/signer",
+            generate_values,
+            _build_body_encoder("input"),
+        ),
         Workload(
             "token-create",
             "create a child token with a TTL of one hour",
             "POST",
             "auth/token/create",
-            one_value,
+            generate_one_value,
             lambda _: {"ttl": "1h"},
         ),
-        Workload("token-lookup", "look up the caller's own token", "GET", "auth/token/lookup-self", one_value),
+        Workload("token-lookup", "look up the caller's own token", "GET", "auth/token/lookup-self", generate_one_value),
         Workload(
             "login",
             "log in with userpass, which uses bcrypt",
             "POST",
             "auth/userpass/login/bench",
-            one_value,
+            generate_one_value,
             lambda _: {"password": PASSWORD},
         ),
         Workload(
@@ -250,30 +272,30 @@ WORKLOADS: dict[str, Workload | Mix | Spread] = {
             "wrap a value in a single-use wrapping token",
             "POST",
             "sys/wrapping/wrap",
-            values,
+            generate_values,
             lambda value: {"value": value},
             {"X-Vault-Wrap-TTL": "1h"},
         ),
     )
 }
-"""What is compared. `BRIEF_TOKEN` is not: what ends later would disturb what is measured then."""
+"""The compared workloads. `BRIEF_TOKEN` is excluded, because its expiries would disturb later measurements."""
 
 IN_NAMESPACE = {"X-Vault-Namespace": "tenant"}
 
 
-def tenant_token(server: Server, _size: int) -> Items:
+def create_tenant_token(server: Server, _size: int) -> Items:
     """Create a namespace with the same KV mount and policy as root, and return its token."""
     server.request("POST", "sys/namespaces/tenant", {})
     server.request("POST", "tenant/sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
     server.request("POST", "tenant/sys/policies/acl/bench", {"policy": POLICY})
-    wanted = {"policies": ["bench"], "ttl": "24h", "no_parent": True}
-    return [server.request("POST", "tenant/auth/token/create", wanted)["auth"]["client_token"]]
+    fields = {"policies": ["bench"], "ttl": "24h", "no_parent": True}
+    return [server.request("POST", "tenant/auth/token/create", fields)["auth"]["client_token"]]
 
 
-def tenant_secrets(server: Server, size: int) -> Items:
+def write_tenant_secrets(server: Server, size: int) -> Items:
     """Write values to the namespace, each under its number, and return them."""
     server.send(TENANT_WRITE, size)
-    return server.items(values, size)
+    return server.items(generate_values, size)
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,12 +308,12 @@ class InNamespace:
 
     def requests(self, server: Server, _token: str, size: int) -> list[str]:
         """Return the requests of the workload."""
-        (token,) = server.items(tenant_token, 0)
+        (token,) = server.items(create_tenant_token, 0)
         return replace(self.workload, headers=IN_NAMESPACE).requests(server, token, size)
 
 
 TENANT_WRITE = InNamespace("kv-write-namespace", "kv-write in a namespace", WRITE)
-TENANT_READ = InNamespace("kv-read-namespace", "kv-read in a namespace", replace(READ, items=tenant_secrets))
+TENANT_READ = InNamespace("kv-read-namespace", "kv-read in a namespace", replace(READ, items=write_tenant_secrets))
 NAMESPACE_WORKLOADS = {workload.name: workload for workload in (TENANT_READ, TENANT_WRITE)}
 
 POLICY = """
@@ -304,9 +326,9 @@ path "auth/token/create"      { capabilities = ["update"] }
 path "pki/*"                  { capabilities = ["update"] }
 path "pki-full/revoke"        { capabilities = ["update"] }
 """
-"""Of the token that all requests carry, beside `default`."""
+"""The policy of the workloads' token, in addition to `default`."""
 
-FURNITURE: tuple[tuple[str, object], ...] = (
+SETUP_REQUESTS: tuple[tuple[str, object], ...] = (
     ("sys/mounts/kv", {"type": "kv", "options": {"version": "2"}}),
     ("sys/mounts/transit", {"type": "transit"}),
     ("transit/keys/bench", {}),
@@ -315,4 +337,4 @@ FURNITURE: tuple[tuple[str, object], ...] = (
     ("auth/userpass/users/bench", {"password": PASSWORD}),
     ("sys/policies/acl/bench", {"policy": POLICY}),
 )
-"""What is posted to a new server, in this order."""
+"""The requests that provision a new server, in order."""

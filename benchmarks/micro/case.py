@@ -1,4 +1,4 @@
-"""How a small part is measured: each case declared once, where its work is written down."""
+"""Declare and measure microbenchmarks."""
 
 import asyncio
 import inspect
@@ -16,24 +16,24 @@ Work = Callable[[], object]
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """What a case may use: an empty folder of its own, and a core over an LMDB store with 1,000 secrets, whose clock stands still."""
+class CaseContext:
+    """The resources of a case: an empty directory, and a node with 1,000 secrets in LMDB and a stopped clock."""
 
     folder: Path
     node: Node
 
 
-Prepare = Callable[[Place], Work | Awaitable[Work] | AsyncIterator[Work]]
+Prepare = Callable[[CaseContext], Work | Awaitable[Work] | AsyncIterator[Work]]
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One part. `prepare` gives what is repeated: a function, which may be asynchronous; or yields it, to clean up behind it."""
+    """One microbenchmark. `prepare` returns the sync or async function to repeat, or yields it and then cleans up."""
 
     name: str
     prepare: Prepare
     budget_us: float
-    at_once: int
+    concurrency: int
     is_floor: bool
 
 
@@ -41,52 +41,54 @@ CASES: list[Case] = []
 
 
 def case(
-    name: str, *, budget_us: float = 0.0, at_once: int = 1, is_floor: bool = False
+    name: str, *, budget_us: float = 0.0, concurrency: int = 1, is_floor: bool = False
 ) -> Callable[[Prepare], Prepare]:
     """Declare a case.
 
-    `budget_us` is the CPU time promised for one call, `at_once` how many asynchronous callers there are. A floor is what a
-    library takes for what cannot be left out.
+    `budget_us` is the target CPU time of one call, and `concurrency` the number of asynchronous callers. A floor is the
+    cost of an unavoidable library call.
     """
 
     def declare(prepare: Prepare) -> Prepare:
-        CASES.append(Case(name, prepare, budget_us, at_once, is_floor))
+        CASES.append(Case(name, prepare, budget_us, concurrency, is_floor))
         return prepare
 
     return declare
 
 
-async def measure(one: Case, place: Place) -> float:
-    """CPU microseconds of one call, all threads together: the best of some rounds, for noise only adds."""
-    made = one.prepare(place)
-    if isinstance(made, AsyncIterator):
-        work = await anext(made)
-        result = await _best(work, one.at_once)
-        await anext(made, None)
+async def measure(benchmark: Case, context: CaseContext) -> float:
+    """Return the CPU microseconds per call, over all threads. The best round counts, because noise only adds time."""
+    prepared = benchmark.prepare(context)
+    if isinstance(prepared, AsyncIterator):
+        work = await anext(prepared)
+        result = await _measure_best_round(work, benchmark.concurrency)
+        await anext(prepared, None)
         return result
-    return await _best(await made if inspect.isawaitable(made) else made, one.at_once)
+    return await _measure_best_round(
+        await prepared if inspect.isawaitable(prepared) else prepared, benchmark.concurrency
+    )
 
 
-async def _best(work: Work, at_once: int) -> float:
+async def _measure_best_round(work: Work, concurrency: int) -> float:
     calls = 1
-    while (seconds := await _seconds(work, calls, at_once)) < ROUND_SECONDS / 4:
+    while (seconds := await _time_calls(work, calls, concurrency)) < ROUND_SECONDS / 4:
         calls *= 4
     calls = max(1, int(calls * ROUND_SECONDS / seconds))
-    return min([await _seconds(work, calls, at_once) for _ in range(ROUNDS)]) / (calls * at_once) * 1e6
+    return min([await _time_calls(work, calls, concurrency) for _ in range(ROUNDS)]) / (calls * concurrency) * 1e6
 
 
-async def _seconds(work: Work, calls: int, at_once: int) -> float:
-    """CPU time of so many calls by each of the callers."""
+async def _time_calls(work: Work, calls: int, concurrency: int) -> float:
+    """Return the CPU time of `calls` calls by each concurrent caller."""
     if not inspect.iscoroutinefunction(work):
         began = time.process_time()
         for _ in range(calls):
             work()
         return time.process_time() - began
 
-    async def caller() -> None:
+    async def call_repeatedly() -> None:
         for _ in range(calls):
             await work()
 
     began = time.process_time()
-    await asyncio.gather(*(caller() for _ in range(at_once)))
+    await asyncio.gather(*(call_repeatedly() for _ in range(concurrency)))
     return time.process_time() - began

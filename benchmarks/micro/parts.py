@@ -1,4 +1,4 @@
-"""The parts of one node."""
+"""Microbenchmarks of a single node's components."""
 
 import hashlib
 import hmac
@@ -9,7 +9,7 @@ import lmdb
 import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from benchmarks.micro.case import Place, Work, case
+from benchmarks.micro.case import CaseContext, Work, case
 from strongroom_cluster.journal import FileJournal
 from strongroom_node import hcl
 from strongroom_node.lease_index.index import LeaseIndex
@@ -29,19 +29,19 @@ POLICY = "".join(
 )
 
 
-# --- what cannot be left out -------------------------------------------------------------------------
+# --- unavoidable library calls -----------------------------------------------------------------------
 
 
 @case("AES-256-GCM: decrypt 1 KiB", is_floor=True)
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     cipher, nonce = AESGCM(KEY), bytes(12)
     sealed = cipher.encrypt(nonce, VALUE, b"")
     return lambda: cipher.decrypt(nonce, sealed, b"")
 
 
 @case("LMDB: read 1 KiB", is_floor=True)
-def _(place: Place) -> Work:
-    environment = lmdb.open(str(place.folder), map_size=1 << 26)
+def _(context: CaseContext) -> Work:
+    environment = lmdb.open(str(context.folder), map_size=1 << 26)
     with environment.begin(write=True) as writer:
         for number in range(1000):
             writer.put(b"%d" % number, VALUE)
@@ -50,14 +50,14 @@ def _(place: Place) -> Work:
 
 
 @case("JSON: decode and encode 1 KiB", is_floor=True)
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     text = json.dumps({"data": {"value": "v" * 1024}}).encode()
     decode, encode = msgspec.json.Decoder().decode, msgspec.json.Encoder().encode
     return lambda: encode(decode(text))
 
 
 @case("HMAC-SHA256 of a token", is_floor=True)
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     return lambda: hmac.digest(KEY, b"hvs.abcdefghijklmnopqrstuvwx", hashlib.sha256)
 
 
@@ -65,21 +65,21 @@ def _(_place: Place) -> Work:
 
 
 @case("frame: encrypt 1 KiB")
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     key = AEAD(KEY)
     return lambda: seal_frame(key, 1, b"a/path", VALUE)
 
 
 @case("frame: decrypt 1 KiB")
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     key = AEAD(KEY)
     frame = seal_frame(key, 1, b"a/path", VALUE)
     return lambda: open_frame(key, b"a/path", frame)
 
 
 @case("barrier: read 1 KiB", budget_us=6)
-async def _(place: Place) -> Work:
-    view = place.node.core.components.barrier.view("bench/")
+async def _(context: CaseContext) -> Work:
+    view = context.node.core.components.barrier.view("bench/")
     with view.transaction() as tx:
         tx.put("key", VALUE)
     await tx.commit()
@@ -87,8 +87,8 @@ async def _(place: Place) -> Work:
 
 
 @case("barrier: a page of 100 names of 1,000", budget_us=5000)
-async def _(place: Place) -> Work:
-    view = place.node.core.components.barrier.view("bench/")
+async def _(context: CaseContext) -> Work:
+    view = context.node.core.components.barrier.view("bench/")
     with view.transaction() as tx:
         for number in range(1000):
             tx.put(f"many/{number:04d}", b"")
@@ -97,17 +97,17 @@ async def _(place: Place) -> Work:
 
 
 @case("barrier: write 1 KiB, alone")
-def _(place: Place) -> Work:
-    return _writer(place)
+def _(context: CaseContext) -> Work:
+    return _build_writer(context)
 
 
-@case("barrier: write 1 KiB, 32 at once", budget_us=80, at_once=32)
-def _(place: Place) -> Work:
-    return _writer(place)
+@case("barrier: write 1 KiB, 32 at once", budget_us=80, concurrency=32)
+def _(context: CaseContext) -> Work:
+    return _build_writer(context)
 
 
-def _writer(place: Place) -> Work:
-    view = place.node.core.components.barrier.view("bench/")
+def _build_writer(context: CaseContext) -> Work:
+    view = context.node.core.components.barrier.view("bench/")
     numbers = itertools.cycle(range(1000))
 
     async def write() -> None:
@@ -119,8 +119,8 @@ def _writer(place: Place) -> Work:
 
 
 @case("journal: append and sync 1 KiB")
-def _(place: Place) -> Work:
-    journal = FileJournal(place.folder)
+def _(context: CaseContext) -> Work:
+    journal = FileJournal(context.folder)
     indexes = itertools.count(1)
 
     def append() -> None:
@@ -134,25 +134,25 @@ def _(place: Place) -> Work:
 
 
 @case("HCL: parse a policy of 54 rules")
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     return lambda: hcl.parse(POLICY)
 
 
 @case("ACL: compile 54 rules")
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     policy = parse_policy("bench", POLICY)
     return lambda: compile_policies([policy])
 
 
 @case("ACL: decide by a wildcard of 54 rules")
-def _(_place: Place) -> Work:
+def _(_context: CaseContext) -> Work:
     acl = compile_policies([parse_policy("bench", POLICY)])
     return lambda: acl.check(Operation.READ, "team/data/app-4/a/b")
 
 
 @case("router: find mount and path")
-def _(place: Place) -> Work:
-    router = place.node.core.components.router
+def _(context: CaseContext) -> Work:
+    router = context.node.core.components.router
 
     def find() -> object:
         route = router.find(PATH)
@@ -162,36 +162,36 @@ def _(place: Place) -> Work:
 
 
 @case("lease index: the next 100 of 1,000 to expire")
-async def _(place: Place) -> Work:
-    index = LeaseIndex(place.node.core.components.barrier)
+async def _(context: CaseContext) -> Work:
+    index = LeaseIndex(context.node.core.components.barrier)
     with index.view.transaction() as tx:
         for number in range(1000):
-            index.set_due(tx, f"kv/creds/{number}", 0.0, place.node.now() + 1e6 + number)
+            index.set_due(tx, f"kv/creds/{number}", 0.0, context.node.now() + 1e6 + number)
     await tx.commit()
     return lambda: index.list_due(100)
 
 
 @case("pipeline: read a secret, without HTTP")
-def _(place: Place) -> Work:
+def _(context: CaseContext) -> Work:
     async def read() -> None:
-        await place.node.request("read", PATH)
+        await context.node.request("read", PATH)
 
     return read
 
 
 @case("pipeline: write a secret, without HTTP")
-def _(place: Place) -> Work:
+def _(context: CaseContext) -> Work:
     async def write() -> None:
-        await place.node.request("update", PATH, data={"value": "v" * 1024})
+        await context.node.request("update", PATH, data={"value": "v" * 1024})
 
     return write
 
 
 @case("pipeline: encrypt 1 KiB, without HTTP")
-def _(place: Place) -> Work:
+def _(context: CaseContext) -> Work:
     plaintext = "A" * 1364 + "AA=="
 
     async def encrypt() -> None:
-        await place.node.request("update", "transit/encrypt/bench", plaintext=plaintext)
+        await context.node.request("update", "transit/encrypt/bench", plaintext=plaintext)
 
     return encrypt

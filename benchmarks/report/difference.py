@@ -1,4 +1,4 @@
-"""Two results of `compare` beside each other: which ratios changed by more than the rounds of either differ."""
+"""Compare two results of `compare`, and show the ratios that changed by more than the spread of their rounds."""
 
 import argparse
 import json
@@ -12,8 +12,8 @@ from benchmarks.results import FOLDER, Result
 CHANGE_MIN = 0.1
 
 
-def verdict(before: dict[str, Any], after: dict[str, Any]) -> str:
-    """`better` or `worse` if the rounds do not overlap and the change is worth a word, else nothing."""
+def classify_change(before: dict[str, Any], after: dict[str, Any]) -> str:
+    """Return `better` or `worse` if the change is significant and the rounds do not overlap, otherwise ""."""
     change = after["cpu_ratio"] / before["cpu_ratio"] - 1
     if abs(change) < CHANGE_MIN:
         return ""
@@ -22,10 +22,10 @@ def verdict(before: dict[str, Any], after: dict[str, Any]) -> str:
     return "worse" if after["cpu_ratios"][1] < before["cpu_ratios"][0] else ""
 
 
-def differences(before: Result, after: Result) -> list[tuple[Case, dict[str, Any], dict[str, Any]]]:
-    """The rows that both have."""
-    known = {Case(**row["case"]): row for row in before["rows"]}
-    return [(case, known[case], row) for row in after["rows"] if (case := Case(**row["case"])) in known]
+def pair_rows(before: Result, after: Result) -> list[tuple[Case, dict[str, Any], dict[str, Any]]]:
+    """Return the cases that both results have, with their two rows."""
+    earlier_rows = {Case(**row["case"]): row for row in before["rows"]}
+    return [(case, earlier_rows[case], row) for row in after["rows"] if (case := Case(**row["case"])) in earlier_rows]
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -37,7 +37,9 @@ def main(arguments: Sequence[str]) -> int:
         parser.error("two results are needed")
     before, after = (json.loads(path.read_text()) for path in files)
     print(f"{'times cheaper than OpenBao':<38} {before['date']:>11} {after['date']:>11} {'CPU us':>15}")
-    for case, old, new in differences(before, after):
+    for case, old, new in pair_rows(before, after):
         spent = f"{old['strongroom']['cpu_us']:.0f} -> {new['strongroom']['cpu_us']:.0f}"
-        print(f"{case!s:<38} {old['cpu_ratio']:>10.1f}x {new['cpu_ratio']:>10.1f}x {spent:>15}  {verdict(old, new)}")
+        print(
+            f"{case!s:<38} {old['cpu_ratio']:>10.1f}x {new['cpu_ratio']:>10.1f}x {spent:>15}  {classify_change(old, new)}"
+        )
     return 0

@@ -8,41 +8,43 @@ import matplotlib as mpl
 from matplotlib import pyplot as plt
 
 from benchmarks.macro.cases import CLOSED, OPEN, Case
-from benchmarks.results import newest
+from benchmarks.results import load_latest
 
-OURS, THEIRS = "#0072b2", "#d55e00"  # told apart with any kind of colour vision
+OURS, THEIRS = "#0072b2", "#d55e00"  # distinguishable with any kind of colour vision
 WIDTH = 8.0
 
 mpl.use("agg")
 mpl.rcParams |= {"font.size": 9, "axes.spines.top": False, "axes.spines.right": False, "axes.axisbelow": True}
 
 
-def cpu() -> Any:
-    """Every workload in the usual situation."""
-    return _pairs(CLOSED, "cpu_us", 1.0, "CPU microseconds per request, all processes (lower is better)")
+def plot_cpu() -> Any:
+    """Plot every workload in its default configuration."""
+    return _plot_pairs(CLOSED, "cpu_us", 1.0, "CPU microseconds per request, all processes (lower is better)")
 
 
-def latency() -> Any:
-    return _pairs(OPEN, "p99_us", 1000.0, "99th percentile, milliseconds (lower is better)")
+def plot_latency() -> Any:
+    return _plot_pairs(OPEN, "p99_us", 1000.0, "99th percentile, milliseconds (lower is better)")
 
 
-def _pairs(loop: str, name: str, unit: float, label: str) -> Any:
-    """Both servers as points on one line for each workload; lengths would mean nothing on this axis."""
-    result = newest("compare") or {"rows": []}
+def _plot_pairs(loop: str, name: str, unit: float, label: str) -> Any:
+    """Plot both servers as points on one line per workload. Bar lengths would mislead on a logarithmic axis."""
+    result = load_latest("compare") or {"rows": []}
     rows = [row for row in result["rows"] if Case(**row["case"]) == Case(row["case"]["workload"], loop=loop)]
     figure, axes = plt.subplots(figsize=(WIDTH, 0.3 * len(rows) + 1.1), layout="constrained")
-    places = range(len(rows))
+    positions = range(len(rows))
     ours, theirs = ([row[peer][name] / unit for row in rows] for peer in ("strongroom", "openbao"))
-    axes.hlines(places, ours, theirs, color="#cccccc", linewidth=3, zorder=1)
+    axes.hlines(positions, ours, theirs, color="#cccccc", linewidth=3, zorder=1)
     for peer, numbers, others, colour in (("Strongroom", ours, theirs, OURS), ("OpenBao", theirs, ours, THEIRS)):
-        axes.scatter(numbers, places, color=colour, label=peer, zorder=2)
-        for place, number, other in zip(places, numbers, others, strict=True):
+        axes.scatter(numbers, positions, color=colour, label=peer, zorder=2)
+        for position, number, other in zip(positions, numbers, others, strict=True):
             is_left = number <= other
             text = f"{number:,.0f}" if number >= 100 else f"{number:.3g}"
             offset = (-7 if is_left else 7, 0)
             side = "right" if is_left else "left"
-            axes.annotate(text, (number, place), offset, textcoords="offset points", ha=side, va="center", fontsize=8)
-    axes.set_yticks(places, [row["case"]["workload"] for row in rows])
+            axes.annotate(
+                text, (number, position), offset, textcoords="offset points", ha=side, va="center", fontsize=8
+            )
+    axes.set_yticks(positions, [row["case"]["workload"] for row in rows])
     axes.invert_yaxis()
     axes.set_xscale("log")
     axes.margins(x=0.12)
@@ -51,9 +53,9 @@ def _pairs(loop: str, name: str, unit: float, label: str) -> Any:
     return figure
 
 
-def steps() -> Any:
-    """Each workload as one bar."""
-    result = newest("profile") or {"rows": []}
+def plot_steps() -> Any:
+    """Plot one stacked bar per workload."""
+    result = load_latest("profile") or {"rows": []}
     names = list(dict.fromkeys(step for row in result["rows"] for step in row["steps_us"]))
     figure, axes = plt.subplots(figsize=(WIDTH, 0.45 * len(result["rows"]) + 1.6), layout="constrained")
     left = [0.0] * len(result["rows"])
@@ -67,9 +69,9 @@ def steps() -> Any:
     return figure
 
 
-def scale() -> Any:
-    """How four costs grow."""
-    result = newest("scale") or {"rows": []}
+def plot_scale() -> Any:
+    """Plot the growth of four costs."""
+    result = load_latest("scale") or {"rows": []}
     figure, all_axes = plt.subplots(1, 4, figsize=(WIDTH, 2.6), layout="constrained")
     measures: Sequence[tuple[str, Callable[[dict[str, Any]], float]]] = (
         ("write, CPU us", lambda row: row["write_cpu_us"]),
@@ -90,12 +92,17 @@ def scale() -> Any:
     return figure
 
 
-DRAWN: dict[str, Callable[[], Any]] = {"cpu": cpu, "latency": latency, "steps": steps, "scale": scale}
+PLOTTERS: dict[str, Callable[[], Any]] = {
+    "cpu": plot_cpu,
+    "latency": plot_latency,
+    "steps": plot_steps,
+    "scale": plot_scale,
+}
 
 
 def draw(name: str) -> bytes:
-    """One plot, as a PNG without any date, so that the same result gives the same file."""
-    figure = DRAWN[name]()
+    """Render a plot as a PNG without a timestamp, so that the same result gives the same file."""
+    figure = PLOTTERS[name]()
     file = io.BytesIO()
     figure.savefig(file, format="png", dpi=110, metadata={"Software": None})
     plt.close(figure)

@@ -37,7 +37,7 @@ def as_markdown(part: Part) -> str:
     if isinstance(part, Table):
         head, *rows = part.rows
         columns = zip(*rows, strict=True)
-        rule = ["---:" if place and are_numbers(column) else "---" for place, column in enumerate(columns)]
+        rule = ["---:" if position and are_numbers(column) else "---" for position, column in enumerate(columns)]
         return "\n".join(f"| {' | '.join(row)} |" for row in (head, rule, *rows))
     return part
 
@@ -58,10 +58,10 @@ def as_html(part: Part, images: Mapping[str, bytes]) -> str:
     return "<p>" + re.sub(r"`([^`]+)`", r"<code>\1</code>", html.escape(part)) + "</p>"
 
 
-def page(found: Sequence[Section], images: Mapping[str, bytes]) -> str:
+def render_page(sections: Sequence[Section], images: Mapping[str, bytes]) -> str:
     body = "\n".join(
         f"<h2>{html.escape(section.title)}</h2>\n" + "\n".join(as_html(part, images) for part in section.parts)
-        for section in found
+        for section in sections
     )
     return f'<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>Performance</title><style>{STYLE}</style>\n<h1>Performance</h1>\n{body}\n</html>\n'
 
@@ -75,17 +75,17 @@ def replace_headline(readme: str, comparison: Result) -> str:
 def main(arguments: Sequence[str]) -> int:
     argparse.ArgumentParser(prog="report", description=__doc__).parse_args(arguments)
     latest = load_latest_results()
-    found = build_sections(latest)
-    images = {part.name: draw(part.name) for section in found for part in section.parts if isinstance(part, Plot)}
+    sections = build_sections(latest)
+    images = {part.name: draw(part.name) for section in sections for part in section.parts if isinstance(part, Plot)}
     PLOTS.mkdir(exist_ok=True)
     for old in PLOTS.glob("*.png"):
         old.unlink()
     for name, image in images.items():
         (PLOTS / f"{name}.png").write_bytes(image)
-    text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in found)
+    text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in sections)
     PAGE.write_text(f"# Performance\n\n{INTRODUCTION}\n\n{text}\n")
     README.write_text(replace_headline(README.read_text(), latest["compare"]))
     HTML.parent.mkdir(exist_ok=True)
-    HTML.write_text(page(found, images))
+    HTML.write_text(render_page(sections, images))
     print(f"written: {PAGE.relative_to(PROJECT)}, {len(images)} plots, {HTML.relative_to(PROJECT)}")
     return 0

@@ -1,24 +1,24 @@
-"""What the report says: sections made of results, the same for the Markdown and the HTML page. No number is typed."""
+"""The sections of the report, for both Markdown and HTML. Every number comes from a result file."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from benchmarks.macro.cases import CLOSED, EVERY, OPEN, PRODUCTION, Case, cpu_wanted
+from benchmarks.macro.cases import ALL_WORKLOADS, CLOSED, OPEN, PRODUCTION, Case, get_cpu_target
 from benchmarks.macro.peers import LABELS, OURS, VAULT
 from benchmarks.results import Result
 
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """Its first row has the headings."""
+    """A table whose first row holds the headings."""
 
     rows: Sequence[Sequence[str]]
 
 
 @dataclass(frozen=True, slots=True)
 class Plot:
-    """The name of one that `plots` draws."""
+    """A reference to a plot of `plots`."""
 
     name: str
     title: str
@@ -52,32 +52,32 @@ def list_missed_targets(result: Result) -> list[Part]:
     return [Table([["Missed targets"], *([line] for line in result["missed"])])]
 
 
-# --- beside OpenBao ----------------------------------------------------------------------------------
+# --- comparison with OpenBao -------------------------------------------------------------------------
 
 
 def report_comparison(result: Result) -> list[Part]:
     rows = [(Case(**row["case"]), row) for row in result["rows"]]
-    parts: list[Part] = [Plot("cpu", "CPU time per request"), closed_table(rows)]
+    parts: list[Part] = [Plot("cpu", "CPU time per request"), tabulate_closed_loop(rows)]
     if any(case.loop == OPEN for case, _ in rows):
         parts += [
             "Latency at a constant rate of half of OpenBao's throughput, measured from each request's scheduled time:",
             Plot("latency", "99th percentile latency"),
-            open_table(rows),
+            tabulate_open_loop(rows),
         ]
     if result["footprints"]:
-        parts += ["Resource use of an idle node, and its startup time:", footprints(result["footprints"])]
+        parts += ["Resource use of an idle node, and its startup time:", tabulate_footprints(result["footprints"])]
     return [*parts, *list_missed_targets(result)]
 
 
-def closed_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
+def tabulate_closed_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
     head = ["", "CPU us", "OpenBao", "CPU ratio", "target", "requests/s", "OpenBao", "speedup", "p99 ms", "OpenBao"]
     lines = [head]
     for case, row in rows:
         if case.loop != CLOSED:
             continue
-        ours, theirs, wanted = row["strongroom"], row["openbao"], cpu_wanted(case)
+        ours, theirs, target = row["strongroom"], row["openbao"], get_cpu_target(case)
         cells = [f"{ours['cpu_us']:,.0f}", f"{theirs['cpu_us']:,.0f}", f"{row['cpu_ratio']:.1f}x"]
-        cells += [f"{wanted:g}x" if wanted else ""]
+        cells += [f"{target:g}x" if target else ""]
         cells += [f"{ours['per_second']:,.0f}", f"{theirs['per_second']:,.0f}", f"{row['speed_ratio']:.1f}x"]
         cells += [f"{ours['p99_us'] / 1000:.1f}", f"{theirs['p99_us'] / 1000:.1f}"]
         lines.append([str(case), *cells])
@@ -96,7 +96,7 @@ def report_vault_comparison(result: Result) -> list[Part]:
     return ["This is Vault's community edition, whose standbys forward every request.", Table(lines)]
 
 
-def open_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
+def tabulate_open_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
     lines = [["", "requests/s", "p50 ms", "OpenBao", "p99 ms", "OpenBao"]]
     for case, row in rows:
         if case.loop == OPEN:
@@ -107,12 +107,12 @@ def open_table(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
     return Table(lines)
 
 
-def footprints(found: Sequence[dict[str, Any]]) -> Table:
+def tabulate_footprints(footprints: Sequence[dict[str, Any]]) -> Table:
     lines = [["", "CPU, share of a core", "resident MiB", "startup s"]]
-    for one in found:
-        name = f"{one['peer']}, one of {one['nodes']}" if one["nodes"] > 1 else one["peer"]
-        startup = f"{one['start_seconds']:.1f}" if "start_seconds" in one else ""
-        lines.append([name, f"{one['idle_core_share']:.1%}", f"{one['resident_mib']:.0f}", startup])
+    for footprint in footprints:
+        name = f"{footprint['peer']}, one of {footprint['nodes']}" if footprint["nodes"] > 1 else footprint["peer"]
+        startup = f"{footprint['start_seconds']:.1f}" if "start_seconds" in footprint else ""
+        lines.append([name, f"{footprint['idle_core_share']:.1%}", f"{footprint['resident_mib']:.0f}", startup])
     return Table(lines)
 
 
@@ -126,7 +126,7 @@ def report_profile(result: Result) -> list[Part]:
     lines += [[step, *(f"{row['steps_us'].get(step, 0):.1f}" for row in result["rows"])] for step in steps]
     lines.append(["total", *(f"{row['cpu_us']:.0f}" for row in result["rows"])])
     floor = [["Baseline, measured in the same run", "CPU us"]]
-    floor += [[one["part"], f"{one['cpu_us']:.1f}"] for one in result["floors"]]
+    floor += [[row_of_floor["part"], f"{row_of_floor['cpu_us']:.1f}"] for row_of_floor in result["floors"]]
     return [
         "The steps of a request, in order. Time in the storage layer and in libraries counts toward the calling step.",
         Plot("steps", "CPU time of each step"),
@@ -136,7 +136,7 @@ def report_profile(result: Result) -> list[Part]:
     ]
 
 
-def parts(result: Result) -> list[Part]:
+def report_microbenchmarks(result: Result) -> list[Part]:
     lines = [["", "CPU us", "budget"]]
     lines += [
         [row["part"], f"{row['cpu_us']:,.1f}", f"{row['budget_us']:g}" if row["budget_us"] else ""]
@@ -168,7 +168,8 @@ def report_failover(result: Result) -> list[Part]:
 def report_storm(result: Result) -> list[Part]:
     lines = [["", "p50 ms", "p99 ms"]]
     lines += [
-        [name, *(f"{row[of] / 1000:.2f}" for of in ("p50_us", "p99_us"))] for name, row in result["reads"].items()
+        [name, *(f"{row[percentile] / 1000:.2f}" for percentile in ("p50_us", "p99_us"))]
+        for name, row in result["reads"].items()
     ]
     text = f"Read latency at a constant rate, alone and while {result['method']['callers']} clients continuously log in with passwords:"
     return [text, Table(lines), *list_missed_targets(result)]
@@ -186,7 +187,7 @@ def report_soak(result: Result) -> list[Part]:
 
 def report_certificates(result: Result) -> list[Part]:
     rows = [(Case(**row["case"]), row) for row in result["rows"]]
-    return [closed_table(rows), *list_missed_targets(result)]
+    return [tabulate_closed_loop(rows), *list_missed_targets(result)]
 
 
 def tabulate_figures(result: Result) -> list[Part]:
@@ -199,18 +200,18 @@ def tabulate_figures(result: Result) -> list[Part]:
 
 
 def report_credentials(result: Result) -> list[Part]:
-    return [users_table(result["method"], result["row"]), *list_missed_targets(result)]
+    return [tabulate_users(result["method"], result["row"]), *list_missed_targets(result)]
 
 
-def users_table(method: dict[str, Any], row: dict[str, Any]) -> Table:
+def tabulate_users(method: dict[str, Any], row: dict[str, Any]) -> Table:
     peers = ("strongroom", "openbao", "postgresql")
-    made = [f"{row[f'{peer}_creds_ms']:.1f}" for peer in peers]
-    gone = [f"{row[f'{peer}_gone_seconds']:.1f}" for peer in peers[:2]]
+    creation_times = [f"{row[f'{peer}_creds_ms']:.1f}" for peer in peers]
+    revocation_times = [f"{row[f'{peer}_gone_seconds']:.1f}" for peer in peers[:2]]
     return Table(
         [
             ["PostgreSQL users", "strongroom", "OpenBao", "PostgreSQL alone"],
-            ["create one, ms", *made],
-            [f"revoke {method['leases']:,} with their token, s", *gone, ""],
+            ["create one, ms", *creation_times],
+            [f"revoke {method['leases']:,} with their token, s", *revocation_times, ""],
         ]
     )
 
@@ -224,7 +225,7 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("failover", "Failover", report_failover),
     ("storm", "Reads during a login storm", report_storm),
     ("soak", "Soak test", report_soak),
-    ("micro", "Microbenchmarks", parts),
+    ("micro", "Microbenchmarks", report_microbenchmarks),
 )
 
 
@@ -277,5 +278,5 @@ def build_sections(latest: Mapping[str, Result]) -> list[Section]:
         kinds.insert(1, (comparison, "Comparison with Vault", report_vault_comparison))
     kinds += [(result, result["title"], tabulate_figures) for _, result in sorted(latest.items()) if "title" in result]
     details = [Section(title, [*describe_origin(result, comparison), *build(result)]) for result, title, build in kinds]
-    workloads = [["workload", "request"], *([one.name, one.summary] for one in EVERY.values())]
+    workloads = [["workload", "request"], *([workload.name, workload.summary] for workload in ALL_WORKLOADS.values())]
     return [build_summary(latest), *details, Section("Workloads", [Table(workloads)])]

@@ -8,7 +8,7 @@ import pytest
 
 from benchmarks.macro import budget, instructions
 from benchmarks.macro.budget import Budget
-from benchmarks.macro.cases import EVERY
+from benchmarks.macro.cases import ALL_WORKLOADS
 
 
 class FakeNode:
@@ -68,4 +68,4 @@ def test_setting_the_budget_of_one_case_keeps_the_others(node: FakeNode) -> None
 def test_every_committed_case_is_a_workload() -> None:
     cases = budget.load_budget().instructions
     assert {"kv-read", "kv-write", "encrypt"} <= cases.keys()
-    assert {case.removesuffix(instructions.AUDIT_SUFFIX) for case in cases} <= EVERY.keys()
+    assert {case.removesuffix(instructions.AUDIT_SUFFIX) for case in cases} <= ALL_WORKLOADS.keys()

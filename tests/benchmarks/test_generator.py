@@ -4,30 +4,37 @@ import json
 import pytest
 
 from benchmarks.macro import generator
-from benchmarks.macro.generator import Tally, is_whole, percentiles, run_open, share_of, turns
+from benchmarks.macro.generator import (
+    Tally,
+    compute_percentiles,
+    cycle_requests,
+    is_complete_response,
+    run_open,
+    select_requests,
+)
 
-ANSWER = b"HTTP/1.1 200 OK\r\n\r\n"
+RESPONSE = b"HTTP/1.1 200 OK\r\n\r\n"
 
 
 class SlowServer:
-    """One connection, each of whose requests takes a second of a clock that moves only here."""
+    """One connection on a fake clock, where each request takes a second."""
 
-    def __init__(self, answers=itertools.repeat(ANSWER)):
+    def __init__(self, responses=itertools.repeat(RESPONSE)):
         self.now = 0.0
         self.since = None
         self.idle = [self]
-        self.answers = answers
+        self.responses = responses
 
     def request(self, _caller, since):
         self.since = since
 
-    def answered(self, seconds, *, exactly):
+    def poll_responses(self, seconds, *, exactly):
         assert exactly
         if self.idle:
             self.now += max(seconds, 0.0)
             return
         self.now += 1.0
-        yield self, next(self.answers)
+        yield self, next(self.responses)
 
 
 @pytest.fixture
@@ -37,62 +44,62 @@ def server(monkeypatch):
     return server
 
 
-def test_in_an_open_loop_a_request_that_waits_for_its_turn_is_late(server):
+def test_open_loop_latency_includes_waiting_for_an_idle_connection(server):
     tally = Tally()
     run_open(server, rate=10, count=4, tally=tally)
     assert tally.latencies == pytest.approx([1.0, 1.9, 2.8, 3.7])
     assert not tally.bad
 
 
-def test_a_server_that_keeps_up_is_not_late(server):
+def test_open_loop_adds_no_latency_when_the_server_keeps_up(server):
     tally = Tally()
     run_open(server, rate=0.5, count=3, tally=tally)
     assert tally.latencies == pytest.approx([1.0, 1.0, 1.0])
     assert server.now == pytest.approx(5.0)
 
 
-def test_what_was_never_answered_is_counted(server, monkeypatch):
-    monkeypatch.setattr(generator, "END_SECONDS_MAX", 2.0)
+def test_requests_without_a_response_are_counted_as_late(server, monkeypatch):
+    monkeypatch.setattr(generator, "DRAIN_SECONDS_MAX", 2.0)
     tally = Tally()
     run_open(server, rate=10, count=100, tally=tally)
     assert tally.bad == {"late": 100 - len(tally.latencies)}
 
 
-def test_other_answers_than_2xx_are_counted():
+def test_non_2xx_responses_are_counted_by_status():
     tally = Tally()
-    for answer in (ANSWER, b"HTTP/1.1 503 No\r\n\r\n", b""):
-        tally.note(0.1, answer)
+    for response in (RESPONSE, b"HTTP/1.1 503 No\r\n\r\n", b""):
+        tally.record(0.1, response)
     assert tally.bad == {"503": 1, "closed": 1}
 
 
 @pytest.mark.parametrize("connections", [1, 3, 32, 200])
 def test_connections_share_the_requests(connections):
     requests = [b"%d" % number for number in range(100)]
-    shares = [share_of(requests, number, connections) for number in range(connections)]
+    shares = [select_requests(requests, number, connections) for number in range(connections)]
     assert all(shares)
     assert {request for share in shares for request in share} == set(requests)
     if connections <= len(requests):
         assert sum(map(len, shares)) == len(requests)
 
 
-def test_every_turn_has_its_number_in_as_many_bytes():
-    request = json.dumps({"cas": generator.TURN}).encode()
-    first, second, third = itertools.islice(turns([request, b"x", request]), 0, 7, 3)
+def test_pass_number_replaces_the_placeholder_without_changing_the_length():
+    request = json.dumps({"cas": generator.PASS_PLACEHOLDER}).encode()
+    first, second, third = itertools.islice(cycle_requests([request, b"x", request]), 0, 7, 3)
     assert [json.loads(text)["cas"] for text in (first, second, third)] == [0, 1, 2]
     assert len(first) == len(request)
 
 
 def test_percentiles_are_microseconds():
-    assert percentiles([number / 1000 for number in range(1000, 0, -1)]) == {
+    assert compute_percentiles([number / 1000 for number in range(1000, 0, -1)]) == {
         "p50": 501000,
         "p99": 991000,
         "p999": 1000000,
     }
-    assert percentiles([])["p99"] == 0
+    assert compute_percentiles([])["p99"] == 0
 
 
 @pytest.mark.parametrize(
-    ("answer", "whole"),
+    ("response", "is_complete"),
     [
         (b"HTTP/1.1 200 OK\r\nContent-Le", False),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nabc", False),
@@ -102,5 +109,5 @@ def test_percentiles_are_microseconds():
         (b"HTTP/1.1 204 No Content\r\n\r\n", True),
     ],
 )
-def test_an_answer_is_complete(answer, whole):
-    assert is_whole(answer) is whole
+def test_complete_response_is_detected(response, is_complete):
+    assert is_complete_response(response) is is_complete

@@ -1,68 +1,76 @@
-"""What is concluded from measurements."""
+"""How the benchmarks evaluate their measurements."""
 
 import pytest
 
 from benchmarks.macro import cases, scale, soak, steps
 from benchmarks.macro.cases import OPEN, Case
-from benchmarks.macro.rounds import as_row
-from benchmarks.report.difference import verdict
+from benchmarks.macro.rounds import build_row
+from benchmarks.report.difference import classify_change
 
 
-def measured(cpu_us, per_second=1000.0, p99_us=1000.0):
+def build_figures(cpu_us, per_second=1000.0, p99_us=1000.0):
     return {"cpu_us": cpu_us, "per_second": per_second, "p50_us": 500.0, "p99_us": p99_us}
 
 
 @pytest.mark.parametrize("plan", cases.PLANS.values())
-def test_a_case_is_read_back_from_what_differs(plan):
+def test_case_round_trips_through_its_non_default_fields(plan):
     planned = list(plan.cases())
     assert [Case(**case.differences) for case in planned] == planned
     assert len(set(planned)) == len(planned)
 
 
 def test_a_ratio_is_the_median_of_the_rounds_ratios():
-    row = as_row(
+    row = build_row(
         Case("kv-read"),
-        [(measured(100), measured(700)), (measured(300), measured(600)), (measured(100), measured(800))],
+        [
+            (build_figures(100), build_figures(700)),
+            (build_figures(300), build_figures(600)),
+            (build_figures(100), build_figures(800)),
+        ],
     )
     assert (row["cpu_ratio"], row["cpu_ratios"]) == (7.0, [2.0, 8.0])
     assert row["case"] == {"workload": "kv-read"}
 
 
-def test_promises_hold_for_their_situation():
-    slow = as_row(Case("kv-read"), [(measured(100), measured(450))])
-    assert "wanted 7.0x" in cases.missed(Case("kv-read"), slow)
-    assert not cases.missed(Case("kv-read", tls=True), slow)
-    assert not cases.missed(Case("kv-read", connections=1), slow)
-    assert "p99" in cases.missed(Case("kv-read", loop=OPEN), slow)
+def test_target_applies_only_to_its_configuration():
+    slow = build_row(Case("kv-read"), [(build_figures(100), build_figures(450))])
+    assert "wanted 7.0x" in cases.describe_missed_target(Case("kv-read"), slow)
+    assert not cases.describe_missed_target(Case("kv-read", tls=True), slow)
+    assert not cases.describe_missed_target(Case("kv-read", connections=1), slow)
+    assert "p99" in cases.describe_missed_target(Case("kv-read", loop=OPEN), slow)
 
 
-def test_a_difference_counts_if_no_rounds_overlap():
+def test_change_is_reported_only_if_the_rounds_do_not_overlap():
     before = {"cpu_ratio": 7.0, "cpu_ratios": [6.5, 7.5]}
-    assert verdict(before, {"cpu_ratio": 5.0, "cpu_ratios": [4.8, 5.2]}) == "worse"
-    assert verdict(before, {"cpu_ratio": 9.0, "cpu_ratios": [8.0, 9.5]}) == "better"
-    assert verdict(before, {"cpu_ratio": 5.0, "cpu_ratios": [4.8, 6.6]}) == ""
-    assert verdict(before, {"cpu_ratio": 6.9, "cpu_ratios": [6.9, 6.9]}) == ""
+    assert classify_change(before, {"cpu_ratio": 5.0, "cpu_ratios": [4.8, 5.2]}) == "worse"
+    assert classify_change(before, {"cpu_ratio": 9.0, "cpu_ratios": [8.0, 9.5]}) == "better"
+    assert classify_change(before, {"cpu_ratio": 5.0, "cpu_ratios": [4.8, 6.6]}) == ""
+    assert classify_change(before, {"cpu_ratio": 6.9, "cpu_ratios": [6.9, 6.9]}) == ""
 
 
-def samples(**changes):
-    usual = {"bad": 0, "anonymous_mib": 60.0, "descriptors": 20, "disk_mib": 20.0, "cpu_us": 90.0, "p99_us": 3000}
-    return [{**usual, **{name: values[number] for name, values in changes.items()}} for number in range(9)]
+def build_samples(**changes):
+    defaults = {"bad": 0, "anonymous_mib": 60.0, "descriptors": 20, "disk_mib": 20.0, "cpu_us": 90.0, "p99_us": 3000}
+    return [{**defaults, **{name: values[number] for name, values in changes.items()}} for number in range(9)]
 
 
-def test_a_soak_is_flat_if_its_end_is_like_its_middle():
-    assert soak.judge(samples()) == []
-    assert soak.judge(samples(anonymous_mib=[40, 50, 60, 70, 70, 70, 70, 71, 70])) == []
-    assert soak.judge(samples(anonymous_mib=range(60, 105, 5))) == ["anonymous_mib grew from 80 to 95"]
-    assert soak.judge(samples(descriptors=range(20, 65, 5))) == ["descriptors grew from 40 to 55"]
-    assert soak.judge(samples(bad=[0, 1, 0, 0, 0, 0, 0, 2, 0])) == ["3 requests were answered badly"]
+def test_soak_fails_if_its_last_third_exceeds_its_second():
+    assert soak.find_regressions(build_samples()) == []
+    assert soak.find_regressions(build_samples(anonymous_mib=[40, 50, 60, 70, 70, 70, 70, 71, 70])) == []
+    assert soak.find_regressions(build_samples(anonymous_mib=range(60, 105, 5))) == ["anonymous_mib grew from 80 to 95"]
+    assert soak.find_regressions(build_samples(descriptors=range(20, 65, 5))) == ["descriptors grew from 40 to 55"]
+    assert soak.find_regressions(build_samples(bad=[0, 1, 0, 0, 0, 0, 0, 2, 0])) == ["3 requests failed"]
 
 
-def test_what_grows_with_the_store_is_told():
+def test_costs_that_grow_with_the_store_miss_their_targets():
     few = {"kind": "secrets", "count": 1000, "start_seconds": 0.9, "resident_mib": 80, "read_cpu_us": {"read": 70.0}}
     many = few | {"count": 1_000_000}
-    assert scale.missed([few, many]) == []
+    assert scale.list_missed_targets([few, many]) == []
     assert (
-        len(scale.missed([few, many | {"start_seconds": 2.0, "resident_mib": 300, "read_cpu_us": {"read": 110.0}}]))
+        len(
+            scale.list_missed_targets(
+                [few, many | {"start_seconds": 2.0, "resident_mib": 300, "read_cpu_us": {"read": 110.0}}]
+            )
+        )
         == 3
     )
 
@@ -73,7 +81,7 @@ def test_a_sample_belongs_to_the_innermost_step():
     read = (
         f"{pipeline};Pipeline._call_engine (strongroom_node/core/pipeline.py:159);get (strongroom_storage/view.py:34)"
     )
-    assert steps.shares([f"{outer} 2", f"{read} 5", f"{pipeline} 1", "run (asyncio/runners.py:118) 2"]) == {
+    assert steps.compute_shares([f"{outer} 2", f"{read} 5", f"{pipeline} 1", "run (asyncio/runners.py:118) 2"]) == {
         "event loop": 0.2,
         "connection": 0.2,
         "pipeline itself": 0.1,
@@ -81,8 +89,8 @@ def test_a_sample_belongs_to_the_innermost_step():
     }
 
 
-def test_threads_that_wait_are_left_out():
+def test_idle_threads_are_excluded_from_the_profile():
     idle = "run (threading.py:982);_worker (concurrent/futures/thread.py:81) 9"
     busy = "run (threading.py:982);_worker (concurrent/futures/thread.py:83);hash (a.py:1) 2"
     sync = "_timed (strongroom_cluster/raft/log.py:529);FileJournal.sync (strongroom_cluster/journal.py:181) 4"
-    assert steps.at_work([idle, busy, sync]) == [busy]
+    assert steps.remove_idle_stacks([idle, busy, sync]) == [busy]

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from benchmarks.macro.cases import PLANS, PRODUCTION
-from benchmarks.macro.rounds import as_row
+from benchmarks.macro.rounds import build_row
 from benchmarks.report.run import README, as_markdown, replace_headline
 from benchmarks.report.sections import build_sections
 from benchmarks.results import PROJECT, describe_machine
@@ -18,7 +18,7 @@ def build_result(commit, **fields):
 
 def build_comparison(*, has_vault=True):
     figures = [{"cpu_us": cpu, "per_second": 1e6 / cpu, "p50_us": 1.0, "p99_us": 2.0} for cpu in (100, 500, 1000)]
-    rows = [as_row(case, [figures[: 2 + (has_vault and case.includes_vault)]]) for case in PLANS["short"].cases()]
+    rows = [build_row(case, [figures[: 2 + (has_vault and case.includes_vault)]]) for case in PLANS["short"].cases()]
     return build_result("bbbbbbb", rows=rows, method={"vault": "2.0.1"} if has_vault else {})
 
 
@@ -27,7 +27,7 @@ def render(**latest):
 
 
 @pytest.mark.parametrize("plan", ["short", "full"])
-def test_a_plan_that_replaces_the_comparison_has_the_headline(plan):
+def test_comparison_plan_includes_the_production_cases(plan):
     assert set(PRODUCTION) <= set(PLANS[plan].cases())
 
 
@@ -60,6 +60,6 @@ def test_the_headline_of_the_readme_is_replaced():
 @pytest.mark.integration
 def test_a_missed_target_does_not_stop_the_other_benchmarks():
     command = ["make", "-s", "bench-features", "READY=", "BENCH=sh -c 'echo ran $$0; test $$0 != a'", "B=a b"]
-    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
-    assert done.stdout.splitlines() == ["ran a", "ran b", "failed, or missed a target: [a]"]
-    assert done.returncode
+    result = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
+    assert result.stdout.splitlines() == ["ran a", "ran b", "failed, or missed a target: [a]"]
+    assert result.returncode

@@ -1,25 +1,25 @@
-"""The model of docs/size.md, held against what was measured."""
+"""The sizing model of docs/size.md, compared with measurements."""
 
-from benchmarks.size import MIB, Load, measured, need, request_us
+from benchmarks.size import MIB, Load, estimate_request_us, estimate_requirements, load_measured_costs
 
 
-def test_the_model_is_near_the_newest_result():
-    found = measured()
+def test_sizing_model_matches_the_latest_measurement():
+    costs = load_measured_costs()
     for workload, load in {
         "kv-read": Load(reads=1),
         "kv-write": Load(writes=1),
         "kv-mixed": Load(reads=9, writes=1),
     }.items():
-        assert 0.75 < request_us(load) / found[workload] < 1.35, workload
+        assert 0.75 < estimate_request_us(load) / costs[workload] < 1.35, workload
 
 
-def test_more_load_needs_no_less():
-    before = need(Load(reads=1))
+def test_requirements_do_not_decrease_with_more_load():
+    before = estimate_requirements(Load(reads=1))
     for factor in (10, 100, 1000, 10_000):
-        after = need(Load(reads=factor, writes=factor / 10, secrets=factor * 100))
+        after = estimate_requirements(Load(reads=factor, writes=factor / 10, secrets=factor * 100))
         assert after.cores >= before.cores
         assert after.disk_bytes >= before.disk_bytes
         assert after.memory_bytes >= before.memory_bytes
         before = after
-    assert need(Load(writes=10_000)).clusters == 4
-    assert need(Load(secrets=1_000_000)).disk_bytes > 2400 * MIB
+    assert estimate_requirements(Load(writes=10_000)).clusters == 4
+    assert estimate_requirements(Load(secrets=1_000_000)).disk_bytes > 2400 * MIB

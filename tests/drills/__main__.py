@@ -1,7 +1,8 @@
-"""Failover drills against a cluster that the drill starts itself: `python -m drills kill-leader pause-leader --times 20`.
+"""Failover drills against a cluster that the drill starts itself: `python -m drills kill-leader pause-leader --times
+20`.
 
-Every drill keeps clients busy on all nodes while something goes wrong, checks afterwards that no acknowledged write is missing and that
-what clients saw is linearizable, and ends with figures.
+Each drill injects faults while clients use all nodes. It then checks that no acknowledged write is missing and that the
+history is linearizable, and reports its figures.
 """
 
 import argparse
@@ -28,10 +29,10 @@ DRILLS = RAFT_DRILLS | DATABASE_DRILLS
 LEFT_OUT = "LEFT OUT"
 
 
-async def play(
-    name: str, times: int, nodes: int, say=lambda _line: None, storage: str = "raft", **more: float
+async def run_drill(
+    name: str, times: int, nodes: int, log=lambda _line: None, storage: str = "raft", **options: float
 ) -> Report:
-    """One drill on a cluster of its own. Raises what it found wrong."""
+    """Run one drill on a new cluster. Raises an exception for any violation."""
     plan = DRILLS[name]
     folder = Path(tempfile.mkdtemp(prefix="strongroom-drill-"))
     closing = ExitStack()
@@ -40,7 +41,7 @@ async def play(
         cluster: Cluster = DatabaseCluster(folder, database.url, nodes)
     else:
         database, cluster = None, Cluster(folder, nodes)
-    drill = Drill(cluster, times, say=say, database=database, closing=closing, **more)
+    drill = Drill(cluster, times, log=log, database=database, closing=closing, **options)
     try:
         plan.prepare(drill)
         await asyncio.to_thread(cluster.found)
@@ -49,7 +50,7 @@ async def play(
         raise
     except BaseException:
         for node in cluster:
-            say(f"--- the end of {node.name}'s log\n{node.log[-3000:]}")
+            log(f"--- the end of {node.name}'s log\n{node.log[-3000:]}")
         raise
     finally:
         await asyncio.to_thread(cluster.close)
@@ -58,7 +59,7 @@ async def play(
     return drill.report
 
 
-def table(reports: dict[str, Report | str]) -> str:
+def format_reports(reports: dict[str, Report | str]) -> str:
     lines = []
     for name, report in reports.items():
         if isinstance(report, str):
@@ -72,12 +73,14 @@ def table(reports: dict[str, Report | str]) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="drills", description=__doc__)
     parser.add_argument("drill", nargs="*", help=f"of {', '.join(DRILLS)}; all if none is named")
-    parser.add_argument("--times", type=int, help="how often the blow falls (default: each drill's own)")
-    parser.add_argument("--minutes", type=float, default=math.inf, help="kill-maker: how long the blows may fall")
-    parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="kill-maker: of the blows")
-    parser.add_argument("--short", action="store_true", help="the short form that CI plays")
-    parser.add_argument("--nodes", type=int, default=3, help="how many nodes")
-    parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="what the nodes share")
+    parser.add_argument("--times", type=int, help="the number of faults (default: each drill's own)")
+    parser.add_argument(
+        "--minutes", type=float, default=math.inf, help="kill-maker: the time limit for injecting faults"
+    )
+    parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="kill-maker: the seed of the faults")
+    parser.add_argument("--short", action="store_true", help="the short form that CI runs")
+    parser.add_argument("--nodes", type=int, default=3, help="the number of nodes")
+    parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="the storage type")
     parser.add_argument("--json", type=Path, help="write the figures to this file too")
     options = parser.parse_args()
     os.environ.setdefault("VAULT_WORKERS", "0")  # several nodes share the cores of one machine
@@ -88,15 +91,15 @@ def main() -> int:
     possible = list_possible_drills(options.storage) if options.storage in DATABASES else set(RAFT_DRILLS)
     if impossible := set(options.drill) - possible:
         parser.error(f"not with storage {options.storage}: {', '.join(sorted(impossible))}")
-    usual = [name for name, plan in DRILLS.items() if name in possible and (plan.short or not options.short)]
-    for name in options.drill or usual:
+    defaults = [name for name, plan in DRILLS.items() if name in possible and (plan.short or not options.short)]
+    for name in options.drill or defaults:
         plan = DRILLS[name]
         times = options.times or (plan.short if options.short else plan.times)
         print(f"== {name} ({times} times, seed {options.seed})", file=sys.stderr, flush=True)
         began = time.monotonic()
         try:
             reports[name] = asyncio.run(
-                play(
+                run_drill(
                     name,
                     times,
                     options.nodes,
@@ -106,14 +109,14 @@ def main() -> int:
                     seconds=options.minutes * 60,
                 )
             )
-        except (Skipped, pytest.skip.Exception) as reason:  # also where no database server can be had
+        except (Skipped, pytest.skip.Exception) as reason:  # also when no database server is available
             reports[name] = Report({LEFT_OUT: str(reason)})
             print(f"   {LEFT_OUT}: {reason}", file=sys.stderr, flush=True)
         except Exception as error:
             reports[name] = f"{type(error).__name__}: {str(error)[:500]}"
             print(f"   FAILED: {reports[name]}", file=sys.stderr, flush=True)
         print(f"   {time.monotonic() - began:.0f} s", file=sys.stderr, flush=True)
-    print(table(reports))
+    print(format_reports(reports))
     if options.json:
         figures = {name: report if isinstance(report, str) else report.figures for name, report in reports.items()}
         options.json.write_text(json.dumps(figures, indent=1) + "\n")

@@ -1,4 +1,4 @@
-"""A drill of database users: each has a lease, and each lease a user, whichever node stops when."""
+"""Database engine drill: every user has a lease and every lease a user, whenever a node stops."""
 
 import asyncio
 import random
@@ -19,9 +19,9 @@ from support.servers.databases.postgres import running_postgres
 
 CLIENTS = 8
 PAUSE_SECONDS_MIN = 0.5
-PAUSE_SECONDS_MAX = 8.0  # a database ends a session that is silent for 5
+PAUSE_SECONDS_MAX = 8.0  # a database closes a session that is idle for 5 seconds
 SETTLED_SECONDS_MAX = 240.0
-LOOK_SECONDS = 2.0
+POLL_INTERVAL_SECONDS = 2.0
 
 URLS = {"pg": "postgresql://{{username}}:{{password}}@%s/app", "my": "{{username}}:{{password}}@tcp(%s)/app"}
 PLUGINS = {"pg": "postgresql-database-plugin", "my": "mysql-database-plugin"}
@@ -36,21 +36,21 @@ USERS = {
 
 
 @dataclass
-class Seen:
-    """What clients were answered."""
+class ClientResults:
+    """The credentials and errors that the clients received."""
 
     held: dict[str, tuple[str, str, str]] = field(default_factory=dict)
-    """By lease id: the database, the user and its password."""
+    """The database kind, username and password, by lease ID."""
     counts: Counter[str] = field(default_factory=Counter)
     latest: float = 0.0
-    """When the last request began that was answered with a user."""
-    refused: list[str] = field(default_factory=list)
-    """Logins with credentials that were answered and not given back."""
-    is_ending: bool = False
+    """The start time of the latest successful request."""
+    failed_logins: list[str] = field(default_factory=list)
+    """Failed logins with credentials that were issued and not revoked."""
+    is_stopping: bool = False
 
 
-async def ask_database(kind: str, server: DatabaseServer, user: str, password: str, statement: str) -> list[str]:
-    """What a statement answers, in a session of its own."""
+async def query_database(kind: str, server: DatabaseServer, user: str, password: str, statement: str) -> list[str]:
+    """Run a statement in a new session, and return the first column."""
     if kind == "pg":
         session: Any = await asyncpg.connect(
             host="127.0.0.1", port=server.port, user=user, password=password, database="app", ssl=False
@@ -80,104 +80,106 @@ def prepare(cluster: Cluster, servers: dict[str, DatabaseServer]) -> None:
         cluster.root(leader, "POST", f"database/roles/{kind}", role)
 
 
-async def use(node: Node, token: str, seen: Seen, servers: dict[str, DatabaseServer]) -> None:
-    """Ask for users, log in, and give most of them back."""
+async def run_client(node: Node, token: str, results: ClientResults, servers: dict[str, DatabaseServer]) -> None:
+    """Request credentials, log in with them, and revoke most of them."""
     connection = Connection(node, token)
-    while not seen.is_ending:
+    while not results.is_stopping:
         began, kind = time.monotonic(), secrets.choice(list(servers))
         try:
-            status, answer = await connection.request("GET", f"database/creds/{kind}")
+            status, response_body = await connection.request("GET", f"database/creds/{kind}")
         except (OSError, TimeoutError, ValueError):
-            status, answer = 0, None
+            status, response_body = 0, None
         if status != 200:
-            seen.counts["not answered"] += 1
+            results.counts["failed"] += 1
             await asyncio.sleep(0.05)
             continue
-        seen.latest = max(seen.latest, began)
-        seen.counts["made"] += 1
-        made: Any = answer
-        account = made["data"]["username"], made["data"]["password"]
+        results.latest = max(results.latest, began)
+        results.counts["created"] += 1
+        secret: Any = response_body
+        account = secret["data"]["username"], secret["data"]["password"]
         try:
-            await ask_database(kind, servers[kind], *account, "SELECT 1")
+            await query_database(kind, servers[kind], *account, "SELECT 1")
         except (asyncpg.PostgresError, aiomysql.Error) as error:
-            seen.refused.append(f"{kind} {account[0]}: {type(error).__name__}")
-        seen.held[made["lease_id"]] = (kind, *account)
+            results.failed_logins.append(f"{kind} {account[0]}: {type(error).__name__}")
+        results.held[secret["lease_id"]] = (kind, *account)
         if secrets.randbelow(10):
             try:
                 status, _ = await connection.request(
-                    "POST", "sys/leases/revoke", {"lease_id": made["lease_id"], "sync": True}
+                    "POST", "sys/leases/revoke", {"lease_id": secret["lease_id"], "sync": True}
                 )
             except (OSError, TimeoutError, ValueError):
                 status = 0
-            seen.held.pop(made["lease_id"])  # it may be gone, whatever was answered
-            seen.counts["given back" if status == 204 else "perhaps given back"] += 1
+            results.held.pop(secret["lease_id"])  # it may be revoked, whatever the response
+            results.counts["revoked" if status == 204 else "possibly revoked"] += 1
     connection.close()
 
 
-async def stop_node(drill: Drill, chance: random.Random) -> tuple[Node, str]:
-    """Kill the active node and start it again, or have it stand still for a while; which node, and what was done."""
+async def stop_node(drill: Drill, rng: random.Random) -> tuple[Node, str]:
+    """Kill and restart the active node, or pause it. Return the node and a description of the fault."""
     cluster, leader = drill.cluster, await drill.leader()
-    if chance.random() < 0.5:
+    if rng.random() < 0.5:
         cluster.kill(leader)
         await drill.start(leader)
-        await drill.until_serving(leader)
+        await drill.wait_until_serving(leader)
         return leader, "killed"
     cluster.pause(leader)
-    seconds = chance.triangular(PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN)
+    seconds = rng.triangular(PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN)
     await asyncio.sleep(seconds)
     cluster.resume(leader)
-    await drill.until_serving(leader)
+    await drill.wait_until_serving(leader)
     return leader, f"stopped for {seconds:.1f} s"
 
 
 async def kill_maker(drill: Drill) -> None:
-    """The active node is killed or stopped while clients ask for users of PostgreSQL and MariaDB."""
+    """Kill or pause the active node while clients request PostgreSQL and MariaDB credentials."""
     servers: dict[str, DatabaseServer] = {
         "pg": await asyncio.to_thread(drill.closing.enter_context, running_postgres()),
         "my": await asyncio.to_thread(drill.closing.enter_context, running_mariadb()),
     }
-    cluster, seen = drill.cluster, Seen()
+    cluster, results = drill.cluster, ClientResults()
     await asyncio.to_thread(prepare, cluster, servers)
     nodes = list(cluster)
-    clients = [asyncio.create_task(use(nodes[n % len(nodes)], cluster.token, seen, servers)) for n in range(CLIENTS)]
-    blows: Counter[str] = Counter()
-    chance = random.Random(drill.seed)
+    clients = [
+        asyncio.create_task(run_client(nodes[n % len(nodes)], cluster.token, results, servers)) for n in range(CLIENTS)
+    ]
+    faults: Counter[str] = Counter()
+    rng = random.Random(drill.seed)
     for number in drill.rounds():
-        await asyncio.sleep(chance.random())
-        leader, what = await stop_node(drill, chance)
+        await asyncio.sleep(rng.random())
+        leader, fault = await stop_node(drill, rng)
         since = time.monotonic()
-        blows[what.split()[0]] += 1
-        await drill.wait(lambda since=since: seen.latest > since, "somebody was answered", 60)
-        drill.say(f"{number + 1}: {leader.name} {what}; {seen.counts['made']} users made")
-    seen.is_ending = True
+        faults[fault.split()[0]] += 1
+        await drill.wait(lambda since=since: results.latest > since, "a request succeeds", 60)
+        drill.log(f"{number + 1}: {leader.name} {fault}; {results.counts['created']} users created")
+    results.is_stopping = True
     await asyncio.gather(*clients)
-    seconds = await settled(drill, servers, time.monotonic())
-    for kind, *account in seen.held.values():
-        await ask_database(kind, servers[kind], *account, "SELECT 1")
-    if seen.refused:
-        raise AssertionError(f"{len(seen.refused)} answered users were refused: {seen.refused[:5]}")
-    drill.report.figures |= {"seed": drill.seed, **blows, **seen.counts}
+    seconds = await wait_until_consistent(drill, servers, time.monotonic())
+    for kind, *account in results.held.values():
+        await query_database(kind, servers[kind], *account, "SELECT 1")
+    if results.failed_logins:
+        raise AssertionError(f"{len(results.failed_logins)} issued users could not log in: {results.failed_logins[:5]}")
+    drill.report.figures |= {"seed": drill.seed, **faults, **results.counts}
     drill.report.figures |= {"users without a lease": 0, "leases without a user": 0, "settled after s": round(seconds)}
 
 
-async def settled(drill: Drill, servers: dict[str, DatabaseServer], since: float) -> float:
-    """Seconds until each user has a lease and each lease a user."""
+async def wait_until_consistent(drill: Drill, servers: dict[str, DatabaseServer], since: float) -> float:
+    """Return the seconds until every user has a lease and every lease a user."""
     leader = await drill.leader()
     while True:
-        wrong = []
+        mismatches = []
         for kind, server in servers.items():
-            users = set(await ask_database(kind, server, ADMIN, ADMIN_PASSWORD, USERS[kind]))
-            answer = await asyncio.to_thread(
+            users = set(await query_database(kind, server, ADMIN, ADMIN_PASSWORD, USERS[kind]))
+            response = await asyncio.to_thread(
                 leader.request, "GET", f"sys/leases/lookup/database/creds/{kind}?list=true", None, drill.cluster.token
             )
-            leases = answer.data["keys"] if answer.status == 200 else []
-            lost = await asyncio.to_thread(
+            leases = response.data["keys"] if response.status == 200 else []
+            unleased = await asyncio.to_thread(
                 leader.request, "GET", f"database/unleased/{kind}?list=true", None, drill.cluster.token
             )
-            if len(users) != len(leases) or lost.status != 404:
-                wrong.append(f"{kind}: {len(users)} users, {len(leases)} leases, {lost.body}")
-        if not wrong:
+            if len(users) != len(leases) or unleased.status != 404:
+                mismatches.append(f"{kind}: {len(users)} users, {len(leases)} leases, {unleased.body}")
+        if not mismatches:
             return time.monotonic() - since
         if time.monotonic() > since + SETTLED_SECONDS_MAX:
-            raise AssertionError("; ".join(wrong))
-        await asyncio.sleep(LOOK_SECONDS)
+            raise AssertionError("; ".join(mismatches))
+        await asyncio.sleep(POLL_INTERVAL_SECONDS)

@@ -1,10 +1,10 @@
-"""Drills of disks: torn and damaged logs, and disks that are full."""
+"""Disk drills: torn and corrupt logs, and full disks."""
 
 import asyncio
 import time
 from pathlib import Path
 
-from drills.load import MOUNT, Connection, loaded
+from drills.load import MOUNT, Connection, running_load
 from drills.stage import REST_SECONDS, Drill, Skipped
 from support.harness.clusters.cluster import Node
 from support.harness.faults.tiny_disk import TinyDisk, Unmountable
@@ -15,47 +15,47 @@ from strongroom_cluster.segment import HEADER_BYTES
 
 DISK_MEBIBYTES = 400
 FULL_SECONDS = 1.5
-# What whoever fills the disk leaves: the log gets stuck in the middle of a record, or at its next segment.
+# Free bytes left on the disk, so that a write fails in the middle of a record or at the next segment.
 LEFT_BYTES = (0, 400_000, 3_000_000)
-# Written bytes that a journal loses, 0 for its newest file; and whether the live store counts as lost too.
+# The bytes that a journal loses (0 for its latest file), and whether the live store is lost too.
 LOST = ((1, False), (37, True), (10_000, True), (10_000, False), (0, False))
 
 
 async def torn_log(drill: Drill) -> None:
-    """A killed standby loses the end of its log, also what it had acknowledged, and gets it again by itself.
+    """Truncate a killed standby's log, including acknowledged entries, and check that it recovers them.
 
-    Then a byte in the middle, which it must refuse.
+    Then corrupt a byte in the middle, which must prevent startup.
     """
     cluster = drill.cluster
-    async with loaded(cluster) as load:
+    async with running_load(cluster) as load:
         for number in range(drill.times):
             await asyncio.sleep(REST_SECONDS)
             victim = (await asyncio.to_thread(cluster.standbys))[number % 2]
             cluster.kill(victim)
             cut = _tear_last_record(victim.folder / "data" / "journal")
             await drill.start(victim)
-            await drill.until_serving(victim)
-            drill.say(f"{number + 1}/{drill.times}: {victim.name} had {cut} bytes of a torn record and is back")
+            await drill.wait_until_serving(victim)
+            drill.log(f"{number + 1}/{drill.times}: {victim.name} had {cut} bytes of a torn record and is back")
             for written, is_store_lost in LOST:
                 await asyncio.sleep(REST_SECONDS)
                 cluster.kill(victim)
-                what = _lose_confirmed(victim.folder / "data", written, is_store_lost=is_store_lost)
+                loss = _lose_synced_data(victim.folder / "data", written, is_store_lost=is_store_lost)
                 began = time.monotonic()
                 await drill.start(victim)
-                await drill.until_serving(victim)
-                await _require_answer(victim, cluster.token)
-                drill.say(f"  {victim.name} lost {what} and answers after {time.monotonic() - began:.1f} s")
+                await drill.wait_until_serving(victim)
+                await _assert_serves_reads(victim, cluster.token)
+                drill.log(f"  {victim.name} lost {loss} and answers after {time.monotonic() - began:.1f} s")
         cluster.kill(victim)
         _flip_early_byte(victim.folder / "data" / "journal")
-        (victim.folder / "data" / "state").unlink()  # the live store counts as lost: the log has to be read
+        (victim.folder / "data" / "state").unlink()  # without the live store, the log must be replayed
         try:
             await drill.start(victim)
         except Exception as error:
-            said = str(error)
+            message = str(error)
         else:
-            raise AssertionError("a node started with a damaged log")
-        if "is corrupt" not in said or "Traceback" in said:
-            raise AssertionError(f"a damaged log is not told in words: {said[-800:]}")
+            raise AssertionError("a node started with a corrupt log")
+        if "is corrupt" not in message or "Traceback" in message:
+            raise AssertionError(f"the corrupt log is not reported clearly: {message[-800:]}")
         await asyncio.to_thread(
             cluster.root, await drill.leader(), "POST", "sys/storage/raft/remove-peer", {"server_id": victim.name}
         )
@@ -65,7 +65,7 @@ async def torn_log(drill: Drill) -> None:
     drill.report.figures["times"] = drill.times
     drill.report.figures["confirmed ends lost"] = drill.times * len(LOST)
     drill.report.figures["damage refused"] = 1
-    drill.report.clients(load)
+    drill.report.add_client_counts(load)
 
 
 def prepare_full_disk(drill: Drill) -> None:
@@ -80,31 +80,31 @@ def prepare_full_disk(drill: Drill) -> None:
 
 
 async def full_disk(drill: Drill) -> None:
-    """Something else takes the last of the active node's disk: another one takes over, and it goes on answering reads."""
+    """Fill the active node's disk. Another node takes over, and the full one continues to serve reads."""
     cluster = drill.cluster
     gaps: list[float] = []
-    async with loaded(cluster) as load:
+    async with running_load(cluster) as load:
         for number in range(drill.times):
             await asyncio.sleep(REST_SECONDS)
             victim = await drill.leader()
             process = victim.process
             began = time.monotonic()
             drill.disks[victim.name].fill(LEFT_BYTES[number % len(LEFT_BYTES)])
-            gaps.append(await drill.first_write(load, began, victim))
+            gaps.append(await drill.time_first_write(load, began, victim))
             await drill.wait(lambda victim=victim: cluster.leader() is not victim, "another node leads")
             await asyncio.sleep(FULL_SECONDS)
-            await _require_answer(victim, cluster.token)
+            await _assert_serves_reads(victim, cluster.token)
             drill.disks[victim.name].empty()
-            await drill.until_serving(*cluster)
+            await drill.wait_until_serving(*cluster)
             if victim.process is not process or not victim.is_running:
                 raise AssertionError(f"{victim.name} ended because its disk was full")
-            drill.say(f"{number + 1}/{drill.times}: {victim.name}, {gaps[-1] * 1000:.0f} ms")
-    drill.report.gaps("full to acknowledged write", gaps)
-    drill.report.clients(load)
+            drill.log(f"{number + 1}/{drill.times}: {victim.name}, {gaps[-1] * 1000:.0f} ms")
+    drill.report.add_durations("full to acknowledged write", gaps)
+    drill.report.add_client_counts(load)
 
 
-def _lose_confirmed(data: Path, written: int, *, is_store_lost: bool) -> str:
-    """As a disk does that confirmed more than it kept; in words."""
+def _lose_synced_data(data: Path, written: int, *, is_store_lost: bool) -> str:
+    """Discard data as a disk with a faulty fsync would, and describe the loss."""
     if is_store_lost:
         (data / "state").unlink()
     if written:
@@ -114,17 +114,17 @@ def _lose_confirmed(data: Path, written: int, *, is_store_lost: bool) -> str:
     return f"the file {newest.name}"
 
 
-async def _require_answer(node: Node, token: str) -> None:
-    """A node that says it is healthy answers a read at once."""
+async def _assert_serves_reads(node: Node, token: str) -> None:
+    """Check that a node that reports itself healthy serves a read immediately."""
     connection = Connection(node, token)
-    status, told = await connection.request("GET", f"{MOUNT}/data/k0")
+    status, response_body = await connection.request("GET", f"{MOUNT}/data/k0")
     connection.close()
     if status != 200:
-        raise AssertionError(f"{node.name} is healthy and answers a read with {status}: {told}")
+        raise AssertionError(f"{node.name} is healthy and answers a read with {status}: {response_body}")
 
 
 def _tear_last_record(journal: Path) -> int:
-    """Leave the beginning of one more record at the end, as an interrupted write does; how many bytes."""
+    """Append a partial record, as an interrupted write does, and return its length."""
     path = max(journal.glob("*.log"))
     content = path.read_bytes()
     at, last = HEADER_BYTES, None

@@ -1,4 +1,4 @@
-"""The drill of a database that a cluster fills: how much space its tables take beside the store itself."""
+"""Database storage drill: the size of the tables relative to the store, under sustained writes."""
 
 import asyncio
 import json
@@ -13,15 +13,15 @@ from support.servers.databases.postgres import Postgres
 
 from benchmarks.macro import generator
 
-WRITES = 1000  # each time
+WRITES = 1000  # per unit of `--times`
 CONNECTIONS = 64
-LOOK_SECONDS = 2.0
+POLL_INTERVAL_SECONDS = 2.0
 ROUNDS = 5
 VALUE_BYTES = 500
 SHARE_MAX = 4.0
 GROWTH_MAX = 1.1
 STORE_BYTES_MIN = 100 << 20
-"""From this size on the shares are checked: a smaller store takes less than the part of the log that always stays."""
+"""The ratios are checked from this size on. A smaller store is dominated by the retained part of the log."""
 
 TABLES = (
     "SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class"
@@ -29,16 +29,16 @@ TABLES = (
 )
 
 
-def requests(cluster: Cluster, count: int) -> Iterator[bytes]:
-    """A write of each of so many secrets."""
+def build_requests(cluster: Cluster, count: int) -> Iterator[bytes]:
+    """Yield a write request for each of `count` secrets."""
     for number in range(count):
         body = json.dumps({"value": f"{number:0{VALUE_BYTES}d}"})
         head = f"POST /v1/{MOUNT}/load/{number:07d} HTTP/1.1\r\nHost: n\r\nX-Vault-Token: {cluster.token}\r\n"
         yield f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
-def store_bytes(node: Node) -> int:
-    """Size of a node's copy on its disk."""
+def measure_store(node: Node) -> int:
+    """Return the size of a node's local store on disk."""
     (file,) = (node.folder / "data").rglob("store/data.mdb")
     return file.stat().st_blocks * 512
 
@@ -55,28 +55,30 @@ async def measure_tables(database: Postgres | MySQLServer) -> int:
 
 
 async def grow(drill: Drill) -> None:
-    """A fifth of the writes makes secrets, and the others replace all of them four times: the tables end to grow."""
+    """Create secrets, then overwrite each of them four times. The tables must stop growing."""
     cluster, count = drill.cluster, drill.times * WRITES // ROUNDS
     assert drill.database is not None, "this drill needs a database storage"
     leader = await drill.leader()
     cluster.root(leader, "POST", f"sys/mounts/{MOUNT}", {"type": "kv"})
     peaks = []
     for number in range(ROUNDS):
-        send = asyncio.to_thread(generator.send_all, leader.host, leader.port, requests(cluster, count), CONNECTIONS)
+        send = asyncio.to_thread(
+            generator.send_all, leader.host, leader.port, build_requests(cluster, count), CONNECTIONS
+        )
         sending, peak = asyncio.ensure_future(send), 0
         while not sending.done():
-            await asyncio.wait([sending], timeout=LOOK_SECONDS)
+            await asyncio.wait([sending], timeout=POLL_INTERVAL_SECONDS)
             peak = max(peak, await measure_tables(drill.database))
         if sending.result().bad:
             raise AssertionError(f"not every write was acknowledged: {sending.result().bad}")
         peaks.append(peak)
-        drill.say(f"{number + 1}/{ROUNDS}: tables at most {peak >> 20} MiB, store {store_bytes(leader) >> 20} MiB")
-    share = max(peaks) / store_bytes(leader)
+        drill.log(f"{number + 1}/{ROUNDS}: tables at most {peak >> 20} MiB, store {measure_store(leader) >> 20} MiB")
+    share = max(peaks) / measure_store(leader)
     drill.report.figures |= {
         "writes": ROUNDS * count,
-        "store MiB": store_bytes(leader) >> 20,
+        "store MiB": measure_store(leader) >> 20,
         "tables MiB at most": max(peaks) >> 20,
         "share": f"{share:.1f}",
     }
-    if store_bytes(leader) >= STORE_BYTES_MIN and (share >= SHARE_MAX or peaks[-1] > GROWTH_MAX * max(peaks[:-1])):
+    if measure_store(leader) >= STORE_BYTES_MIN and (share >= SHARE_MAX or peaks[-1] > GROWTH_MAX * max(peaks[:-1])):
         raise AssertionError(f"the tables take {share:.1f} times the store, or still grow: {peaks}")

@@ -1,59 +1,59 @@
-"""What clients of a cluster saw, and whether one copy of each key, changed by one write after another, could show it.
+"""Record the clients' operations, and check that the history is linearizable.
 
-Every write has a value of its own, and KV version 2 numbers the versions of a key; so the order of writes is known, and what is hard
-in general (is this history linearizable?) is a sort.
+Every write has a unique value and KV v2 numbers the versions of a key, so the order of writes is known. The check,
+which is NP-hard in general, therefore reduces to a sort.
 """
 
 from dataclasses import dataclass, field
 from enum import Enum
 
 
-class Fate(Enum):
-    """How a request ended, as its client was told."""
+class Outcome(Enum):
+    """The result of a request, as its client saw it."""
 
     DONE = "done"
-    REFUSED = "refused"  # certainly nothing happened
+    REJECTED = "refused"  # it certainly had no effect
     UNKNOWN = "unknown"  # it may have happened
 
 
 class Violation(AssertionError):
-    """A promise was broken; the message says which."""
+    """An invariant was violated."""
 
 
 @dataclass(slots=True)
 class Operation:
-    """A request; times are seconds of one monotonic clock. A read has the value and version that it saw (0: nothing)."""
+    """A request, timed on one monotonic clock. A read holds the value and version that it saw, or 0 for none."""
 
     key: str
     is_write: bool
-    where: str
-    began: float
-    ended: float = float("inf")
-    fate: Fate = Fate.UNKNOWN
+    node_name: str
+    started_at: float
+    ended_at: float = float("inf")
+    outcome: Outcome = Outcome.UNKNOWN
     value: int = 0
     version: int = 0
 
     def __str__(self) -> str:
         kind = "write" if self.is_write else "read"
         return (
-            f"{kind} of {self.key} = {self.value} (version {self.version}) at {self.where},"
-            f" {self.began:.4f} to {self.ended:.4f}, {self.fate.value}"
+            f"{kind} of {self.key} = {self.value} (version {self.version}) at {self.node_name},"
+            f" {self.started_at:.4f} to {self.ended_at:.4f}, {self.outcome.value}"
         )
 
 
 @dataclass
 class History:
-    """All operations of a run. Only ever appended to."""
+    """All operations of a run, append-only."""
 
     operations: list[Operation] = field(default_factory=list)
 
-    def count(self, fate: Fate, *, is_write: bool) -> int:
-        return sum(o.fate is fate and o.is_write is is_write for o in self.operations)
+    def count(self, outcome: Outcome, *, is_write: bool) -> int:
+        return sum(o.outcome is outcome and o.is_write is is_write for o in self.operations)
 
     def check(self, final: dict[str, dict[int, int]]) -> None:
-        """Raise Violation unless this could be one copy.
+        """Raise Violation unless the history is linearizable.
 
-        `final` has, for every key, values by version as they stand after all ended: the last ones, the newest among them.
+        `final` holds each key's retained values by version after the run, including the latest.
         """
         by_key: dict[str, list[Operation]] = {}
         for operation in self.operations:
@@ -64,11 +64,11 @@ class History:
 
 
 def _check_versions(key: str, operations: list[Operation], final: dict[int, int]) -> None:
-    """Each version has one value, written once, by somebody who was not told that it was refused."""
+    """Check that each version has one value, written once by a request that was not rejected."""
     writes = {o.value: o for o in operations if o.is_write}
     values = dict(final)
     last = max(final, default=0)
-    seen = [o for o in operations if o.fate is Fate.DONE and o.version]
+    seen = [o for o in operations if o.outcome is Outcome.DONE and o.version]
     for operation in seen:
         if values.setdefault(operation.version, operation.value) != operation.value:
             raise Violation(f"version {operation.version} of {key} has two values: {operation}")
@@ -77,25 +77,25 @@ def _check_versions(key: str, operations: list[Operation], final: dict[int, int]
     for value in values.values():
         if value not in writes:
             raise Violation(f"{key} holds {value}, which nobody wrote")
-        if writes[value].fate is Fate.REFUSED:
+        if writes[value].outcome is Outcome.REJECTED:
             raise Violation(f"refused, and yet it happened: {writes[value]}")
-    happened = {o.value for o in operations if o.is_write and o.fate is Fate.DONE}
+    happened = {o.value for o in operations if o.is_write and o.outcome is Outcome.DONE}
     if len(set(values.values())) != len(values):
         raise Violation(f"a write of {key} happened twice")
-    if last > len(happened) + sum(o.is_write and o.fate is Fate.UNKNOWN for o in operations):
+    if last > len(happened) + sum(o.is_write and o.outcome is Outcome.UNKNOWN for o in operations):
         raise Violation(f"{key} has {last} versions, more than were written")
     if last < len(happened):
         raise Violation(f"{key} has {last} versions, but {len(happened)} writes were acknowledged")
 
 
 def _check_real_time(operations: list[Operation]) -> None:
-    """Nothing shows an older version than what had ended before it began."""
-    done = [o for o in operations if o.fate is Fate.DONE]
-    by_end = sorted(done, key=lambda o: o.ended)
+    """Check that no operation sees an older version than one that completed before it started."""
+    done = [o for o in operations if o.outcome is Outcome.DONE]
+    by_end = sorted(done, key=lambda o: o.ended_at)
     newest: Operation | None = None
     at = 0
-    for operation in sorted(done, key=lambda o: o.began):
-        while at < len(by_end) and by_end[at].ended < operation.began:
+    for operation in sorted(done, key=lambda o: o.started_at):
+        while at < len(by_end) and by_end[at].ended_at < operation.started_at:
             if newest is None or by_end[at].version > newest.version:
                 newest = by_end[at]
             at += 1

@@ -1,4 +1,4 @@
-"""Clients of a cluster: writers and readers on every node, who note what they did and what they were told."""
+"""Writers and readers on every node of a cluster, which record their operations in a history."""
 
 import asyncio
 import contextlib
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from drills.history import Fate, History, Operation, Violation
+from drills.history import History, Operation, Outcome, Violation
 from support.harness.clusters.cluster import Cluster, Node
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "demo"))
@@ -18,12 +18,12 @@ from balancer import Balancer
 
 REQUEST_SECONDS_MAX = 20.0
 PAUSE_SECONDS = 0.002
-REFUSED_PAUSE_SECONDS = 0.01
+RETRY_INTERVAL_SECONDS = 0.01
 MOUNT = "drill"
-_CONTESTED = "contested"  # the key of those who replace
-VERSIONS_KEPT = 10  # of a key, by default
-# Answers that say that nothing happened. What a write was told otherwise, its client cannot know.
-CERTAIN = frozenset({400, 403, 404, 405, 412, 413, 429})
+_CONTESTED = "contested"  # the key of the check-and-set writers
+MAX_VERSIONS = 10  # per key, by default
+# Statuses that guarantee that a request had no effect. After any other error, a write's outcome may be unknown.
+REJECTION_STATUSES = frozenset({400, 403, 404, 405, 412, 413, 429})
 UNKNOWN_WORDS = "unknown"
 
 
@@ -56,8 +56,8 @@ class Connection:
         assert self._reader is not None
         try:
             head = (await self._reader.readuntil(b"\r\n\r\n")).lower()
-            found = head.partition(b"content-length:")[2].partition(b"\r\n")[0].strip()
-            raw = await self._reader.readexactly(int(found)) if found else b""
+            content_length = head.partition(b"content-length:")[2].partition(b"\r\n")[0].strip()
+            raw = await self._reader.readexactly(int(content_length)) if content_length else b""
         except asyncio.IncompleteReadError as error:
             raise ConnectionResetError("the connection ended") from error
         if b"connection: close" in head:
@@ -78,7 +78,7 @@ class Load:
     keys: int = 8
     writers: int = 2  # for each node
     readers: int = 2
-    replacers: int = 0  # who write over each other, each over the version that it has just read
+    replacers: int = 0  # check-and-set writers, which each replace the version that they just read
     replaced: int = 0
     history: History = field(default_factory=History)
     on_done: Callable[[Operation], None] = lambda _operation: None
@@ -86,14 +86,14 @@ class Load:
     def __post_init__(self) -> None:
         self._values: Iterator[int] = itertools.count(1)
         self._tasks: list[asyncio.Task[None]] = []
-        self._is_ending = False
+        self._is_stopping = False
 
     def share_history(self, other: "Load") -> None:
         """Record into the history of a load on another site, so that both are checked as one copy."""
         self.history, self._values = other.history, other._values
 
     def prepare(self) -> None:
-        """Make the mount."""
+        """Create the mount."""
         leader = self.cluster.leader()
         options = {"type": "kv", "options": {"version": "2"}}
         self.cluster.root(leader, "POST", f"sys/mounts/{MOUNT}", options)
@@ -105,33 +105,33 @@ class Load:
             self._tasks += [asyncio.create_task(self._replace(node)) for _ in range(self.replacers)]
 
     async def stop(self) -> None:
-        """Let what is under way end."""
-        self._is_ending = True
+        """Wait for the requests in flight, and stop the clients."""
+        self._is_stopping = True
         results = await asyncio.gather(*self._tasks, return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
                 raise result
 
-    async def final(self) -> dict[str, dict[int, int]]:
-        """The values by version that every key still has, once the cluster is well again."""
+    async def read_final_values(self) -> dict[str, dict[int, int]]:
+        """Return each key's retained values by version, after the cluster has recovered."""
         leader = await asyncio.to_thread(self.cluster.leader)
         connection = Connection(leader, self.cluster.token)
-        found: dict[str, dict[int, int]] = {}
+        values_by_key: dict[str, dict[int, int]] = {}
         for number in range(self.keys):
             status, body = await connection.request("GET", f"{MOUNT}/data/k{number}")
             if status != 200:
                 continue
-            newest, _ = seen(body)
-            kept = found[f"k{number}"] = {}
-            for version in range(max(1, newest - VERSIONS_KEPT + 1), newest + 1):
+            newest, _ = parse_read(body)
+            values = values_by_key[f"k{number}"] = {}
+            for version in range(max(1, newest - MAX_VERSIONS + 1), newest + 1):
                 status, body = await connection.request("GET", f"{MOUNT}/data/k{number}?version={version}")
-                kept[version] = seen(body)[1]
+                values[version] = parse_read(body)[1]
         connection.close()
-        return found
+        return values_by_key
 
     async def check(self) -> None:
-        """Raises Violation."""
-        self.history.check(await self.final())
+        """Raise Violation unless the history is linearizable."""
+        self.history.check(await self.read_final_values())
 
     # --- clients
 
@@ -140,7 +140,7 @@ class Load:
         keys = itertools.cycle(range(self.keys))
         for _ in range(number * 3 + node.port % self.keys):
             next(keys)
-        while not self._is_ending:
+        while not self._is_stopping:
             value = next(self._values)
             operation = Operation(f"k{next(keys)}", True, node.name, time.monotonic(), value=value)
             self.history.operations.append(operation)
@@ -152,73 +152,73 @@ class Load:
         keys = itertools.cycle(range(self.keys))
         for _ in range(number * 5 + 1):
             next(keys)
-        while not self._is_ending:
+        while not self._is_stopping:
             operation = Operation(f"k{next(keys)}", False, node.name, time.monotonic())
             self.history.operations.append(operation)
             await self._run(connection, operation, "GET", None)
         connection.close()
 
     async def _replace(self, node: Node) -> None:
-        """Versions only grow: if the one that was read before a refusal is read after it too, it was refused for no reason."""
+        """Write with check-and-set. Versions only grow, so reading the same one after a rejection is a violation."""
         connection = Connection(node, self.cluster.token)
-        refused: int | None = None
-        while not self._is_ending:
+        rejected_version: int | None = None
+        while not self._is_stopping:
             try:
-                status, told = await connection.request("GET", f"{MOUNT}/data/{_CONTESTED}")
+                status, response_body = await connection.request("GET", f"{MOUNT}/data/{_CONTESTED}")
                 if status not in {200, 404}:
                     continue
-                version = seen(told)[0] if status == 200 else 0
-                if version == refused:
+                version = parse_read(response_body)[0] if status == 200 else 0
+                if version == rejected_version:
                     raise Violation(f"{node.name} refused to replace version {version}, which is the newest")
                 body = {"options": {"cas": version}, "data": {"v": 0}}
                 status, _ = await connection.request("POST", f"{MOUNT}/data/{_CONTESTED}", body)
-                refused = version if status == 400 else None
+                rejected_version = version if status == 400 else None
                 self.replaced += status == 200
             except (OSError, TimeoutError, ValueError):
-                refused = None
+                rejected_version = None
             finally:
                 await asyncio.sleep(PAUSE_SECONDS)
         connection.close()
 
     async def _run(self, connection: Connection, operation: Operation, method: str, body: object) -> None:
         try:
-            status, told = await connection.request(method, f"{MOUNT}/data/{operation.key}", body)
+            status, response_body = await connection.request(method, f"{MOUNT}/data/{operation.key}", body)
         except ConnectionRefusedError:
-            operation.fate = Fate.REFUSED
+            operation.outcome = Outcome.REJECTED
         except (OSError, TimeoutError, ValueError):
             pass
         else:
-            self._note(operation, status, told)
-        operation.ended = time.monotonic()
-        if operation.fate is Fate.DONE:
+            self._record_response(operation, status, response_body)
+        operation.ended_at = time.monotonic()
+        if operation.outcome is Outcome.DONE:
             self.on_done(operation)
             await asyncio.sleep(PAUSE_SECONDS)
         else:
-            await asyncio.sleep(REFUSED_PAUSE_SECONDS)
+            await asyncio.sleep(RETRY_INTERVAL_SECONDS)
 
-    def _note(self, operation: Operation, status: int, told: object) -> None:
+    def _record_response(self, operation: Operation, status: int, response_body: object) -> None:
         if status == 200:
-            operation.fate = Fate.DONE
+            operation.outcome = Outcome.DONE
             if operation.is_write:
-                operation.version = told["data"]["version"]  # type: ignore[index]  # that is its shape
+                operation.version = response_body["data"]["version"]  # type: ignore[index]  # that is its shape
             else:
-                operation.version, operation.value = seen(told)
+                operation.version, operation.value = parse_read(response_body)
         elif status == 404 and not operation.is_write:
-            operation.fate = Fate.DONE  # there is nothing yet
-        elif status in CERTAIN or UNKNOWN_WORDS not in json.dumps(told):
-            operation.fate = Fate.REFUSED
+            operation.outcome = Outcome.DONE  # the key does not exist yet
+        elif status in REJECTION_STATUSES or UNKNOWN_WORDS not in json.dumps(response_body):
+            operation.outcome = Outcome.REJECTED
 
 
-def seen(body: object) -> tuple[int, int]:
-    """Version and value of a read."""
+def parse_read(body: object) -> tuple[int, int]:
+    """Return the version and value in a read response."""
     data = body["data"]  # type: ignore[index]  # that is its shape
     return data["metadata"]["version"], data["data"]["v"]
 
 
 @contextlib.asynccontextmanager
-async def loaded(cluster: Cluster, **more: int):
-    """A load on the cluster for the length of the block; what clients saw is checked behind it."""
-    load = Load(cluster, **more)
+async def running_load(cluster: Cluster, **options: int):
+    """Run a load during the block, and check its history afterwards."""
+    load = Load(cluster, **options)
     await asyncio.to_thread(load.prepare)
     load.start()
     try:
@@ -228,24 +228,24 @@ async def loaded(cluster: Cluster, **more: int):
     await load.check()
 
 
-class Fronted(Load):
-    """Clients that know a load balancer only."""
+class BalancedLoad(Load):
+    """Clients that connect only to a load balancer."""
 
-    front: Node
+    balancer: Node
 
     def start(self) -> None:
         for number in range(2 * len(self.cluster.nodes)):
-            self._tasks.append(asyncio.create_task(self._write(self.front, number)))
-            self._tasks.append(asyncio.create_task(self._read(self.front, number)))
+            self._tasks.append(asyncio.create_task(self._write(self.balancer, number)))
+            self._tasks.append(asyncio.create_task(self._read(self.balancer, number)))
 
 
 @contextlib.asynccontextmanager
-async def fronted(cluster: Cluster):
-    """A load behind a balancer that tries the next node where one refuses. No request may fail, and all is checked."""
+async def running_balanced_load(cluster: Cluster):
+    """Run a load through a load balancer. No request may fail, and the history is checked afterwards."""
     balancer = Balancer([node.port for node in cluster])
     await balancer.start()
-    load = Fronted(cluster)
-    load.front = Node("front", cluster.folder, balancer.port, 0)
+    load = BalancedLoad(cluster)
+    load.balancer = Node("front", cluster.folder, balancer.port, 0)
     await asyncio.to_thread(load.prepare)
     load.start()
     try:
@@ -254,6 +254,6 @@ async def fronted(cluster: Cluster):
         await load.stop()
         await balancer.stop()
     await load.check()
-    failed = [operation for operation in load.history.operations if operation.fate is not Fate.DONE]
+    failed = [operation for operation in load.history.operations if operation.outcome is not Outcome.DONE]
     if failed:
         raise AssertionError(f"{len(failed)} requests failed: {[str(operation) for operation in failed[:5]]}")

@@ -1,4 +1,4 @@
-"""The drill of a snapshot that another cluster made: restored by force, with each seal that opens by itself."""
+"""Drill of a forced restore of another cluster's snapshot, with each auto-unseal type."""
 
 import asyncio
 import time
@@ -31,8 +31,8 @@ seal "awskms" {{
 """
 
 
-def seals(drill: Drill) -> dict[str, str]:
-    """A stanza of each kind, whose services run until the drill ends."""
+def start_seals(drill: Drill) -> dict[str, str]:
+    """Return a stanza for each seal type. Their services run until the drill ends."""
     keys = drill.closing.enter_context(running_transit_server("strongroom"))
     keys.make_key("unseal")
     aws = drill.closing.enter_context(running_moto())
@@ -44,8 +44,8 @@ def seals(drill: Drill) -> dict[str, str]:
     }
 
 
-def fresh(folder: Path, seal: str) -> Cluster:
-    """A new node that serves."""
+def start_fresh_node(folder: Path, seal: str) -> Cluster:
+    """Start and initialize a one-node cluster."""
     cluster = Cluster(folder, 1, seal="")
     cluster.seal = seal
     cluster.start(cluster["n0"])
@@ -53,8 +53,8 @@ def fresh(folder: Path, seal: str) -> Cluster:
     return cluster
 
 
-def restored_seconds(source: Cluster, archive: bytes, cluster: Cluster) -> float:
-    """How long a fresh node takes from the answer to a restore until it serves what was restored."""
+def time_restore(source: Cluster, archive: bytes, cluster: Cluster) -> float:
+    """Return the seconds from the restore response until the node serves the restored data."""
     node = cluster["n0"]
     transfer(cluster, node, "PUT", archive, "snapshot-force")
     began = time.monotonic()
@@ -68,9 +68,9 @@ def restored_seconds(source: Cluster, archive: bytes, cluster: Cluster) -> float
 
 
 async def restore_elsewhere(drill: Drill) -> None:
-    """Every fresh node must serve within ten seconds of a restore, with each kind of seal."""
-    for kind, seal in (await asyncio.to_thread(seals, drill)).items():
-        source = await asyncio.to_thread(fresh, drill.cluster.folder / kind, seal)
+    """Check that a new node serves within ten seconds of a restore, with each seal type."""
+    for kind, seal in (await asyncio.to_thread(start_seals, drill)).items():
+        source = await asyncio.to_thread(start_fresh_node, drill.cluster.folder / kind, seal)
         try:
             source.root(source["n0"], "POST", f"sys/mounts/{MOUNT}", {"type": "kv"})
             source.root(source["n0"], "POST", f"{MOUNT}/k", {"v": 1})
@@ -79,12 +79,12 @@ async def restore_elsewhere(drill: Drill) -> None:
             source.close()
         seconds = []
         for number in range(drill.times):
-            cluster = await asyncio.to_thread(fresh, drill.cluster.folder / f"{kind}-{number}", seal)
+            cluster = await asyncio.to_thread(start_fresh_node, drill.cluster.folder / f"{kind}-{number}", seal)
             try:
-                seconds.append(await asyncio.to_thread(restored_seconds, source, archive, cluster))
+                seconds.append(await asyncio.to_thread(time_restore, source, archive, cluster))
             finally:
                 await asyncio.to_thread(cluster.close)
-            drill.say(f"{kind} {number + 1}/{drill.times}: {seconds[-1]:.1f} s")
-        drill.report.gaps(f"{kind} restored to serving", seconds)
+            drill.log(f"{kind} {number + 1}/{drill.times}: {seconds[-1]:.1f} s")
+        drill.report.add_durations(f"{kind} restored to serving", seconds)
         if max(seconds) > SERVING_SECONDS_MAX:
             raise AssertionError(f"a node with the seal {kind} served only after {max(seconds):.1f} s")

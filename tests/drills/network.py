@@ -1,6 +1,6 @@
-"""A network of the drill's own: every node in a network namespace, all on one bridge, with links that can be cut one way or both.
+"""A private network: one network namespace per node on a bridge, with links that can be cut in either direction.
 
-Needs root and the program `ip`. Addresses are 10.77.x.1 and following; clients reach all nodes whatever is cut between them.
+Needs root and `ip`. Addresses start at 10.77.x.1. Clients reach all nodes, whichever links are cut.
 """
 
 import os
@@ -13,7 +13,7 @@ API_PORT, CLUSTER_PORT = 8200, 8201
 
 
 class Network:
-    """The namespaces of one cluster's nodes, made before they start, and removed by `close`."""
+    """The network namespaces of a cluster's nodes. Create them before the nodes start; `close` removes them."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._tag = f"srd{os.getpid() % 10_000}"
@@ -24,11 +24,11 @@ class Network:
         self._run("addr", "add", f"{self._net}.254/24", "dev", self._tag)
         self._run("link", "set", self._tag, "up")
         for number, node in enumerate(cluster, 1):
-            self._place(node, number)
+            self._attach(node, number)
 
     @classmethod
-    def of(cls, cluster: Cluster) -> "Network | None":
-        """The network, None where it cannot be made."""
+    def create(cls, cluster: Cluster) -> "Network | None":
+        """Create the network, or return None if this machine does not allow it."""
         if os.geteuid() != 0 or shutil.which("ip") is None:
             return None
         try:
@@ -37,23 +37,23 @@ class Network:
             return None
 
     def cut(self, source: Node, target: Node) -> None:
-        """Let nothing through from one node to the other."""
-        self._inside(source, "route", "add", "blackhole", f"{target.host}/32")
+        """Drop all traffic from `source` to `target`."""
+        self._run_in_namespace(source, "route", "add", "blackhole", f"{target.host}/32")
         self._cuts.append((source, target.host))
 
     def heal(self) -> None:
-        """Let everything through again."""
+        """Restore all links."""
         for source, host in self._cuts:
-            self._inside(source, "route", "del", "blackhole", f"{host}/32")
+            self._run_in_namespace(source, "route", "del", "blackhole", f"{host}/32")
         self._cuts.clear()
 
     def close(self) -> None:
-        """Remove everything; what is gone already is no error."""
+        """Remove the namespaces and the bridge, if they exist."""
         for namespace in self._namespaces.values():
             subprocess.run(["ip", "netns", "del", namespace], check=False, capture_output=True)
         subprocess.run(["ip", "link", "del", self._tag], check=False, capture_output=True)
 
-    def _place(self, node: Node, number: int) -> None:
+    def _attach(self, node: Node, number: int) -> None:
         namespace, outside, inside = f"{self._tag}-{node.name}", f"{self._tag}o{number}", f"{self._tag}i{number}"
         self._run("netns", "add", namespace)
         self._namespaces[node.name] = namespace
@@ -63,11 +63,11 @@ class Network:
         self._run("link", "set", inside, "netns", namespace)
         node.host, node.port, node.cluster_port = f"{self._net}.{number}", API_PORT, CLUSTER_PORT
         node.prefix = ("ip", "netns", "exec", namespace)
-        self._inside(node, "addr", "add", f"{node.host}/24", "dev", inside)
-        self._inside(node, "link", "set", inside, "up")
-        self._inside(node, "link", "set", "lo", "up")
+        self._run_in_namespace(node, "addr", "add", f"{node.host}/24", "dev", inside)
+        self._run_in_namespace(node, "link", "set", inside, "up")
+        self._run_in_namespace(node, "link", "set", "lo", "up")
 
-    def _inside(self, node: Node, *arguments: str) -> None:
+    def _run_in_namespace(self, node: Node, *arguments: str) -> None:
         self._run("-n", self._namespaces[node.name], *arguments)
 
     def _run(self, *arguments: str) -> None:

@@ -1,4 +1,4 @@
-"""Every drill by its name."""
+"""The drills by name."""
 
 from drills import (
     certificates,

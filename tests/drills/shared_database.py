@@ -1,11 +1,11 @@
-"""Drills of a database that all nodes share: its sessions cut, the server restarted, a standby in its place."""
+"""Drills of a shared database storage: terminated sessions, a server restart, and a standby promotion."""
 
 import asyncio
 import time
 
 import asyncpg
 from drills.growth import grow
-from drills.load import loaded
+from drills.load import running_load
 from drills.stage import REST_SECONDS, Drill, Plan
 from support.harness.clusters.database_cluster import DatabaseCluster
 from support.servers.databases.mysql_server import MySQLServer
@@ -13,7 +13,7 @@ from support.servers.databases.postgres import Postgres
 from support.servers.databases.standby import Standby, standby_of
 
 STANDBYS: dict[int, Standby] = {}
-"""By the port of their primary."""
+"""The standby servers, by the port of their primary."""
 
 
 async def terminate_sessions(database: Postgres | MySQLServer) -> int:
@@ -30,40 +30,40 @@ async def terminate_sessions(database: Postgres | MySQLServer) -> int:
 
 
 async def cut_sessions(drill: Drill) -> None:
-    """All sessions of all nodes are ended at once under load. No write may have an unknown fate."""
+    """Terminate all sessions of all nodes under load. No write may have an unknown outcome."""
     gaps = []
-    async with loaded(drill.cluster) as load:
+    async with running_load(drill.cluster) as load:
         for number in range(drill.times):
             await asyncio.sleep(REST_SECONDS)
             began = time.monotonic()
-            cut = await terminate_sessions(database_of(drill))
-            gaps.append(await drill.first_write(load, began))
-            drill.say(f"{number + 1}/{drill.times}: {cut} sessions, {gaps[-1] * 1000:.0f} ms")
-    drill.report.gaps("cut to acknowledged write", gaps)
-    drill.report.clients(load)
+            cut = await terminate_sessions(get_database(drill))
+            gaps.append(await drill.time_first_write(load, began))
+            drill.log(f"{number + 1}/{drill.times}: {cut} sessions, {gaps[-1] * 1000:.0f} ms")
+    drill.report.add_durations("cut to acknowledged write", gaps)
+    drill.report.add_client_counts(load)
     if drill.report.figures["writes unknown"]:
         raise AssertionError("writes are unknown though the database answered all the time")
 
 
 async def restart_database(drill: Drill) -> None:
-    """The database crashes under load and is started again."""
+    """Crash and restart the database under load."""
     gaps = []
-    async with loaded(drill.cluster) as load:
+    async with running_load(drill.cluster) as load:
         for number in range(drill.times):
             await asyncio.sleep(REST_SECONDS)
             began = time.monotonic()
-            await asyncio.to_thread(database_of(drill).crash)
-            await asyncio.to_thread(database_of(drill).start)
-            gaps.append(await drill.first_write(load, began))
-            drill.say(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
-    drill.report.gaps("crash to acknowledged write", gaps)
-    drill.report.clients(load)
+            await asyncio.to_thread(get_database(drill).crash)
+            await asyncio.to_thread(get_database(drill).start)
+            gaps.append(await drill.time_first_write(load, began))
+            drill.log(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
+    drill.report.add_durations("crash to acknowledged write", gaps)
+    drill.report.add_client_counts(load)
 
 
 async def wipe_all(drill: Drill) -> None:
     """Kill all nodes under load, delete their directories, and start them again."""
     gaps = []
-    async with loaded(drill.cluster) as load:
+    async with running_load(drill.cluster) as load:
         for number in range(drill.times):
             await asyncio.sleep(REST_SECONDS)
             for node in drill.cluster:
@@ -71,37 +71,37 @@ async def wipe_all(drill: Drill) -> None:
                 drill.cluster.wipe(node)
             began = time.monotonic()
             await drill.start(*drill.cluster)
-            gaps.append(await drill.first_write(load, began))
-            drill.say(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
-    drill.report.gaps("start to acknowledged write", gaps)
-    drill.report.clients(load)
+            gaps.append(await drill.time_first_write(load, began))
+            drill.log(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
+    drill.report.add_durations("start to acknowledged write", gaps)
+    drill.report.add_client_counts(load)
 
 
 def prepare_standby(drill: Drill) -> None:
-    """Give the database a standby that confirms every commit, and the nodes the addresses of both."""
+    """Add a synchronous standby to the database, and give the nodes both addresses."""
     assert isinstance(drill.cluster, DatabaseCluster)
-    standby = drill.closing.enter_context(standby_of(database_of(drill)))
-    STANDBYS[database_of(drill).port] = standby
+    standby = drill.closing.enter_context(standby_of(get_database(drill)))
+    STANDBYS[get_database(drill).port] = standby
     drill.cluster.url = drill.cluster.url.replace(
-        database_of(drill).address, f"{database_of(drill).address},{standby.address}"
+        get_database(drill).address, f"{get_database(drill).address},{standby.address}"
     )
 
 
 async def promote_standby(drill: Drill) -> None:
-    """The only synchronous standby is promoted under load, while the old primary goes on running."""
-    standby = STANDBYS[database_of(drill).port]
-    async with loaded(drill.cluster) as load:
+    """Promote the only synchronous standby under load, while the old primary keeps running."""
+    standby = STANDBYS[get_database(drill).port]
+    async with running_load(drill.cluster) as load:
         await asyncio.sleep(3 * REST_SECONDS)
         await asyncio.to_thread(standby.promote)
         began = time.monotonic()
-        gap = await drill.first_write(load, began)
-        drill.say(f"{gap * 1000:.0f} ms")
+        gap = await drill.time_first_write(load, began)
+        drill.log(f"{gap * 1000:.0f} ms")
         await asyncio.sleep(5 * REST_SECONDS)
-    drill.report.gaps("promotion to acknowledged write", [gap])
-    drill.report.clients(load)
+    drill.report.add_durations("promotion to acknowledged write", [gap])
+    drill.report.add_client_counts(load)
 
 
-def database_of(drill: Drill) -> Postgres | MySQLServer:
+def get_database(drill: Drill) -> Postgres | MySQLServer:
     assert drill.database is not None, "this drill needs a database storage"
     return drill.database
 

@@ -6,7 +6,7 @@ import time
 from contextlib import suppress
 
 from drills.history import Violation
-from drills.load import MOUNT, REFUSED_PAUSE_SECONDS, Connection, Load
+from drills.load import MOUNT, RETRY_INTERVAL_SECONDS, Connection, Load
 from drills.stage import REST_SECONDS, Drill
 from support.harness.clusters.cluster import Cluster, Node
 from support.harness.clusters.sites import DR, Sites
@@ -42,7 +42,7 @@ async def switchover(drill: Drill) -> None:
     try:
         for _ in drill.rounds():
             await asyncio.sleep(REST_SECONDS)
-            first_write = asyncio.create_task(drill.first_write(loads[secondary], time.monotonic()))
+            first_write = asyncio.create_task(drill.time_first_write(loads[secondary], time.monotonic()))
             report = await asyncio.to_thread(sites.switch_over, primary, secondary)
             pauses.append(await first_write)
             assert (report["exact"], report["changes"]) == (True, []), report
@@ -52,8 +52,8 @@ async def switchover(drill: Drill) -> None:
         await asyncio.gather(*(load.stop() for load in loads.values()))
     await loads[primary].check()
     assert [sites.read_status(site)["copies"] for site in loads] == copies, "a switchover caused a full copy"
-    drill.report.gaps("write pause", pauses)
-    drill.report.clients(loads[primary])
+    drill.report.add_durations("write pause", pauses)
+    drill.report.add_client_counts(loads[primary])
 
 
 class NewSecretWriters:
@@ -74,7 +74,7 @@ class NewSecretWriters:
                 status, _ = await connection.request("POST", f"{MOUNT}/data/{name}", {"data": {"v": name}})
             if status != 400:
                 (self.acknowledged if status == 200 else self.unknown).add(name)
-            await asyncio.sleep(REFUSED_PAUSE_SECONDS)
+            await asyncio.sleep(RETRY_INTERVAL_SECONDS)
         connection.close()
 
     async def stop(self) -> None:
@@ -111,7 +111,7 @@ async def disaster(drill: Drill) -> None:
         acknowledged += count
         primary, secondary = secondary, primary
         await asyncio.to_thread(_fail_back, sites, primary, secondary, folder)
-    drill.report.gaps("promotion", promotions)
+    drill.report.add_durations("promotion", promotions)
     drill.report.figures |= {"writes acknowledged": acknowledged, "lost and reported": lost, "lost and not reported": 0}
 
 

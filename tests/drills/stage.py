@@ -1,4 +1,4 @@
-"""The stage of a drill: its cluster, what is asked of it, and what is reported. A drill that finds a promise broken raises."""
+"""The context of a drill: its cluster, parameters and report. A drill raises an exception for a violation."""
 
 import asyncio
 import math
@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from itertools import takewhile
 
-from drills.history import Fate, Operation
+from drills.history import Operation, Outcome
 from drills.load import Load
 from drills.network import Network
 from support.harness.clusters.cluster import Cluster, Node
@@ -17,34 +17,34 @@ from support.harness.faults.tiny_disk import TinyDisk
 from support.servers.databases.mysql_server import MySQLServer
 from support.servers.databases.postgres import Postgres
 
-REST_SECONDS = 0.7  # between two blows
+REST_SECONDS = 0.7  # between two faults
 
 
 class Skipped(Exception):
-    """The drill cannot be played on this machine; the message says why."""
+    """The drill cannot run on this machine."""
 
 
 @dataclass
 class Report:
-    """What a drill measured. Milliseconds are those of clients; a drill that broke a promise raises instead."""
+    """The figures of a drill. Durations are measured at the clients."""
 
     figures: dict[str, float | int | str] = field(default_factory=dict)
 
-    def gaps(self, name: str, seconds: list[float]) -> None:
-        """How long something took, over all times that it was done."""
-        found = sorted(gap * 1000 for gap in seconds)
+    def add_durations(self, name: str, seconds: list[float]) -> None:
+        """Add the median and maximum of repeated measurements."""
+        milliseconds = sorted(gap * 1000 for gap in seconds)
         self.figures |= {
-            f"{name} median ms": round(statistics.median(found)),
-            f"{name} max ms": round(found[-1]),
-            "times": len(found),
+            f"{name} median ms": round(statistics.median(milliseconds)),
+            f"{name} max ms": round(milliseconds[-1]),
+            "times": len(milliseconds),
         }
 
-    def clients(self, load: Load) -> None:
+    def add_client_counts(self, load: Load) -> None:
         history = load.history
         self.figures |= {
-            "writes acknowledged": history.count(Fate.DONE, is_write=True),
-            "writes unknown": history.count(Fate.UNKNOWN, is_write=True),
-            "reads": history.count(Fate.DONE, is_write=False),
+            "writes acknowledged": history.count(Outcome.DONE, is_write=True),
+            "writes unknown": history.count(Outcome.UNKNOWN, is_write=True),
+            "reads": history.count(Outcome.DONE, is_write=False),
             "acknowledged writes missing": 0,  # else `Load.check` would have raised
             "linearizability violations": 0,
         }
@@ -52,23 +52,23 @@ class Report:
 
 @dataclass
 class Drill:
-    """The stage of one drill: its cluster, how often the blow falls, what is reported, and what is undone behind it."""
+    """One run of a drill: its cluster, number of faults, report and cleanup stack."""
 
     cluster: Cluster
     times: int
     report: Report = field(default_factory=Report)
-    say: Callable[[str], None] = lambda _line: None
+    log: Callable[[str], None] = lambda _line: None
     network: Network | None = None
     disks: dict[str, TinyDisk] = field(default_factory=dict)
-    database: Postgres | MySQLServer | None = None  # what all nodes share, if it is one
+    database: Postgres | MySQLServer | None = None  # the shared database storage, if any
     closing: ExitStack = field(default_factory=ExitStack)
-    seed: int = 0  # of drills that choose their blows
-    seconds: float = math.inf  # for all blows of a drill that may take hours
+    seed: int = 0  # for drills with random faults
+    seconds: float = math.inf  # time limit for all faults
 
     def rounds(self) -> Iterator[int]:
-        """The numbers of the blows, `times` in all or as many as there is time for."""
-        ends = time.monotonic() + self.seconds
-        return takewhile(lambda _number: time.monotonic() < ends, range(self.times))
+        """Return the round numbers: `times` of them, or as many as fit in the time limit."""
+        deadline = time.monotonic() + self.seconds
+        return takewhile(lambda _number: time.monotonic() < deadline, range(self.times))
 
     async def leader(self) -> Node:
         return await asyncio.to_thread(self.cluster.leader)
@@ -76,35 +76,37 @@ class Drill:
     async def start(self, *nodes: Node) -> None:
         await asyncio.gather(*(asyncio.to_thread(self.cluster.start, node) for node in nodes))
 
-    async def wait(self, condition: Callable[[], bool], what: str, seconds: float = 30.0) -> None:
-        await asyncio.to_thread(self.cluster.wait, condition, what, seconds)
+    async def wait(self, condition: Callable[[], bool], description: str, seconds: float = 30.0) -> None:
+        await asyncio.to_thread(self.cluster.wait, condition, description, seconds)
 
-    async def until_serving(self, *nodes: Node) -> None:
-        """Until every node is unsealed and follows or leads."""
+    async def wait_until_serving(self, *nodes: Node) -> None:
+        """Wait until each node is unsealed, and active or a standby."""
         for node in nodes:
             await self.wait(lambda node=node: self.cluster.health(node) in {200, 429}, f"{node.name} serves")
 
-    async def first_write(self, load: Load, since: float, but: Node | None = None, seconds: float = 30.0) -> float:
-        """Seconds from `since` to the first acknowledgement of a write that began later, at another node than `but`."""
-        found: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+    async def time_first_write(
+        self, load: Load, since: float, excluded: Node | None = None, seconds: float = 30.0
+    ) -> float:
+        """Return the seconds from `since` until a later write is acknowledged by any node except `excluded`."""
+        elapsed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
 
-        def note(operation: Operation) -> None:
-            is_other = but is None or operation.where != but.name
-            if operation.is_write and operation.began >= since and is_other and not found.done():
-                found.set_result(operation.ended - since)
+        def on_done(operation: Operation) -> None:
+            is_other = excluded is None or operation.node_name != excluded.name
+            if operation.is_write and operation.started_at >= since and is_other and not elapsed.done():
+                elapsed.set_result(operation.ended_at - since)
 
-        load.on_done = note
+        load.on_done = on_done
         try:
-            return await asyncio.wait_for(found, seconds)
+            return await asyncio.wait_for(elapsed, seconds)
         finally:
             load.on_done = lambda _operation: None
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What is played under a drill's name; `prepare` runs before the cluster is founded."""
+    """The definition of a drill. `prepare` runs before the cluster is initialized."""
 
     run: Callable[[Drill], Awaitable[None]]
     times: int
-    short: int  # times, in the form that CI plays; 0 leaves the drill out
+    short: int  # the number of faults in CI; 0 skips the drill there
     prepare: Callable[[Drill], None] = lambda _drill: None

@@ -4,8 +4,8 @@ import asyncio
 import re
 import time
 
-from drills.history import Fate
-from drills.load import loaded
+from drills.history import Outcome
+from drills.load import running_load
 from drills.stage import REST_SECONDS, Drill
 from support.harness.clusters.cluster import Node
 from support.harness.faults.stalls import enable_stalls, stall
@@ -26,8 +26,8 @@ def count_leaderships(drill: Drill) -> int:
 
 
 async def stall_loops(drill: Drill) -> None:
-    """The leader stalls for three seconds, then a standby, then all nodes. No request fails, and no node is elected."""
-    async with loaded(drill.cluster) as load:
+    """Stall the leader for three seconds, then a standby, then all nodes. No request fails, and no election starts."""
+    async with running_load(drill.cluster) as load:
         await asyncio.sleep(SETTLE_SECONDS)
         leader = await drill.leader()
         standbys = await asyncio.to_thread(drill.cluster.standbys)
@@ -36,14 +36,14 @@ async def stall_loops(drill: Drill) -> None:
         for number in range(drill.times):
             await _stall_and_wait(leader)
             await _stall_and_wait(standbys[number % len(standbys)])
-            drill.say(f"{number + 1}/{drill.times}")
+            drill.log(f"{number + 1}/{drill.times}")
         await _stall_and_wait(*drill.cluster)
     elections = count_leaderships(drill) - before
-    failed = [operation for operation in load.history.operations if operation.fate is not Fate.DONE]
-    slowest = max(operation.ended - operation.began for operation in load.history.operations)
+    failed = [operation for operation in load.history.operations if operation.outcome is not Outcome.DONE]
+    slowest = max(operation.ended_at - operation.started_at for operation in load.history.operations)
     drill.report.figures |= {"elections": elections, "requests failed": len(failed), "times": drill.times}
     drill.report.figures["slowest request ms"] = round(slowest * 1000)
-    drill.report.clients(load)
+    drill.report.add_client_counts(load)
     if elections or failed:
         raise AssertionError(f"{elections} elections, and these requests failed: {[str(o) for o in failed[:5]]}")
     if slowest < SHORT_STALL_SECONDS / 2:
@@ -57,9 +57,9 @@ async def _stall_and_wait(*nodes: Node) -> None:
 
 
 async def hang_leader(drill: Drill) -> None:
-    """The leader stalls for 30 seconds. One other node takes over, and stays active when the stall ends."""
+    """Stall the leader for 30 seconds. One other node takes over, and stays active when the stall ends."""
     gaps = []
-    async with loaded(drill.cluster) as load:
+    async with running_load(drill.cluster) as load:
         for number in range(drill.times):
             await asyncio.sleep(SETTLE_SECONDS)
             leader = await drill.leader()
@@ -68,11 +68,11 @@ async def hang_leader(drill: Drill) -> None:
             stall(leader, LONG_STALL_SECONDS)
             await drill.wait(lambda before=before: count_leaderships(drill) > before, "another node is active")
             gaps.append(time.monotonic() - began)
-            await drill.first_write(load, time.monotonic(), leader)
+            await drill.time_first_write(load, time.monotonic(), leader)
             await asyncio.sleep(LONG_STALL_SECONDS - (time.monotonic() - began))
             await drill.wait(lambda leader=leader: drill.cluster.health(leader) == 429, f"{leader.name} follows")
             if (failovers := count_leaderships(drill) - before) != 1:
                 raise AssertionError(f"the stall caused {failovers} failovers")
-            drill.say(f"{number + 1}/{drill.times}: {leader.name}, {gaps[-1] * 1000:.0f} ms")
-    drill.report.gaps("stall to new leader", gaps)
-    drill.report.clients(load)
+            drill.log(f"{number + 1}/{drill.times}: {leader.name}, {gaps[-1] * 1000:.0f} ms")
+    drill.report.add_durations("stall to new leader", gaps)
+    drill.report.add_client_counts(load)

@@ -10,21 +10,21 @@ from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 
 pytestmark = pytest.mark.integration
 
-KNOWN = "from strongroom_cluster.raft.transport import PROTOCOL; print(PROTOCOL)"
+PRINT_PROTOCOL = "from strongroom_cluster.raft.transport import PROTOCOL; print(PROTOCOL)"
 
 
-def test_a_release_runs_beside_this_version(tmp_path: Path) -> None:
+def test_first_release_runs_from_git_history_with_the_oldest_format(tmp_path: Path) -> None:
     try:
         command = unpack(tmp_path)
     except ReleaseMissing as error:
         pytest.skip(str(error))
     assert "strongroom" in subprocess.run([command, "version"], capture_output=True, text=True, check=True).stdout
-    python = command.read_text().replace('-m strongroom_node "$@"', f"-c '{KNOWN}'")
-    told = subprocess.run(["sh", "-c", python], capture_output=True, text=True, check=True).stdout
-    assert told == f"strongroom-raft/{OLDEST_FORMAT}\n"
+    python = command.read_text().replace('-m strongroom_node "$@"', f"-c '{PRINT_PROTOCOL}'")
+    output = subprocess.run(["sh", "-c", python], capture_output=True, text=True, check=True).stdout
+    assert output == f"strongroom-raft/{OLDEST_FORMAT}\n"
     assert LATEST_FORMAT > OLDEST_FORMAT
 
 
-def test_a_clone_without_history_is_told_what_to_do(tmp_path: Path) -> None:
+def test_shallow_clone_error_suggests_git_fetch(tmp_path: Path) -> None:
     with pytest.raises(ReleaseMissing, match=f"{FIRST[:3]}.*git fetch --unshallow"):
         unpack(tmp_path, FIRST + "0" * 33)

@@ -1,4 +1,4 @@
-"""The disk of a node is replaced: it comes back under its name by itself, if the others can do without the old one."""
+"""A node with a replaced disk rejoins under its name, if the other nodes have a quorum without it."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from support.harness.clusters.cluster import running_cluster
 
 @pytest.mark.slow
 @pytest.mark.timeout(240)
-def test_an_emptied_node_comes_back_under_its_name(tmp_path: Path) -> None:
+def test_wiped_node_rejoins_under_its_name(tmp_path: Path) -> None:
     with running_cluster(tmp_path) as cluster:
         leader = cluster.leader()
         emptied, third = cluster.standbys()

@@ -1,4 +1,4 @@
-"""A process that writes is killed again and again; nothing it acknowledged may be missing."""
+"""A writing process is killed repeatedly, and no acknowledged write is lost."""
 
 import json
 import signal
@@ -15,12 +15,12 @@ PROGRAM = Path(__file__).with_name("writer.py")
 ROOT_KEY = bytes(range(32))
 
 
-def value_of(number: int) -> bytes:
+def build_value(number: int) -> bytes:
     return (b"%d," % number) * (1 + number * 37 % 300)
 
 
 def write_until_killed(path: Path, first: int, enough: int) -> set[int]:
-    """Kill a writer after `enough` acknowledgements; all that it gave."""
+    """Kill a writer after `enough` acknowledgements, and return all that it printed."""
     command = [sys.executable, str(PROGRAM), str(path), str(first)]
     acknowledged: set[int] = set()
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
@@ -35,7 +35,7 @@ def write_until_killed(path: Path, first: int, enough: int) -> set[int]:
 
 
 def lose_power(path: Path) -> None:
-    """What a power cut may leave: another boot, and a live store of which nothing can be said."""
+    """Simulate a power cut: a new boot ID, and a corrupt live store."""
     state = json.loads((path / "state").read_text())
     (path / "state").write_text(json.dumps({**state, "boot": "an earlier boot"}))
     live = path / "store" / "data.mdb"
@@ -45,8 +45,8 @@ def lose_power(path: Path) -> None:
     live.write_bytes(content)
 
 
-async def require_all(path: Path, acknowledged: set[int]) -> int:
-    """Every acknowledged pair is there, and no half of a pair; how many pairs there are."""
+async def assert_no_loss(path: Path, acknowledged: set[int]) -> int:
+    """Check that every acknowledged pair exists and that no pair is partial. Return the number of pairs."""
     store = open_store(path)
     await store.start()
     store.barrier.unseal(ROOT_KEY)
@@ -55,28 +55,28 @@ async def require_all(path: Path, acknowledged: set[int]) -> int:
     assert acknowledged - numbers == set()
     assert {int(name) for name in view.walk("b/")} == numbers
     for number in numbers:
-        assert view.get(f"a/{number}") == view.get(f"b/{number}") == value_of(number)
+        assert view.get(f"a/{number}") == view.get(f"b/{number}") == build_value(number)
     await store.close()
     return len(numbers)
 
 
-async def drill(path: Path, rounds: list[int]) -> None:
+async def kill_repeatedly(path: Path, rounds: list[int]) -> None:
     acknowledged: set[int] = set()
     for turn, enough in enumerate(rounds):
         acknowledged |= write_until_killed(path, turn * 1_000_000, enough)
         if turn % 2:
             lose_power(path)
-        pairs = await require_all(path, acknowledged)
+        pairs = await assert_no_loss(path, acknowledged)
         assert pairs >= len(acknowledged) >= sum(rounds[: turn + 1])
 
 
 @pytest.mark.integration
-async def test_short(tmp_path: Path) -> None:
-    await drill(tmp_path, [40, 900, 1, 1500])
+async def test_acknowledged_writes_survive_four_kills(tmp_path: Path) -> None:
+    await kill_repeatedly(tmp_path, [40, 900, 1, 1500])
     assert list_checkpoints(tmp_path)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-async def test_long(tmp_path: Path) -> None:
-    await drill(tmp_path, [1 + turn * 977 % 3001 for turn in range(40)])
+async def test_acknowledged_writes_survive_forty_kills(tmp_path: Path) -> None:
+    await kill_repeatedly(tmp_path, [1 + turn * 977 % 3001 for turn in range(40)])

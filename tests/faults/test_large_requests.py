@@ -1,4 +1,4 @@
-"""The active node keeps its office whatever it is sent: by strangers all the time, and as large as it takes by others."""
+"""The active node stays leader under large requests, from both unauthenticated and authenticated clients."""
 
 import http.client
 import json
@@ -16,7 +16,7 @@ from support.samples.certificates import Authority
 from strongroom_node.engines import registry as engine_registry
 
 MEBI = 1 << 20
-STRANGERS = (
+EXPENSIVE_BODIES = (
     b'{"a":[' + b"[]," * 200_000 + b"[]]}",
     b'{"a":[' + b",".join([b"1." + b"9" * 30 + b"e-300"] * 25_000) + b"]}",
     b'{"a":"' + b"\\n" * (15 * MEBI) + b'"}',
@@ -34,19 +34,19 @@ LARGEST = (
 )
 
 
-class Stream:
-    """Somebody with a token that was never valid, who sends one large body after another until the end."""
+class UnauthenticatedClient:
+    """A client with an invalid token that continuously sends large bodies."""
 
     def __init__(self, port: int) -> None:
         self._port = port
         self.statuses: list[int] = []
-        self._ends = threading.Event()
+        self._is_stopping = threading.Event()
         self._thread = threading.Thread(target=self._run)
 
     def _run(self) -> None:
-        while not self._ends.is_set():
+        while not self._is_stopping.is_set():
             for body, kind in (
-                *((one, "application/json") for one in STRANGERS),
+                *((content, "application/json") for content in EXPENSIVE_BODIES),
                 (FORM, "application/x-www-form-urlencoded"),
             ):
                 for path in ("secret/x", "auth/userpass/login/x"):
@@ -60,30 +60,30 @@ class Stream:
         return self
 
     def __exit__(self, *_error: object) -> None:
-        self._ends.set()
+        self._is_stopping.set()
         self._thread.join()
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_no_request_costs_the_active_node_its_office(tmp_path: Path) -> None:
-    """On a busy machine it may lose it without any request, if nobody is patient."""
+def test_large_requests_do_not_cause_a_leader_election(tmp_path: Path) -> None:
+    """The election timeout is raised, because a busy machine can cause an election without any request."""
     with running_cluster(tmp_path, environment=PATIENT) as cluster:
         leader = cluster.leader()
         cluster.root(leader, "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.root(leader, "POST", "sys/mounts/transit", {"type": "transit"})
         cluster.root(leader, "POST", "transit/keys/large", {})
         since = leader.request("GET", "sys/leader").body["active_time"]
-        with Stream(leader.port) as strangers:
+        with UnauthenticatedClient(leader.port) as client:
             for method, path, data in LARGEST:
-                answer = leader.request(method, path, data, cluster.token, seconds=60)
-                assert answer.status < 300, (path, json.dumps(answer.body)[:300])
-            holder = answer.body["auth"]["client_token"]
-            assert leader.request("GET", "secret/data/7/x", token=holder, seconds=60).status in {403, 404}
-            cluster.wait(lambda: len(strangers.statuses) >= 20, "strangers were answered", 120)
-        assert set(strangers.statuses) <= {400, 403, 413}
-        told = leader.request("GET", "sys/leader").body
-        assert (told["is_self"], told["active_time"]) == (True, since)
+                response = leader.request(method, path, data, cluster.token, seconds=60)
+                assert response.status < 300, (path, json.dumps(response.body)[:300])
+            token = response.body["auth"]["client_token"]
+            assert leader.request("GET", "secret/data/7/x", token=token, seconds=60).status in {403, 404}
+            cluster.wait(lambda: len(client.statuses) >= 20, "the unauthenticated client has its responses", 120)
+        assert set(client.statuses) <= {400, 403, 413}
+        status = leader.request("GET", "sys/leader").body
+        assert (status["is_self"], status["active_time"]) == (True, since)
         assert len(leader.request("GET", "sys/policies/acl/large", token=cluster.token).data["policy"]) == len(POLICY)
 
 

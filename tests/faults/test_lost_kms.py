@@ -1,4 +1,4 @@
-"""The runbook StrongroomSealAway on three real nodes whose transit server is gone for good."""
+"""The runbook StrongroomSealAway on three real nodes whose transit server is permanently lost."""
 
 import json
 import os
@@ -119,7 +119,7 @@ def test_every_node_and_a_snapshot_open_with_the_new_seal(cluster, stack, tmp_pa
     assert_serves_secret(fresh, fresh["n0"])
 
 
-def test_a_node_that_was_restarted_too_early_comes_back(cluster):
+def test_node_restarted_before_the_seal_change_rejoins(cluster):
     leader, (stranded, standby) = cluster.leader(), cluster.standbys()
     cluster.stop(stranded)
     cluster.start(stranded)

@@ -1,4 +1,4 @@
-"""A server that was removed from its cluster while it was down finds that out, says so and answers nothing."""
+"""A node that was removed while it was down detects and logs its removal, and rejects requests."""
 
 import time
 from pathlib import Path
@@ -6,25 +6,25 @@ from pathlib import Path
 import pytest
 from support.harness.clusters.cluster import running_cluster
 
-# For so long the active node would still tell it, by its log.
-TOLD_SECONDS = 11
+# The leader replicates to a removed node for this long, which would inform it through the log.
+REPLICATION_SECONDS = 11
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)
-def test_removed_while_it_was_down(tmp_path: Path) -> None:
+def test_node_removed_while_down_reports_its_removal_and_rejects_requests(tmp_path: Path) -> None:
     with running_cluster(tmp_path) as cluster:
         leader = cluster.leader()
-        gone = cluster.standbys()[0]
-        cluster.kill(gone)
-        cluster.root(leader, "POST", "sys/storage/raft/remove-peer", {"server_id": gone.name})
+        removed = cluster.standbys()[0]
+        cluster.kill(removed)
+        cluster.root(leader, "POST", "sys/storage/raft/remove-peer", {"server_id": removed.name})
         removed_at = time.monotonic()
-        cluster.wait(lambda: time.monotonic() > removed_at + TOLD_SECONDS, "it will not be told any more")
-        cluster.start(gone, joins=False)
-        cluster.wait(lambda: cluster.health(gone) == 530, "it says that it was removed")
-        health = gone.request("GET", "sys/health")
+        cluster.wait(lambda: time.monotonic() > removed_at + REPLICATION_SECONDS, "the leader stops replicating to it")
+        cluster.start(removed, joins=False)
+        cluster.wait(lambda: cluster.health(removed) == 530, "it says that it was removed")
+        health = removed.request("GET", "sys/health")
         assert health.body["removed_from_cluster"] is True
-        assert gone.log.count("peers report that this node was removed") == 1
-        assert gone.request("GET", "sys/mounts", token=cluster.token, seconds=20).status == 503
-        assert gone.is_running
+        assert removed.log.count("peers report that this node was removed") == 1
+        assert removed.request("GET", "sys/mounts", token=cluster.token, seconds=20).status == 503
+        assert removed.is_running
         assert cluster.health(leader) == 200

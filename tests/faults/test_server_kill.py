@@ -1,4 +1,4 @@
-"""A whole server under load is killed again and again; over the API, nothing that it acknowledged may be missing."""
+"""A server under load is killed repeatedly, and every write that its API acknowledged survives."""
 
 import http.client
 import json
@@ -16,7 +16,7 @@ UNSEALED_SECONDS_MAX = 30
 
 
 class Load:
-    """Threads that write numbered secrets until the server is gone, and what was acknowledged to them."""
+    """Threads that write numbered secrets until the server is killed, and record the acknowledgements."""
 
     def __init__(self, server: Server, token: str, turn: int) -> None:
         self.host = server.address.removeprefix("http://")
@@ -24,11 +24,11 @@ class Load:
         self.acknowledged: set[str] = set()
         self.unexpected: list[int] = []
         self.enough = threading.Event()
-        self.wanted = 0
+        self.count = 0
 
-    def run(self, wanted: int, server: Server) -> None:
-        """Kill the server once `wanted` writes were acknowledged, while more are under way."""
-        self.wanted = wanted
+    def run(self, count: int, server: Server) -> None:
+        """Kill the server after `count` acknowledged writes, while more are in flight."""
+        self.count = count
         threads = [threading.Thread(target=self.write, args=(number,)) for number in range(WRITERS)]
         for thread in threads:
             thread.start()
@@ -46,13 +46,13 @@ class Load:
             for number in range(1_000_000):
                 name = f"{self.turn}-{writer}-{number}"
                 connection.request("POST", f"/v1/kill/data/{name}", json.dumps({"data": {"name": name}}), headers)
-                answer = connection.getresponse()
-                answer.read()
-                if answer.status == 200:
+                response = connection.getresponse()
+                response.read()
+                if response.status == 200:
                     self.acknowledged.add(name)
                 else:
-                    self.unexpected.append(answer.status)
-                if len(self.acknowledged) >= self.wanted:
+                    self.unexpected.append(response.status)
+                if len(self.acknowledged) >= self.count:
                     self.enough.set()
         except (OSError, http.client.HTTPException):
             return  # killed
@@ -60,7 +60,7 @@ class Load:
             connection.close()
 
 
-def open_server(server: Server, share: str) -> None:
+def unseal_server(server: Server, share: str) -> None:
     client = hvac.Client(url=server.address, token="")
     client.sys.submit_unseal_key(share)
     for _ in range(UNSEALED_SECONDS_MAX * 20):
@@ -70,8 +70,8 @@ def open_server(server: Server, share: str) -> None:
     client.adapter.close()
 
 
-def found(server: Server, token: str) -> dict[str, str]:
-    """Every secret's name and content, by what the listing says is there."""
+def read_all_secrets(server: Server, token: str) -> dict[str, str]:
+    """Return the content of every listed secret, by name."""
     client = hvac.Client(url=server.address, token=token)
     names = client.secrets.kv.v2.list_secrets("", mount_point="kill")["data"]["keys"]
     read = client.secrets.kv.v2.read_secret_version
@@ -82,79 +82,79 @@ def found(server: Server, token: str) -> dict[str, str]:
     return content
 
 
-def drill(folder: Path, turns: list[int]) -> None:
+def kill_repeatedly(folder: Path, turns: list[int]) -> None:
     acknowledged: set[str] = set()
     with running_production(folder) as server:
         client = hvac.Client(url=server.address, token="")
-        made = client.sys.initialize(secret_shares=1, secret_threshold=1)
-        share, token = made["keys_base64"][0], made["root_token"]
-        open_server(server, share)
+        init_result = client.sys.initialize(secret_shares=1, secret_threshold=1)
+        share, token = init_result["keys_base64"][0], init_result["root_token"]
+        unseal_server(server, share)
         client.token = token
         client.sys.enable_secrets_engine("kv", path="kill", options={"version": "2"})
         client.adapter.close()
         first = Load(server, token, 0)
         first.run(turns[0], server)
         acknowledged |= first.acknowledged
-    for turn, wanted in enumerate(turns[1:], 1):
+    for turn, count in enumerate(turns[1:], 1):
         with running_production(folder) as server:
-            open_server(server, share)
-            present = found(server, token)
+            unseal_server(server, share)
+            present = read_all_secrets(server, token)
             assert not acknowledged - present.keys()
             assert all(name == content for name, content in present.items())
             load = Load(server, token, turn)
-            load.run(wanted, server)
+            load.run(count, server)
             acknowledged |= load.acknowledged
     with running_production(folder) as server:
-        open_server(server, share)
-        assert not acknowledged - found(server, token).keys()
+        unseal_server(server, share)
+        assert not acknowledged - read_all_secrets(server, token).keys()
 
 
-def test_two_kills(tmp_path: Path) -> None:
-    drill(tmp_path, [60, 200])
+def test_acknowledged_writes_survive_two_server_kills(tmp_path: Path) -> None:
+    kill_repeatedly(tmp_path, [60, 200])
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_many_kills(tmp_path: Path) -> None:
-    drill(tmp_path, [1, 30, 300, 1000, 7, 500, 90, 700])
+def test_acknowledged_writes_survive_many_server_kills(tmp_path: Path) -> None:
+    kill_repeatedly(tmp_path, [1, 30, 300, 1000, 7, 500, 90, 700])
 
 
-def recorded(log: Path) -> dict[str, set[str]]:
-    """Which entries there are of each secret that was written. Numbers of records show none missing and none twice."""
-    found: dict[str, set[str]] = {}
+def read_audit_types(log: Path) -> dict[str, set[str]]:
+    """Return the audit record types of each written secret, and check that the record numbers are consecutive."""
+    types_by_secret: dict[str, set[str]] = {}
     numbers = []
     for line in log.read_text().splitlines():
         entry = json.loads(line)
         numbers.append(entry["chain"]["number"])
         if entry["request"]["operation"] == "create" and not entry.get("error"):
-            found.setdefault(entry["request"]["path"].removeprefix("kill/data/"), set()).add(entry["type"])
+            types_by_secret.setdefault(entry["request"]["path"].removeprefix("kill/data/"), set()).add(entry["type"])
     assert numbers == list(range(1, len(numbers) + 1))
-    return found
+    return types_by_secret
 
 
-def test_what_was_acknowledged_has_both_audit_records(tmp_path: Path) -> None:
+def test_acknowledged_write_has_request_and_response_audit_records_after_a_kill(tmp_path: Path) -> None:
     log = tmp_path / "logs" / "audit.log"
     log.parent.mkdir()
     configuration = f'audit_file_dirs = ["{log.parent}"]'
     share = token = ""
     acknowledged: set[str] = set()
-    for turn, wanted in enumerate([40, 150]):
+    for turn, count in enumerate([40, 150]):
         with running_production(tmp_path, configuration) as server:
             client = hvac.Client(url=server.address, token=token)
             if not turn:
-                made = client.sys.initialize(secret_shares=1, secret_threshold=1)
-                share, token = made["keys_base64"][0], made["root_token"]
-            open_server(server, share)
+                init_result = client.sys.initialize(secret_shares=1, secret_threshold=1)
+                share, token = init_result["keys_base64"][0], init_result["root_token"]
+            unseal_server(server, share)
             if not turn:
                 client.token = token
                 client.sys.enable_secrets_engine("kv", path="kill", options={"version": "2"})
                 client.sys.enable_audit_device("file", options={"file_path": str(log)})
             client.adapter.close()
             load = Load(server, token, turn)
-            load.run(wanted, server)
+            load.run(count, server)
             acknowledged |= load.acknowledged
     with running_production(tmp_path, configuration) as server:
-        open_server(server, share)
-        assert acknowledged <= found(server, token).keys()
-    entries = recorded(log)  # a server that ends hands over the rest
+        unseal_server(server, share)
+        assert acknowledged <= read_all_secrets(server, token).keys()
+    entries = read_audit_types(log)  # a server delivers its remaining records during shutdown
     assert all(entries.get(name) == {"request", "response"} for name in acknowledged)

@@ -26,105 +26,108 @@ SNAPSHOT = "sys/storage/raft/snapshot"
 
 
 @pytest.fixture(scope="module")
-def trio(tmp_path_factory: pytest.TempPathFactory):
+def cluster(tmp_path_factory: pytest.TempPathFactory):
     with running_kv_cluster(tmp_path_factory.mktemp("trio"), 3, environment=PATIENT) as nodes:
         yield nodes
 
 
 def save(node) -> bytes:
-    answer = node.request("GET", SNAPSHOT)
-    assert answer.status == 200, answer
-    assert answer.headers["Content-Type"] == "application/gzip"
-    return answer.raw
+    response = node.request("GET", SNAPSHOT)
+    assert response.status == 200, response
+    assert response.headers["Content-Type"] == "application/gzip"
+    return response.raw
 
 
-def meta(archive: bytes) -> dict:
+def read_metadata(archive: bytes) -> dict:
     with tarfile.open(fileobj=io.BytesIO(archive)) as opened:
         return json.load(opened.extractfile("meta.json"))
 
 
-def test_any_node_saves_and_all_have_what_is_restored(trio: KVCluster) -> None:
-    leader = trio.leader()
+def test_snapshot_from_any_node_is_restored_on_all_nodes(cluster: KVCluster) -> None:
+    leader = cluster.leader()
     leader.put("a", value="saved")
     old = leader.request("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
-    archives = [save(node) for node in trio]
-    assert all(meta(archive)["configuration"]["servers"] for archive in archives)
+    archives = [save(node) for node in cluster]
+    assert all(read_metadata(archive)["configuration"]["servers"] for archive in archives)
     leader.put("a", value="later")
     leader.put("b", value="later")
     newer = leader.request("POST", "auth/token/create", {"policies": ["root"]}).body["auth"]["client_token"]
     leader.request("POST", "sys/mounts/more", {"type": "kv"})
     for archive in archives:
-        answer = trio.leader().request("PUT", SNAPSHOT, archive)
-        assert (answer.status, answer.raw) == (204, b"")
-        for node in trio:
+        response = cluster.leader().request("PUT", SNAPSHOT, archive)
+        assert (response.status, response.raw) == (204, b"")
+        for node in cluster:
             assert node.get("a") == {"value": "saved"}
             assert node.get("b") is None
             assert node.get("a", token=old) == {"value": "saved"}
             assert node.request("GET", "kv/data/a", token=newer).status == 403
             assert node.request("GET", "more/x").status == 404
-        assert not any(node.is_sealed for node in trio)
-    trio.leader().put("a", value="after")
-    assert {node.get("a")["value"] for node in trio} == {"after"}
-    assert trio.voters() == {node.name for node in trio}
+        assert not any(node.is_sealed for node in cluster)
+    cluster.leader().put("a", value="after")
+    assert {node.get("a")["value"] for node in cluster} == {"after"}
+    assert cluster.voters() == {node.name for node in cluster}
 
 
-def test_who_watches_sees_what_happens_at_other_nodes(trio: KVCluster) -> None:
-    """A write at the leader, a snapshot that is restored, a leader that steps down."""
-    leader = trio.leader()
+def test_watch_on_any_node_returns_after_a_write_restore_or_step_down(cluster: KVCluster) -> None:
+    leader = cluster.leader()
     leader.put("watched", value="1")
     archive = save(leader)
 
-    def watch(node, index: int | None) -> http.client.HTTPResponse:
-        """The beginning of the answer: it comes as soon as the node looks after the question."""
+    def watch(node, read_index: int | None) -> http.client.HTTPResponse:
+        """Start a watch. The response headers arrive as soon as the node has registered it."""
         connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=120)
-        question = json.dumps({"paths": {"kv/data/watched": index}, "wait": "60s"})
-        headers = {"X-Vault-Token": trio.token, "Connection": "close"}
-        connection.request("POST", "/v1/sys/watch", question, headers)
-        answer = connection.getresponse()
-        assert answer.status == 200
-        return answer
+        body = json.dumps({"paths": {"kv/data/watched": read_index}, "wait": "60s"})
+        headers = {"X-Vault-Token": cluster.token, "Connection": "close"}
+        connection.request("POST", "/v1/sys/watch", body, headers)
+        response = connection.getresponse()
+        assert response.status == 200
+        return response
 
-    def answers(waiting: list[http.client.HTTPResponse]) -> list[dict[str, Any]]:
-        return [json.loads(one.read())["data"] for one in waiting]
+    def read_results(waiting: list[http.client.HTTPResponse]) -> list[dict[str, Any]]:
+        return [json.loads(pending.read())["data"] for pending in waiting]
 
-    def index(node, waiting: http.client.HTTPResponse, known: int | None) -> int:
-        """The answer; a node that cannot reach the others for a moment wants to be asked again."""
-        (answer,) = answers([waiting])
-        return answer["changed"]["kv/data/watched"] if "ended" not in answer else index(node, watch(node, known), known)
+    def read_index(node, waiting: http.client.HTTPResponse, known_index: int | None) -> int:
+        """Return the new index. Retry if the node ended the watch because it briefly lost contact with the others."""
+        (result,) = read_results([waiting])
+        return (
+            result["changed"]["kv/data/watched"]
+            if "ended" not in result
+            else read_index(node, watch(node, known_index), known_index)
+        )
 
-    (known,) = {index(node, watch(node, None), None) for node in trio}
-    waiting = [watch(node, known) for node in trio]
+    (known_index,) = {read_index(node, watch(node, None), None) for node in cluster}
+    waiting = [watch(node, known_index) for node in cluster]
     leader.put("watched", value="2")
-    (newer,) = {index(node, one, known) for node, one in zip(trio, waiting, strict=True)}
-    assert newer > known
-    waiting = [watch(node, newer) for node in trio]
+    (newer,) = {read_index(node, pending, known_index) for node, pending in zip(cluster, waiting, strict=True)}
+    assert newer > known_index
+    waiting = [watch(node, newer) for node in cluster]
     assert leader.request("PUT", SNAPSHOT, archive).status == 204
-    assert all("ended" in one or one["changed"] for one in answers(waiting))
-    leader = trio.leader()
-    ((restored,),) = (one["changed"].values() for one in answers([watch(leader, None)]))
+    assert all("ended" in pending or pending["changed"] for pending in read_results(waiting))
+    leader = cluster.leader()
+    ((restored,),) = (pending["changed"].values() for pending in read_results([watch(leader, None)]))
     waiting = [watch(leader, restored)]
     assert leader.request("PUT", "sys/step-down").status == 204
-    assert answers(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is no longer active; retry"}]
+    assert read_results(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is no longer active; retry"}]
 
 
-def test_a_standby_sends_restores_to_the_active_node(trio: KVCluster) -> None:
-    leader, standby = trio.leader(), trio.standbys()[0]
+def test_a_standby_sends_restores_to_the_active_node(cluster: KVCluster) -> None:
+    leader, standby = cluster.leader(), cluster.standbys()[0]
     archive = save(standby)
-    answer = standby.request("PUT", SNAPSHOT, archive)
-    assert answer.status == 307
-    assert answer.headers["Location"] == f"{leader.address}/v1/{SNAPSHOT}"
+    response = standby.request("PUT", SNAPSHOT, archive)
+    assert response.status == 307
+    assert response.headers["Location"] == f"{leader.address}/v1/{SNAPSHOT}"
     large = standby.request("PUT", SNAPSHOT, io.BytesIO(bytes(64 << 20)), headers={"Content-Length": str(64 << 20)})
     assert large.status == 307
 
 
-def test_who_may_not_is_refused_before_the_body(trio: KVCluster) -> None:
-    for node in trio:
+def test_unauthorized_restore_is_rejected_before_the_body_is_read(cluster: KVCluster) -> None:
+    for node in cluster:
         for token in ("", "hvs.unknown"):
             size = str(1 << 40)
-            answer = node.request("PUT", SNAPSHOT, io.BytesIO(b"x"), token=token, headers={"Content-Length": size})
-            assert answer.status == 403
+            response = node.request("PUT", SNAPSHOT, io.BytesIO(b"x"), token=token, headers={"Content-Length": size})
+            assert response.status == 403
         assert node.request("GET", SNAPSHOT, token="").status == 403
-    leader = trio.leader()
+    leader = cluster.leader()
     leader.request("POST", "sys/policies/acl/saver", {"policy": f'path "{SNAPSHOT}" {{ capabilities = ["read"] }}'})
     saver = leader.request("POST", "auth/token/create", {"policies": ["saver"]}).body["auth"]["client_token"]
     archive = save(leader)
@@ -133,52 +136,52 @@ def test_who_may_not_is_refused_before_the_body(trio: KVCluster) -> None:
     assert leader.request("PUT", f"{SNAPSHOT}-force", archive, token=saver).status == 403
 
 
-def test_other_paths_stay_bounded(trio: KVCluster) -> None:
-    leader = trio.leader()
+def test_body_size_limit_applies_to_paths_other_than_snapshot(cluster: KVCluster) -> None:
+    leader = cluster.leader()
     for path in ("kv/data/a", f"{SNAPSHOT}/x", "sys/storage/raft/%73napshot"):
         size = str(1 << 40)
         assert leader.request("PUT", path, io.BytesIO(b"x"), headers={"Content-Length": size}).status == 413
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b"no snapshot", b"\x1f\x8b" + bytes(100)])
-def test_what_is_no_snapshot_is_refused(trio: KVCluster, body: bytes) -> None:
+def test_restore_of_an_invalid_archive_is_rejected(cluster: KVCluster, body: bytes) -> None:
     for path in (SNAPSHOT, f"{SNAPSHOT}-force"):
-        answer = trio.leader().request("PUT", path, body)
-        assert answer.status == 400, answer
-        assert answer.errors
+        response = cluster.leader().request("PUT", path, body)
+        assert response.status == 400, response
+        assert response.errors
 
 
-def test_an_edited_snapshot_is_refused_and_nothing_changes(trio: KVCluster) -> None:
-    leader = trio.leader()
+def test_corrupt_snapshot_is_rejected_and_changes_nothing(cluster: KVCluster) -> None:
+    leader = cluster.leader()
     leader.put("edited", value="before")
     archive = save(leader)
     leader.put("edited", value="now")
     for part in range(0, 50, 7):
         at = len(archive) * part // 50 + 20
         for bad in (archive[:at], archive[:at] + bytes([archive[at] ^ 1]) + archive[at + 1 :]):
-            answer = leader.request("PUT", SNAPSHOT, bad)
-            assert answer.status == 400, (part, answer)
+            response = leader.request("PUT", SNAPSHOT, bad)
+            assert response.status == 400, (part, response)
     assert leader.get("edited") == {"value": "now"}
     assert not list(leader.data.glob("staged/*"))
 
 
-def test_a_snapshot_of_another_cluster_needs_force(trio: KVCluster, tmp_path: Path) -> None:
-    """And onto another one with force: members stay, nodes are sealed, and the shares of the snapshot open them."""
-    first = trio.leader()
+def test_a_snapshot_of_another_cluster_needs_force(cluster: KVCluster, tmp_path: Path) -> None:
+    """After a forced restore, the members are unchanged, and the nodes need the snapshot's unseal keys."""
+    first = cluster.leader()
     first.put("moved", value="from the first")
     archive = save(first)
     with running_kv_cluster(tmp_path / "other", 3) as other:
         leader = other.leader()
         leader.put("moved", value="of the other")
-        answer = leader.request("PUT", SNAPSHOT, archive)
-        assert answer.status == 400
-        assert "snapshot-force" in answer.errors
+        response = leader.request("PUT", SNAPSHOT, archive)
+        assert response.status == 400
+        assert "snapshot-force" in response.errors
         assert leader.get("moved") == {"value": "of the other"}
         assert leader.request("PUT", f"{SNAPSHOT}-force", archive).status == 204
         other.eventually(lambda: all(node.is_sealed for node in other), "all are sealed")
         assert leader.request("GET", "kv/data/moved").status == 503
         old = other.shares[0]
-        other.token, other.shares[0] = trio.token, trio.shares[0]
+        other.token, other.shares[0] = cluster.token, cluster.shares[0]
         assert leader.request("PUT", "sys/unseal", {"key": old}, token="").status == 400
         for node in other:
             other.unseal(node)
@@ -188,7 +191,7 @@ def test_a_snapshot_of_another_cluster_needs_force(trio: KVCluster, tmp_path: Pa
         assert other.voters() == {node.name for node in other}
         other.leader().put("moved", value="after")
         assert {node.get("moved")["value"] for node in other} == {"after"}
-        # Restarted, they are still that cluster.
+        # The restored state survives a restart.
         for node in other:
             other.stop(node)
         for node in other:
@@ -198,14 +201,14 @@ def test_a_snapshot_of_another_cluster_needs_force(trio: KVCluster, tmp_path: Pa
     assert first.get("moved") == {"value": "from the first"}
 
 
-def static_seal(tmp_path: Path) -> str:
+def create_static_seal(tmp_path: Path) -> str:
     (tmp_path / "seal.key").write_bytes(secrets.token_bytes(32))
     return STATIC_SEAL.replace("{key}", f"file://{tmp_path}/seal.key")
 
 
 @pytest.mark.slow
-def test_a_seal_that_opens_by_itself_opens_what_was_restored(tmp_path: Path) -> None:
-    seal = static_seal(tmp_path)
+def test_auto_unseal_opens_a_force_restored_snapshot(tmp_path: Path) -> None:
+    seal = create_static_seal(tmp_path)
     with running_kv_cluster(tmp_path / "a", 1, seal) as first, running_kv_cluster(tmp_path / "b", 3, seal) as second:
         first.leader().put("moved", value="from a")
         archive = save(first.leader())
@@ -219,63 +222,63 @@ def test_a_seal_that_opens_by_itself_opens_what_was_restored(tmp_path: Path) -> 
         assert {node.get("moved")["value"] for node in second} == {"after"}
 
 
-def test_a_snapshot_of_another_seal_is_refused_even_with_force(trio: KVCluster, tmp_path: Path) -> None:
-    with running_kv_cluster(tmp_path / "c", 1, static_seal(tmp_path)) as other:
+def test_snapshot_of_another_seal_is_rejected_even_with_force(cluster: KVCluster, tmp_path: Path) -> None:
+    with running_kv_cluster(tmp_path / "c", 1, create_static_seal(tmp_path)) as other:
         archive = save(other.leader())
-        answer = trio.leader().request("PUT", f"{SNAPSHOT}-force", archive)
-        assert answer.status == 400
-        assert "static" in answer.errors
-        answer = other.leader().request("PUT", f"{SNAPSHOT}-force", save(trio.leader()))
-        assert answer.status == 400
+        response = cluster.leader().request("PUT", f"{SNAPSHOT}-force", archive)
+        assert response.status == 400
+        assert "static" in response.errors
+        response = other.leader().request("PUT", f"{SNAPSHOT}-force", save(cluster.leader()))
+        assert response.status == 400
         (tmp_path / "d").mkdir()
-        with running_kv_cluster(tmp_path / "d" / "n", 1, static_seal(tmp_path / "d")) as stranger:
-            answer = stranger.leader().request("PUT", f"{SNAPSHOT}-force", archive)
-            assert answer.status == 400
-            assert "cannot unwrap" in answer.errors
-        assert not trio.leader().is_sealed
+        with running_kv_cluster(tmp_path / "d" / "n", 1, create_static_seal(tmp_path / "d")) as other_key_cluster:
+            response = other_key_cluster.leader().request("PUT", f"{SNAPSHOT}-force", archive)
+            assert response.status == 400
+            assert "cannot unwrap" in response.errors
+        assert not cluster.leader().is_sealed
 
 
-def test_before_a_rekey(trio: KVCluster) -> None:
-    leader = trio.leader()
+def test_snapshot_from_before_a_rekey_needs_force_and_the_old_shares(cluster: KVCluster) -> None:
+    leader = cluster.leader()
     leader.put("rekeyed", value="before")
-    archive, share = save(leader), trio.shares[0]
-    begun = leader.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}, token="").body
-    done = leader.request("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}, token="").body
-    trio.shares[0] = done["keys_base64"][0]
+    archive, share = save(leader), cluster.shares[0]
+    attempt = leader.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}, token="").body
+    result = leader.request("PUT", "sys/rekey/update", {"key": share, "nonce": attempt["nonce"]}, token="").body
+    cluster.shares[0] = result["keys_base64"][0]
     leader.put("rekeyed", value="after")
     assert leader.request("PUT", SNAPSHOT, archive).status == 400
     assert leader.request("PUT", f"{SNAPSHOT}-force", archive).status == 204
-    trio.shares[0] = share
-    trio.eventually(lambda: all(node.is_sealed for node in trio), "all are sealed")
-    for node in trio:
-        trio.unseal(node)
-    trio.leader()
-    trio.eventually(lambda: all(node.get("rekeyed") == {"value": "before"} for node in trio), "all have it")
+    cluster.shares[0] = share
+    cluster.eventually(lambda: all(node.is_sealed for node in cluster), "all are sealed")
+    for node in cluster:
+        cluster.unseal(node)
+    cluster.leader()
+    cluster.eventually(lambda: all(node.get("rekeyed") == {"value": "before"} for node in cluster), "all have it")
 
 
-def test_a_key_term_of_another_history(trio: KVCluster) -> None:
-    """Two rotations give two keys of one number; each snapshot brings its own."""
-    leader = trio.leader()
+def test_restore_replaces_a_different_key_with_the_same_term(cluster: KVCluster) -> None:
+    """Two rotations from the same snapshot create different keys with the same term."""
+    leader = cluster.leader()
     leader.put("term", value="base")
     base = save(leader)
     leader.request("PUT", "sys/rotate")
     leader.put("term", value="first")
     first = save(leader)
     assert leader.request("PUT", SNAPSHOT, base).status == 204
-    leader = trio.leader()
+    leader = cluster.leader()
     leader.request("PUT", "sys/rotate")
     leader.put("term", value="second")
     assert leader.request("PUT", SNAPSHOT, first).status == 204
-    trio.eventually(lambda: all(node.get("term") == {"value": "first"} for node in trio), "all read the first")
-    trio.leader().put("term", value="third")
-    assert {node.get("term")["value"] for node in trio} == {"third"}
+    cluster.eventually(lambda: all(node.get("term") == {"value": "first"} for node in cluster), "all read the first")
+    cluster.leader().put("term", value="third")
+    assert {node.get("term")["value"] for node in cluster} == {"third"}
 
 
-def test_hvac(trio: KVCluster) -> None:
+def test_hvac_saves_and_restores_snapshots(cluster: KVCluster) -> None:
     import hvac
 
-    leader = trio.leader()
-    client = hvac.Client(url=leader.address, token=trio.token)
+    leader = cluster.leader()
+    client = hvac.Client(url=leader.address, token=cluster.token)
     leader.put("hvac", value="saved")
     taken = client.sys.take_raft_snapshot()
     assert taken.status_code == 200
@@ -283,38 +286,38 @@ def test_hvac(trio: KVCluster) -> None:
     leader.put("hvac", value="later")
     assert client.sys.restore_raft_snapshot(archive).status_code == 204
     assert leader.get("hvac") == {"value": "saved"}
-    leader = trio.leader()
+    leader = cluster.leader()
     leader.put("hvac", value="later")
     assert client.sys.force_restore_raft_snapshot(archive).status_code == 204
     assert leader.get("hvac") == {"value": "saved"}
-    assert not leader.is_sealed  # the keys are today's
-    standby = hvac.Client(url=trio.standbys()[0].address, token=trio.token)
+    assert not leader.is_sealed  # the snapshot has the current keys
+    standby = hvac.Client(url=cluster.standbys()[0].address, token=cluster.token)
     assert standby.sys.restore_raft_snapshot(archive).status_code == 204  # follows the redirect
     client.adapter.close()
     standby.adapter.close()
 
 
-def test_what_the_archive_tells(trio: KVCluster) -> None:
-    told = meta(save(trio.leader()))
-    assert told["version"] == LATEST_FORMAT, "all nodes read it"
-    assert told["seal"] == {"type": "shamir", "shares": 1, "threshold": 1}
-    assert told["keyring"]["term"] >= 1
-    assert told["cluster_id"]
-    assert {server["node_id"] for server in told["configuration"]["servers"]} == {node.name for node in trio}
-    text = json.dumps(told)
-    for secret in (trio.token, trio.shares[0], base64.b64decode(trio.shares[0]).hex()):
+def test_archive_metadata_describes_the_cluster_without_secrets(cluster: KVCluster) -> None:
+    metadata = read_metadata(save(cluster.leader()))
+    assert metadata["version"] == LATEST_FORMAT, "all nodes read it"
+    assert metadata["seal"] == {"type": "shamir", "shares": 1, "threshold": 1}
+    assert metadata["keyring"]["term"] >= 1
+    assert metadata["cluster_id"]
+    assert {server["node_id"] for server in metadata["configuration"]["servers"]} == {node.name for node in cluster}
+    text = json.dumps(metadata)
+    for secret in (cluster.token, cluster.shares[0], base64.b64decode(cluster.shares[0]).hex()):
         assert secret not in text
 
 
-def numbered(node, folder: str) -> dict[int, str]:
+def read_numbered_secrets(node, folder: str) -> dict[int, str]:
     listed = node.request("LIST", f"kv/metadata/{folder}/")
     names = listed.data["keys"] if listed.status == 200 else []
     return {int(name): node.get(f"{folder}/{name}")["value"] for name in names}
 
 
-def test_saved_under_load_it_is_one_moment(trio: KVCluster) -> None:
-    """One writer counts up; whatever a snapshot holds of that is a beginning of it, and no acknowledged write is missing."""
-    leader = trio.leader()
+def test_snapshot_under_load_is_a_point_in_time(cluster: KVCluster) -> None:
+    """One writer counts up. Each snapshot holds a prefix of its writes, including all acknowledged before the save."""
+    leader = cluster.leader()
     done, stop = [-1], threading.Event()
 
     def count() -> None:
@@ -326,24 +329,24 @@ def test_saved_under_load_it_is_one_moment(trio: KVCluster) -> None:
     writer.start()
     try:
         archives = []
-        for node in (*trio, *trio):
-            trio.eventually(lambda: done[0] >= 5 + 5 * len(archives), "writes go on")
+        for node in (*cluster, *cluster):
+            cluster.eventually(lambda: done[0] >= 5 + 5 * len(archives), "writes go on")
             before = done[0]
             archives.append((before, save(node), done[0]))
     finally:
         stop.set()
         writer.join(30)
     for before, archive, after in archives:
-        assert trio.leader().request("PUT", SNAPSHOT, archive).status == 204
-        for node in trio:
-            found = numbered(node, "count")
-            assert sorted(found) == list(range(len(found)))
-            assert all(found[number] == str(number) for number in found)
-            assert before + 1 <= len(found) <= after + 2
+        assert cluster.leader().request("PUT", SNAPSHOT, archive).status == 204
+        for node in cluster:
+            values = read_numbered_secrets(node, "count")
+            assert sorted(values) == list(range(len(values)))
+            assert all(values[number] == str(number) for number in values)
+            assert before + 1 <= len(values) <= after + 2
 
 
-def test_two_restores_at_once(trio: KVCluster) -> None:
-    leader = trio.leader()
+def test_concurrent_restores_leave_all_nodes_in_one_state(cluster: KVCluster) -> None:
+    leader = cluster.leader()
     archives = []
     for name in ("one", "two"):
         leader.put("which", value=name)
@@ -362,14 +365,14 @@ def test_two_restores_at_once(trio: KVCluster) -> None:
         thread.join(60)
     assert 204 in outcomes.values()
     assert set(outcomes.values()) <= {204, 503}
-    seen = {node.get("which")["value"] for node in trio}
+    seen = {node.get("which")["value"] for node in cluster}
     assert len(seen) == 1
     if outcomes[0] != outcomes[1]:
         assert seen == {"one" if outcomes[0] == 204 else "two"}
 
 
 @pytest.mark.slow
-def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
+def test_nodes_join_and_leave_during_a_restore(tmp_path: Path) -> None:
     with running_kv_cluster(tmp_path / "cluster", 3) as nodes:
         leader = nodes.leader()
         for number in range(10):
@@ -377,7 +380,7 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
         leader.put("k", value="saved")
         archive = save(leader)
         leader.put("k", value="later")
-        gone = nodes.standbys()[0]
+        leaving = nodes.standbys()[0]
         late = nodes.add()
         nodes.start(late)
         outcomes = []
@@ -387,7 +390,7 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
 
         thread = threading.Thread(target=restore)
         thread.start()
-        removed = leader.request("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name})
+        removed = leader.request("POST", "sys/storage/raft/remove-peer", {"server_id": leaving.name})
         rejection = ""
         try:
             nodes.unseal(late)
@@ -398,22 +401,22 @@ def test_nodes_come_and_go_meanwhile(tmp_path: Path) -> None:
             assert "a snapshot is being restored" in rejection
             nodes.unseal(late)
         assert outcomes == [204]
-        if removed.status != 204:  # the log took nothing while the entry was on its way
+        if removed.status != 204:  # the log rejects changes while the restore entry is in flight
             nodes.eventually(
-                lambda: nodes.leader().request("POST", "sys/storage/raft/remove-peer", {"server_id": gone.name}).status == 204,
+                lambda: nodes.leader().request("POST", "sys/storage/raft/remove-peer", {"server_id": leaving.name}).status == 204,
                 "the node can be removed",
             )  # fmt: skip
-        nodes.stop(gone)
-        left = [node for node in nodes if node is not gone]
-        nodes.eventually(lambda: nodes.voters() == {node.name for node in left}, "the new node votes")
+        nodes.stop(leaving)
+        remaining = [node for node in nodes if node is not leaving]
+        nodes.eventually(lambda: nodes.voters() == {node.name for node in remaining}, "the new node votes")
         nodes.eventually(
-            lambda: all(node.get("k") == {"value": "saved"} for node in left), "all have what was restored"
+            lambda: all(node.get("k") == {"value": "saved"} for node in remaining), "all have what was restored"
         )
-        assert len(numbered(late, "filler")) == 10
+        assert len(read_numbered_secrets(late, "filler")) == 10
 
 
-def kill_amid_restore(folder: Path, delays: list[float]) -> None:
-    """Whatever the moment: all nodes come to one of the two states, whole, and go on."""
+def kill_during_restore(folder: Path, delays: list[float]) -> None:
+    """Kill the leader after each delay. All nodes must converge on either the old or the new state."""
     with running_kv_cluster(folder, 3) as nodes:
         leader = nodes.leader()
         size = 12
@@ -427,7 +430,7 @@ def kill_amid_restore(folder: Path, delays: list[float]) -> None:
         seen = set()
         for delay in delays:
             leader = nodes.leader()
-            thread = threading.Thread(target=ask_quietly, args=(leader, archive))
+            thread = threading.Thread(target=try_restore, args=(leader, archive))
             thread.start()
             time.sleep(delay)
             nodes.kill(leader)
@@ -440,7 +443,9 @@ def kill_amid_restore(folder: Path, delays: list[float]) -> None:
             second = nodes.leader()
             second.put("after", value="x")
             nodes.eventually(lambda: all(node.get("after") for node in nodes), "all follow")
-            states = [(len(numbered(node, "old")), len(numbered(node, "new"))) for node in nodes]
+            states = [
+                (len(read_numbered_secrets(node, "old")), len(read_numbered_secrets(node, "new"))) for node in nodes
+            ]
             assert states[0] in {(size, 0), (0, size)}, states
             assert len(set(states)) == 1, states
             seen.add(states[0])
@@ -449,42 +454,44 @@ def kill_amid_restore(folder: Path, delays: list[float]) -> None:
         print("outcomes", seen)
 
 
-def ask_quietly(node, archive: bytes) -> None:
+def try_restore(node, archive: bytes) -> None:
     with contextlib.suppress(OSError):
         node.request("PUT", SNAPSHOT, archive)
 
 
 @pytest.mark.slow
-def test_a_leader_is_killed_amid_a_restore(tmp_path: Path) -> None:
-    kill_amid_restore(tmp_path / "kill", [0.05, 0.15])
+def test_restore_is_atomic_when_the_leader_is_killed(tmp_path: Path) -> None:
+    kill_during_restore(tmp_path / "kill", [0.05, 0.15])
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_leaders_are_killed_amid_restores(tmp_path: Path) -> None:
-    kill_amid_restore(tmp_path / "kill", [0.0, 0.02, 0.04, 0.06, 0.08, 0.1, 0.12, 0.14, 0.16, 0.2, 0.25, 0.3, 0.5, 0.8])
+def test_restore_is_atomic_at_many_kill_times(tmp_path: Path) -> None:
+    kill_during_restore(
+        tmp_path / "kill", [0.0, 0.02, 0.04, 0.06, 0.08, 0.1, 0.12, 0.14, 0.16, 0.2, 0.25, 0.3, 0.5, 0.8]
+    )
 
 
-def strongroom(node: Any, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run_cli(node: Any, *arguments: str) -> subprocess.CompletedProcess[str]:
     environment = clean_environment(node.folder, {"VAULT_ADDR": node.address, "VAULT_TOKEN": node.cluster.token})
     return subprocess.run(
         [BINARY, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False
     )
 
 
-def test_the_command_line(trio: KVCluster, tmp_path: Path) -> None:
-    leader, standby = trio.leader(), trio.standbys()[0]
+def test_cli_saves_inspects_and_restores_a_snapshot(cluster: KVCluster, tmp_path: Path) -> None:
+    leader, standby = cluster.leader(), cluster.standbys()[0]
     path = str(tmp_path / "backup.snap")
     leader.put("cli", value="saved")
-    assert strongroom(standby, "operator", "raft", "snapshot", "save", path).returncode == 0
-    inspected = strongroom(standby, "operator", "raft", "snapshot", "inspect", "-format=json", path)
+    assert run_cli(standby, "operator", "raft", "snapshot", "save", path).returncode == 0
+    inspected = run_cli(standby, "operator", "raft", "snapshot", "inspect", "-format=json", path)
     assert json.loads(inspected.stdout)["records"] > 0
     leader.put("cli", value="later")
-    restored = strongroom(standby, "operator", "raft", "snapshot", "restore", path)  # which points to the active node
+    restored = run_cli(standby, "operator", "raft", "snapshot", "restore", path)  # redirected to the active node
     assert restored.returncode == 0
     assert restored.stderr.startswith("Success! The snapshot of ")
     assert standby.get("cli") == {"value": "saved"}
-    # A server that dies amid a save: no file.
+    # If the server dies during a save, no file is left.
     with running_kv_cluster(tmp_path / "dies", 1) as nodes:
         only = nodes.leader()
         for number in range(30):

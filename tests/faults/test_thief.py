@@ -1,4 +1,4 @@
-"""Somebody took everything that a member had. After "remove, rotate, rekey", in any order, none of it opens a door."""
+"""After remove-peer, rotate and rekey in any order, the keys stolen from a member grant no access."""
 
 import asyncio
 import base64
@@ -42,103 +42,103 @@ POLICY = 'path "secret/*" { capabilities = ["read"] }'
 SECONDS_MAX = 3.0
 
 
-class Loot:
-    """What a member had in its memory and on its disk at one moment, and what can be tried with it later."""
+class StolenKeys:
+    """A copy of a member's memory and disk at one moment, and the operations that can be tried with it later."""
 
     def __init__(self, cluster: Cluster, node: Node, folder: Path) -> None:
         cluster.pause(node)
         shutil.copytree(node.folder / "data", folder)
         cluster.resume(node)
         backend = LMDBBackend(folder / "store", read_only=True)
-        kept = list(records(folder, backend))
+        stolen_records = list(iterate_records(folder, backend))
         barrier = Barrier(backend, None)
         self.seal = ShamirSeal().with_key(combine_shares([decode_share(each) for each in cluster.shares[:2]], 2))
-        barrier.unseal(self.root_of(barrier.get_plain(ROOT_KEY_PATH)))
+        barrier.unseal(self.unwrap_root_key(barrier.get_plain(ROOT_KEY_PATH)))
         self.thief = Thief(barrier)
-        self.thief.learn(kept)
+        self.thief.learn(stolen_records)
         self.root_key = barrier.keys.root_key()
         self.batch_key = barrier.view("token/").get("batch-key")
         self.authorities = msgpack.decode(barrier.view("core/raft/").get("authorities"), type=list[StoredCA])
         barrier.seal()
         backend.close()
 
-    def root_of(self, wrapped: bytes) -> bytes:
-        """The root key that the stolen shares open."""
+    def unwrap_root_key(self, wrapped: bytes) -> bytes:
+        """Unwrap a root key with the stolen shares."""
         return asyncio.run(self.seal.unwrap(wrapped)).reveal().removeprefix(b"root\x00")
 
-    def token(self, *policies: str) -> str:
-        """A batch token of nobody."""
+    def forge_token(self, *policies: str) -> str:
+        """Return a batch token encrypted with the stolen key."""
         return batch.encrypt_token(
             self.batch_key,
             TokenEntry(key="", policies=policies, path="auth/token/create", creation_time=time.time(), creation_ttl=3600, type="batch"),
         )  # fmt: skip
 
-    def is_believed(self, node: Node, name: str) -> bool:
-        """Whether a member listens to who shows a certificate made with the stolen authority.
+    def is_certificate_accepted(self, node: Node, name: str) -> bool:
+        """Return whether a member accepts a certificate issued by the stolen CA.
 
-        It never tells the root key: that goes to the address of the member whose name is in the certificate.
+        The member never returns the root key: it sends that to the address of the member named in the certificate.
         """
-        return self._asks(node, name, ROOT_KEY_REQUEST, b"")
+        return self._send_as_member(node, name, ROOT_KEY_REQUEST, b"")
 
-    def misleads(self, node: Node, name: str) -> None:
-        """Tell the active node in a member's name that it has moved to where the thief listens."""
+    def announce_false_address(self, node: Node, name: str) -> None:
+        """Report a new address to the active node in a member's name."""
         moved = NodeRecord(cluster_address=f"https://127.0.0.1:{free_port()}")
-        assert self._asks(node, name, ECHO, msgpack.encode(moved))
+        assert self._send_as_member(node, name, ECHO, msgpack.encode(moved))
 
-    def _asks(self, node: Node, name: str, header: dict[str, str], payload: bytes) -> bool:
-        """Whether a member answers; the root key is in no answer."""
+    def _send_as_member(self, node: Node, name: str, header: dict[str, str], payload: bytes) -> bool:
+        """Return whether a member responds, and check that the response has no payload."""
 
-        async def ask(authority: StoredCA) -> bool:
+        async def send(authority: StoredCA) -> bool:
             trusted = b"".join(each.certificate for each in self.authorities)
-            made = issue_node_certificate(
+            credentials = issue_node_certificate(
                 ClusterCA(authority.certificate, SecretBytes(authority.key)), name, time.time(), also_trusted=trusted
             )
-            sender = ForwardSender(made)
+            sender = ForwardSender(credentials)
             try:
                 address = f"127.0.0.1:{node.cluster_port}"
-                told = await sender.forward(node.name, address, header, payload, SECONDS_MAX)
+                response = await sender.forward(node.name, address, header, payload, SECONDS_MAX)
             except ClusterError:
                 return False
             else:
-                assert not told.payload
+                assert not response.payload
                 return True
             finally:
                 await sender.close()
 
-        return any(asyncio.run(ask(authority)) for authority in self.authorities)
+        return any(asyncio.run(send(authority)) for authority in self.authorities)
 
     def may_join(self, node: Node) -> bool:
-        """Whether the stolen root key answers the question at the door."""
-        asked = node.request("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "thief"}).data
-        challenge = base64.b64decode(asked["challenge"])
+        """Return whether the stolen root key solves the join challenge."""
+        response_data = node.request("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "thief"}).data
+        challenge = base64.b64decode(response_data["challenge"])
         try:
             solve_challenge(derive_join_key(self.root_key), challenge, JoinCandidate("thief", "127.0.0.1:1"))
         except JoinFailed:
             return False
         return True
 
-    def finds(self, folder: Path, marker: bytes) -> bool:
-        """Whether a later copy of a member's folder gives away a value with `marker` in it."""
+    def can_decrypt(self, folder: Path, marker: bytes) -> bool:
+        """Return whether a later copy of a member's directory reveals a value that contains `marker`."""
         backend = LMDBBackend(folder / "store", read_only=True)
-        later = list(records(folder, backend))
+        later = list(iterate_records(folder, backend))
         backend.close()
         for key, record in later:
             if key == ROOT_KEY_PATH.encode():
                 with contextlib.suppress(SealError):
-                    self.thief.roots.add(self.root_of(record[BODY_OFFSET:]))
+                    self.thief.roots.add(self.unwrap_root_key(record[BODY_OFFSET:]))
         self.thief.learn(later)
         return any(
             marker in (self.thief.reads(key, record) or b"") for key, record in later if not key.startswith(b"\0")
         )
 
 
-def records(folder: Path, backend: LMDBBackend):
-    """Every record that a folder holds, also those that were replaced and are in its journal."""
+def iterate_records(folder: Path, backend: LMDBBackend):
+    """Yield every record in a data directory, including overwritten ones in the journal."""
     seek = backend.create_seeker()
     key = b""
-    while (found := seek(key)) is not None:
-        yield found, backend.get(found)
-        key = found + b"\0"
+    while (record_key := seek(key)) is not None:
+        yield record_key, backend.get(record_key)
+        key = record_key + b"\0"
     opened = StoreDirectory(folder)
     journal = RaftFileJournal(opened, trusted_index=0, rewrite=False)
     for entry in journal.replay(0):
@@ -150,31 +150,33 @@ def records(folder: Path, backend: LMDBBackend):
 
 
 def rekey(cluster: Cluster) -> None:
-    begun = cluster.root(cluster.leader(), "PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
+    attempt = cluster.root(cluster.leader(), "PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
     for share in cluster.shares[:2]:
-        done = cluster.root(cluster.leader(), "PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}).body
-    cluster.shares = done["keys_base64"]
+        result = cluster.root(
+            cluster.leader(), "PUT", "sys/rekey/update", {"key": share, "nonce": attempt["nonce"]}
+        ).body
+    cluster.shares = result["keys_base64"]
 
 
 @pytest.mark.parametrize("order", [ORDERS[0], *(pytest.param(order, marks=pytest.mark.slow) for order in ORDERS[1:])])
-def test_who_had_a_members_keys_is_shut_out(tmp_path: Path, order: str) -> None:
+def test_stolen_member_keys_grant_no_access_after_remove_rotate_and_rekey(tmp_path: Path, order: str) -> None:
     with running_cluster(tmp_path / "cluster", 3, SHAMIR) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.root(cluster["n0"], "POST", "secret/a", {"value": "old-value"})
         cluster.root(cluster["n0"], "POST", "sys/policies/acl/reader", {"policy": POLICY})
-        broken = cluster.standbys()[0]
-        loot = Loot(cluster, broken, tmp_path / "loot")
-        others = [node for node in cluster if node is not broken]
-        # All of it works, so that the rest of this test says something.
-        assert loot.finds(tmp_path / "loot", b"old-value")
-        assert others[0].request("GET", "secret/a", token=loot.token("reader")).status == 200
-        assert others[0].request("GET", "secret/a", token=loot.token("root")).status == 403
-        assert loot.is_believed(others[0], others[1].name)
-        assert loot.may_join(cluster.leader())
-        at = {name: server["address"] for name, server in cluster.servers().items()}
-        for name in at.keys() - {cluster.leader().name}:
-            loot.misleads(cluster.leader(), name)
-        assert {name: server["address"] for name, server in cluster.servers().items()} == at
+        compromised = cluster.standbys()[0]
+        stolen = StolenKeys(cluster, compromised, tmp_path / "loot")
+        others = [node for node in cluster if node is not compromised]
+        # The stolen keys work at first; otherwise the rest of the test would prove nothing.
+        assert stolen.can_decrypt(tmp_path / "loot", b"old-value")
+        assert others[0].request("GET", "secret/a", token=stolen.forge_token("reader")).status == 200
+        assert others[0].request("GET", "secret/a", token=stolen.forge_token("root")).status == 403
+        assert stolen.is_certificate_accepted(others[0], others[1].name)
+        assert stolen.may_join(cluster.leader())
+        addresses = {name: server["address"] for name, server in cluster.servers().items()}
+        for name in addresses.keys() - {cluster.leader().name}:
+            stolen.announce_false_address(cluster.leader(), name)
+        assert {name: server["address"] for name, server in cluster.servers().items()} == addresses
         assert len(cluster.voters()) == 3
 
         for command in order.split():
@@ -183,26 +185,29 @@ def test_who_had_a_members_keys_is_shut_out(tmp_path: Path, order: str) -> None:
             elif command == "rotate":
                 cluster.root(cluster.leader(), "PUT", "sys/rotate")
             else:
-                cluster.root(cluster.leader(), "POST", "sys/storage/raft/remove-peer", {"server_id": broken.name})
+                cluster.root(cluster.leader(), "POST", "sys/storage/raft/remove-peer", {"server_id": compromised.name})
             for node in others:
-                loot.is_believed(node, broken.name)
+                stolen.is_certificate_accepted(node, compromised.name)
 
-        def is_over() -> bool:
-            told = cluster.root(cluster.leader(), "GET", "sys/storage/raft/authority").data
-            return len(told["authorities"]) == 1 and not told["waiting_for"]
+        def is_rotation_complete() -> bool:
+            status = cluster.root(cluster.leader(), "GET", "sys/storage/raft/authority").data
+            return len(status["authorities"]) == 1 and not status["waiting_for"]
 
-        cluster.wait(is_over, "every member has another certificate")
+        cluster.wait(is_rotation_complete, "every member has another certificate")
         cluster.root(others[0], "POST", "secret/a", {"value": "new-value"})
         for node in others:
-            cluster.wait(lambda node=node: not loot.is_believed(node, others[0].name), "the old authority has ended")
+            cluster.wait(
+                lambda node=node: not stolen.is_certificate_accepted(node, others[0].name),
+                "the old authority has ended",
+            )
             for name in (*cluster.nodes, "thief"):
-                assert not loot.is_believed(node, name)
+                assert not stolen.is_certificate_accepted(node, name)
             for policy in ("reader", "root"):
-                assert node.request("GET", "secret/a", token=loot.token(policy)).status == 403
-            assert node.request("GET", "secret/a", token=cluster.token).data["value"] == "new-value"
-        assert not loot.may_join(cluster.leader())
+                assert node.request("GET", "secret/a", token=stolen.forge_token(policy)).status == 403
+            assert node.request("GET", "secret/a", token=cluster.forge_token).data["value"] == "new-value"
+        assert not stolen.may_join(cluster.leader())
         cluster.pause(others[0])
         shutil.copytree(others[0].folder / "data", tmp_path / "later")
         cluster.resume(others[0])
-        assert not loot.finds(tmp_path / "later", b"new-value")
-        assert loot.finds(tmp_path / "later", b"old-value")
+        assert not stolen.can_decrypt(tmp_path / "later", b"new-value")
+        assert stolen.can_decrypt(tmp_path / "later", b"old-value")
