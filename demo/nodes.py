@@ -140,7 +140,8 @@ class Nodes:
     def drill_command(self) -> str:
         """The command that runs a failover drill on this cluster, from the project directory."""
         token_file = self.run.relative_to(PROJECT) / "token"
-        return f"VAULT_ADDR={self.balancer_address} VAULT_TOKEN=$(cat {token_file}) .venv/bin/strongroom operator drill silence -yes"
+        environment = f"VAULT_ADDR={self.balancer_address} VAULT_TOKEN=$(cat {token_file})"
+        return f"{environment} .venv/bin/strongroom operator drill silence -yes"
 
     def _load_ports(self) -> None:
         ports = json.loads((self.run / "ports").read_text())

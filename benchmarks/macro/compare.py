@@ -79,9 +79,9 @@ class Comparison:
     def _add_footprints(self, nodes: int, *peers: Peer) -> None:
         for peer in peers:
             self._progress.label(f"{peer.name} at rest")
-            found = measure_footprint(peer, self._options.seconds * 2)
-            self.footprints.append({"nodes": nodes, "peer": peer.name, **found})
-            self._progress.print(f"{peer.name}, {nodes} of it: {found}")
+            footprint = measure_footprint(peer, self._options.seconds * 2)
+            self.footprints.append({"nodes": nodes, "peer": peer.name, **footprint})
+            self._progress.print(f"{peer.name}, {nodes} of it: {footprint}")
 
 
 def measure_footprint(peer: Peer, seconds: float) -> dict[str, float]:

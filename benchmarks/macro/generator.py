@@ -122,7 +122,7 @@ class Callers:
         self._epoll.register(connection, select.EPOLLIN)
         self.idle.append(caller)
 
-    def request(self, caller: Caller, since: float) -> None:
+    def send_next(self, caller: Caller, since: float) -> None:
         """Send the connection's next request, which was scheduled at `since`. Close the connection if it has none."""
         request = next(caller.requests, None)
         if request is None:
@@ -189,13 +189,13 @@ def run_closed(callers: Callers, seconds: float, tally: Tally) -> None:
     clock = time.perf_counter
     until = clock() + seconds
     while callers.idle:
-        callers.request(callers.idle.pop(), clock())
+        callers.send_next(callers.idle.pop(), clock())
     while callers and ((left := until - clock()) > 0 or (not tally.latencies and left > -DRAIN_SECONDS_MAX)):
         for caller, response in callers.poll_responses(max(left, PAUSE_SECONDS)):
             now = clock()
             tally.record(now - caller.since, response)
             if response:
-                callers.request(caller, now)
+                callers.send_next(caller, now)
 
 
 def run_open(callers: Callers, rate: float, count: int, tally: Tally) -> None:
@@ -209,7 +209,7 @@ def run_open(callers: Callers, rate: float, count: int, tally: Tally) -> None:
     while done < count and callers and clock() < end:
         while callers.idle and sent < count and (due := start + sent / rate) <= clock():
             # round robin, because servers close connections that never send a request
-            callers.request(callers.idle.pop(0), due)
+            callers.send_next(callers.idle.pop(0), due)
             sent += 1
         next_moment = start + sent / rate if callers.idle and sent < count else end
         for caller, response in callers.poll_responses(next_moment - clock(), exactly=True):

@@ -89,13 +89,13 @@ def measure_floor(kind: str, seconds: float) -> float:
 
 def measure_floors(seconds: float) -> list[dict[str, Any]]:
     """Measure the costs that no server can avoid."""
-    found = [
+    floors = [
         {"part": f"{name}: returns a fixed 1 KiB response", "cpu_us": measure_floor(kind, seconds)}
         for kind, name in (("uvloop", "a bare event loop"), ("aiohttp", "a bare aiohttp server"))
     ]
     chosen = [case for case in CASES if case.is_floor]
-    uvloop.run(run_parts(chosen, lambda case, us: found.append({"part": case.name, "cpu_us": round(us, 1)})))
-    return found
+    uvloop.run(run_parts(chosen, lambda case, us: floors.append({"part": case.name, "cpu_us": round(us, 1)})))
+    return floors
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -124,13 +124,13 @@ def main(arguments: Sequence[str]) -> int:
             print(f"{name}: {row['cpu_us']} us of CPU time a request")
             print("\n".join(f"  {us:>7.1f}  {step}" for step, us in row["steps_us"].items()))
             print(f"  {(GRAPHS / name).relative_to(results.PROJECT)}.html", flush=True)
-    found = measure_floors(1.0)
-    print("baselines of any server:\n" + "\n".join(f"  {floor['cpu_us']:>7.1f}  {floor['part']}" for floor in found))
+    floors = measure_floors(1.0)
+    print("baselines of any server:\n" + "\n".join(f"  {floor['cpu_us']:>7.1f}  {floor['part']}" for floor in floors))
     if not options.no_write:
         method = {
             "sampler": f"py-spy, {SAMPLES_PER_SECOND} samples a second",
             "connections": 32,
             "configured": options.configure,
         }
-        results.write("profile", machine, method, rows=rows, floors=found)
+        results.write("profile", machine, method, rows=rows, floors=floors)
     return 0

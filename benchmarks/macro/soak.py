@@ -86,8 +86,8 @@ def main(arguments: Sequence[str]) -> int:
         began = time.monotonic()
         for _ in range(count):
             progress.step(f"{options.rate:.0f} requests a second")
-            found = take_sample(peer, requests, options.rate, seconds)
-            samples.append({"minute": round((time.monotonic() - began) / 60, 1), **found})
+            sample = take_sample(peer, requests, options.rate, seconds)
+            samples.append({"minute": round((time.monotonic() - began) / 60, 1), **sample})
             progress.print(", ".join(f"{name} {value}" for name, value in samples[-1].items()))
             peer.rotate_audit_log()
     failed = find_regressions(samples)

@@ -126,7 +126,7 @@ def report_profile(result: Result) -> list[Part]:
     lines += [[step, *(f"{row['steps_us'].get(step, 0):.1f}" for row in result["rows"])] for step in steps]
     lines.append(["total", *(f"{row['cpu_us']:.0f}" for row in result["rows"])])
     floor = [["Baseline, measured in the same run", "CPU us"]]
-    floor += [[row_of_floor["part"], f"{row_of_floor['cpu_us']:.1f}"] for row_of_floor in result["floors"]]
+    floor += [[baseline["part"], f"{baseline['cpu_us']:.1f}"] for baseline in result["floors"]]
     return [
         "The steps of a request, in order. Time in the storage layer and in libraries counts toward the calling step.",
         Plot("steps", "CPU time of each step"),

@@ -25,7 +25,7 @@ class SlowServer:
         self.idle = [self]
         self.responses = responses
 
-    def request(self, _caller, since):
+    def send_next(self, _caller, since):
         self.since = since
 
     def poll_responses(self, seconds, *, exactly):

@@ -204,7 +204,7 @@ def test_stolen_member_keys_grant_no_access_after_remove_rotate_and_rekey(tmp_pa
                 assert not stolen.is_certificate_accepted(node, name)
             for policy in ("reader", "root"):
                 assert node.request("GET", "secret/a", token=stolen.forge_token(policy)).status == 403
-            assert node.request("GET", "secret/a", token=cluster.forge_token).data["value"] == "new-value"
+            assert node.request("GET", "secret/a", token=cluster.token).data["value"] == "new-value"
         assert not stolen.may_join(cluster.leader())
         cluster.pause(others[0])
         shutil.copytree(others[0].folder / "data", tmp_path / "later")

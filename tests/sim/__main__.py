@@ -1,4 +1,4 @@
-"""Run many schedules: `python -m sim --seeds 20000 --start 0 --jobs 2` with `tests` on the path."""
+"""Run many schedules: `python -m sim --seeds 20000 --start 0 --jobs 2`, with `tests` on the path."""
 
 import argparse
 import os
@@ -10,14 +10,14 @@ from concurrent.futures import ProcessPoolExecutor
 
 from sim.world import World
 
-# A schedule takes some hundredths of a second.
+# A schedule normally takes tens of milliseconds.
 SECONDS_MAX = 20
 
 
-def play(seed: int) -> tuple[int, str, dict[str, int]]:
-    """One schedule: its seed, what was violated ('' if nothing), and what happened."""
+def run_schedule(seed: int) -> tuple[int, str, dict[str, int]]:
+    """Run one schedule, and return its seed, the violation ('' if none) and the event counts."""
     world = World(seed)
-    signal.signal(signal.SIGALRM, _give_up)
+    signal.signal(signal.SIGALRM, _raise_timeout)
     signal.alarm(SECONDS_MAX)
     try:
         world.run()
@@ -31,15 +31,15 @@ def play(seed: int) -> tuple[int, str, dict[str, int]]:
     return seed, "", world.counts
 
 
-def _give_up(_signal: int, _frame: object) -> None:
+def _raise_timeout(_signal: int, _frame: object) -> None:
     raise TimeoutError("the schedule does not end")
 
 
 def main() -> int:
-    if os.environ.get("PYTHONHASHSEED") != "0":  # sets have an order of their own in each process, but for this one
+    if os.environ.get("PYTHONHASHSEED") != "0":  # the order of sets must be the same in every process
         os.execve(sys.executable, [sys.executable, "-m", "sim", *sys.argv[1:]], {**os.environ, "PYTHONHASHSEED": "0"})
-    parser = argparse.ArgumentParser(prog="sim", description="Simulate clusters from seeds and check their promises.")
-    parser.add_argument("--seeds", type=int, default=1000, help="how many schedules")
+    parser = argparse.ArgumentParser(prog="sim", description="Simulate clusters from seeds and check their invariants.")
+    parser.add_argument("--seeds", type=int, default=1000, help="the number of schedules")
     parser.add_argument("--start", type=int, default=0, help="the first seed")
     parser.add_argument("--jobs", type=int, default=2, help="processes")
     parser.add_argument("--trace", action="store_true", help="print what happened in each schedule")
@@ -49,10 +49,10 @@ def main() -> int:
     totals: dict[str, int] = {}
     failed = []
     if arguments.trace:
-        results = map(play, seeds)
+        results = map(run_schedule, seeds)
     else:
         pool = ProcessPoolExecutor(arguments.jobs)
-        results = pool.map(play, seeds, chunksize=max(1, min(50, arguments.seeds // arguments.jobs // 4)))
+        results = pool.map(run_schedule, seeds, chunksize=max(1, min(50, arguments.seeds // arguments.jobs // 4)))
     for seed, violation, counts in results:
         for name, count in counts.items():
             totals[name] = totals.get(name, 0) + count

@@ -1,4 +1,4 @@
-"""All tests here simulate."""
+"""Restore the real clock and logging after each simulation."""
 
 from collections.abc import Iterator
 

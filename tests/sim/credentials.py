@@ -1,9 +1,9 @@
-"""Accounts in other systems, made and removed by nodes that are killed, stopped and replaced at any instant.
+"""Simulate dynamic credentials while nodes are killed, paused and replaced at random instants.
 
-Time is simulated; who does what, and when, comes from a random generator. Other systems are as strict as PostgreSQL: they
-end a session after 5 silent seconds, and a statement takes at most 5 seconds, also if nobody waits for it any more.
+Time is simulated, and a seeded generator chooses the events. The external systems behave like PostgreSQL: they close a
+session after 5 idle seconds, and a statement takes at most 5 seconds, even if its caller is gone.
 
-`make sim KIND=credentials ARGS="--seeds 3000"` plays schedules until one fails, and prints its seed.
+`make sim KIND=credentials ARGS="--seeds 3000"` runs schedules until one fails, and prints its seed.
 """
 
 import argparse
@@ -32,68 +32,70 @@ from strongroom_storage.view import StorageView
 
 SESSION_SECONDS = 5.0
 STATEMENT_SECONDS = 5.0
-MAKING = PendingCreation(wait_seconds=SESSION_SECONDS + STATEMENT_SECONDS)
+PENDING_CREATION = PendingCreation(wait_seconds=SESSION_SECONDS + STATEMENT_SECONDS)
 SYSTEMS = ("pg", "my", "aws")
 
 
-class System:
-    """Accounts with the lease that is noted beside each."""
+class ExternalSystem:
+    """A system with accounts, each marked with its lease ID."""
 
     def __init__(self, world):
         self.world = world
         self.accounts = {}
-        self.ends = {}
-        """When each account ends by itself, if it is not removed before."""
+        self.expiries = {}
+        """The time at which each account expires, unless it is removed earlier."""
         self.passwords = {"static": [0]}
-        """Each password that an account had."""
-        self.is_away = False
-        self.refuses = False
+        """The password history of each account."""
+        self.is_unreachable = False
+        self.is_rejecting = False
 
-    def require(self):
-        if self.is_away:
+    def require_available(self):
+        if self.is_unreachable:
             raise SystemUnreachable("cannot be reached")
-        if self.refuses:
+        if self.is_rejecting:
             raise RuntimeError("permission denied")
 
-    async def make(self, user, lease_id, end, since):
-        """The one message that makes the account and commits, in a session that has been silent `since` then."""
-        self.require()
-        if self.world.clock() - since >= SESSION_SECONDS:
-            raise RuntimeError("the session was ended")
-        await self.world.later(self.world.chance.uniform(0, STATEMENT_SECONDS), lambda: self._made(user, lease_id, end))
-
-    def _made(self, user, lease_id, end):
-        self.accounts[user], self.ends[user] = lease_id, end
-
-    async def prolong(self, user, end, since):
-        self.require()
+    async def create_account(self, user, lease_id, expiry, since):
+        """Create an account and commit in one message, in a session that has been idle since `since`."""
+        self.require_available()
         if self.world.clock() - since >= SESSION_SECONDS:
             raise RuntimeError("the session was ended")
         await self.world.later(
-            self.world.chance.uniform(0, STATEMENT_SECONDS), lambda: self.ends.__setitem__(user, end)
+            self.world.rng.uniform(0, STATEMENT_SECONDS), lambda: self._apply_creation(user, lease_id, expiry)
+        )
+
+    def _apply_creation(self, user, lease_id, expiry):
+        self.accounts[user], self.expiries[user] = lease_id, expiry
+
+    async def extend_account(self, user, expiry, since):
+        self.require_available()
+        if self.world.clock() - since >= SESSION_SECONDS:
+            raise RuntimeError("the session was ended")
+        await self.world.later(
+            self.world.rng.uniform(0, STATEMENT_SECONDS), lambda: self.expiries.__setitem__(user, expiry)
         )
 
     async def set_password(self, user, password, since):
-        self.require()
+        self.require_available()
         if self.world.clock() - since >= SESSION_SECONDS:
             raise RuntimeError("the session was ended")
         await self.world.later(
-            self.world.chance.uniform(0, STATEMENT_SECONDS), lambda: self.passwords[user].append(password)
+            self.world.rng.uniform(0, STATEMENT_SECONDS), lambda: self.passwords[user].append(password)
         )
 
     async def remove(self, user, lease_id):
-        self.require()
-        await self.world.later(self.world.chance.uniform(0, 1), lambda: self._removed(user, lease_id))
+        self.require_available()
+        await self.world.later(self.world.rng.uniform(0, 1), lambda: self._apply_removal(user, lease_id))
 
-    def _removed(self, user, lease_id):
+    def _apply_removal(self, user, lease_id):
         if self.accounts.get(user) == lease_id:
-            end = self.world.living.get(lease_id)
-            assert end is None or end <= self.world.clock(), f"{lease_id} was removed before its end"
+            expiry = self.world.expiry_by_lease.get(lease_id)
+            assert expiry is None or expiry <= self.world.clock(), f"{lease_id} was removed before its end"
             del self.accounts[user]
 
 
 class Fence:
-    """The barrier as one node sees it: whoever is not the active node writes nothing."""
+    """One node's view of the barrier, which rejects writes unless the node is active."""
 
     def __init__(self, node, barrier):
         self._node, self._barrier = node, barrier
@@ -111,47 +113,47 @@ class Fence:
 
 
 class Node(TokenHarness):
-    """A process. While it is stopped, nothing of it reaches another system."""
+    """A server process. While it is paused, none of its messages reach an external system."""
 
     def __init__(self, world):
         super().__init__(world.store, world.clock)
         self.world = world
-        self.goes_on = asyncio.Event()
-        self.goes_on.set()
-        self.going = {}  # in an order that is the same each time
+        self.is_resumed = asyncio.Event()
+        self.is_resumed.set()
+        self.running_tasks = {}  # a dict, for a deterministic order
         self.barrier = Fence(self, world.store.barrier)
         self.attach()
 
     def start(self, work, *arguments):
         task = asyncio.get_running_loop().create_task(self._guarded(work, arguments))
-        self.going[task] = None
-        task.add_done_callback(lambda _: self.going.pop(task, None))
+        self.running_tasks[task] = None
+        task.add_done_callback(lambda _: self.running_tasks.pop(task, None))
 
     async def _guarded(self, work, arguments):
         try:
             await work(*arguments)
         except (RequestError, StorageError, RuntimeError):
-            pass  # the caller is answered with it
+            pass  # the client receives this error
         except Exception as error:
             self.world.faults.append(error)
 
     async def kill(self):
-        """Nothing that it would still do has an effect."""
-        self.goes_on.clear()
-        for task in list(self.going):
+        """Stop the node so that none of its pending work has an effect."""
+        self.is_resumed.clear()
+        for task in list(self.running_tasks):
             task.cancel()
-        await asyncio.gather(*self.going, return_exceptions=True)
+        await asyncio.gather(*self.running_tasks, return_exceptions=True)
         await self.worker.stop()
 
     async def call(self, step, *arguments):
-        """One message to another system; the node may be stopped before it, and before it knows of the answer."""
-        await self.world.turns(self.world.chance.randrange(3))
-        await self.goes_on.wait()
-        answer = await step(*arguments)
-        await self.goes_on.wait()
-        return answer
+        """Send one message to an external system. The node may be paused before the message or before the response."""
+        await self.world.yield_loop(self.world.rng.randrange(3))
+        await self.is_resumed.wait()
+        result = await step(*arguments)
+        await self.is_resumed.wait()
+        return result
 
-    # --- what the harness asks of its surroundings
+    # --- the harness's hooks
 
     async def pause(self, seconds):
         await self.world.later(seconds, lambda: None)
@@ -164,131 +166,133 @@ class Node(TokenHarness):
         await self.call(self.world.systems[lease.system].remove, lease.internal["user"], lease.id)
 
     async def run_task(self, accessor, system, name):
-        """Change a password: note the next one, set it, note that it is set."""
+        """Rotate a password: record the next one, set it, and record the completion."""
         view = self.barrier.view("logical/static/")
 
-        async def note(suffix, value):
+        async def record(suffix, value):
             with view.transaction() as tx:
                 tx.put(system + suffix, b"%d" % value)
             await tx.commit()
 
-        now = int(view.get(system) or 0)
+        current = int(view.get(system) or 0)
         following = int(view.get(system + "-next") or 0)
-        if following <= now:
-            following = now + 1
-            await note("-next", following)
-        await self.call(self.world.turns, 1)
+        if following <= current:
+            following = current + 1
+            await record("-next", following)
+        await self.call(self.world.yield_loop, 1)
         since = self.clock()
         await self.require_active()
         await self.call(self.world.systems[system].set_password, name, following, since)
-        await note("", following)
-        return self.clock() + 2 * self.world.rest
+        await record("", following)
+        return self.clock() + 2 * self.world.scan_interval
 
     # --- requests
 
-    async def make(self, owner, system, ttl):
+    async def create_account(self, owner, system, ttl):
         user = f"u{next(self.world.numbers)}"
-        intent = self.intend(owner, system=system, pending_creation=MAKING, ttl=ttl, internal={"user": user})
+        intent = self.intend(owner, system=system, pending_creation=PENDING_CREATION, ttl=ttl, internal={"user": user})
         await intent.begin()
-        self.world.begun.append(intent.lease_id)
-        await self.call(self.world.turns, 1)
+        self.world.intents.append(intent.lease_id)
+        await self.call(self.world.yield_loop, 1)
         since = self.clock()
         await intent.check()
-        await self.call(self.world.systems[system].make, user, intent.lease_id, intent.expire_time, since)
-        answer = await intent.settle({"user": user})
+        await self.call(self.world.systems[system].create_account, user, intent.lease_id, intent.expire_time, since)
+        response = await intent.settle({"user": user})
         if intent.lease_id not in self.world.revoked:
-            assert self.world.systems[system].accounts[user] == answer.secret.lease_id
-            self.world.living[intent.lease_id] = intent.expire_time
-        self.world.made += 1
+            assert self.world.systems[system].accounts[user] == response.secret.lease_id
+            self.world.expiry_by_lease[intent.lease_id] = intent.expire_time
+        self.world.created += 1
 
     async def renew(self, lease_id, ttl):
-        before = self.world.living[lease_id]
-        self.world.living[lease_id] = 0.0  # it may end at either time until that is answered
+        before = self.world.expiry_by_lease[lease_id]
+        self.world.expiry_by_lease[lease_id] = (
+            0.0  # until the renewal responds, the lease may expire at the old or the new time
+        )
 
-        async def renewing(_lease, _increment):
-            await self.call(self.world.turns, 1)
+        async def renew_secret(_lease, _increment):
+            await self.call(self.world.yield_loop, 1)
             return Response(secret=Secret(kind="creds", ttl=ttl))
 
-        async def prolong(lease, end):
+        async def extend(lease, expiry):
             since = self.clock()
             await self.require_active()
-            await self.call(self.world.systems[lease.system].prolong, lease.internal["user"], end, since)
+            await self.call(self.world.systems[lease.system].extend_account, lease.internal["user"], expiry, since)
 
         try:
-            answer = await self.leases.renew(lease_id, ttl, renewing, lambda _: LIMITS, prolong)
-            assert answer.secret.lease_id == lease_id
+            response = await self.leases.renew(lease_id, ttl, renew_secret, lambda _: LIMITS, extend)
+            assert response.secret.lease_id == lease_id
             if lease_id not in self.world.revoked:
-                self.world.living[lease_id] = self.leases.get(lease_id).expire_time
+                self.world.expiry_by_lease[lease_id] = self.leases.get(lease_id).expire_time
         except (RequestError, StorageError):
-            self.world.living[lease_id] = min(before, self.clock())
+            self.world.expiry_by_lease[lease_id] = min(before, self.clock())
             raise
 
     async def revoke(self, lease_id):
-        self.world.living[lease_id] = 0.0
+        self.world.expiry_by_lease[lease_id] = 0.0
         self.world.revoked.add(lease_id)
         await self.leases.revoke(lease_id)
 
-    async def duties(self):
+    async def run_duties(self):
         self.worker.on_became_active()
         while self.world.active is self:
             next_at = await self.worker.scan_due() or 0.0
-            await self.world.later(min(self.world.rest, max(0.5, next_at - self.clock())), lambda: None)
+            await self.world.later(min(self.world.scan_interval, max(0.5, next_at - self.clock())), lambda: None)
 
 
 class World:
-    """One schedule. `chance` is a `random.Random`, or what behaves like one."""
+    """One schedule. `rng` is a `random.Random` or an object with the same methods."""
 
-    def __init__(self, chance):
-        self.chance = chance
+    def __init__(self, rng):
+        self.rng = rng
         self.clock = Clock()
         self.numbers = itertools.count()
         self.events = []
-        self.systems = {name: System(self) for name in SYSTEMS}
-        self.living = {}
-        """When each credential that was answered ends; a past time for one that may end at once."""
-        self.begun = []
+        self.systems = {name: ExternalSystem(self) for name in SYSTEMS}
+        self.expiry_by_lease = {}
+        """The expiry time of each issued credential, or a past time if it may expire immediately."""
+        self.intents = []
         self.revoked = set()
-        self.made = 0
-        self.done = Counter()
+        self.created = 0
+        self.action_counts = Counter()
         self.stopped = []
         self.faults = []
-        self.may_refuse = chance.random() < 0.5  # else nothing but outages, and no lease may be given up
-        self.has_refused = False
-        self.rest = 30.0  # seconds between two looks at what is due
+        self.may_reject = rng.random() < 0.5  # otherwise there are only outages, and no lease may become irrevocable
+        self.has_rejected = False
+        self.scan_interval = 30.0  # seconds between two scans for due work
 
-    async def turns(self, count):
+    async def yield_loop(self, count):
         for _ in range(count):
             await asyncio.sleep(0)
 
     async def settle(self):
-        """Let everybody do what they can now. Commits take real time, and on a busy machine more of it."""
+        """Run all tasks until they block. Commits take real time, especially on a busy machine."""
         index = -1
         while index != self.store.applied_index:
             index = self.store.applied_index
-            await self.turns(12)
+            await self.yield_loop(12)
             await self.store.group.drain()
 
     async def later(self, seconds, effect):
-        """Wait in simulated time. The effect comes also if nobody waits any more."""
+        """Wait in simulated time. The effect occurs even if the waiter is cancelled."""
         done = asyncio.get_running_loop().create_future()
         heapq.heappush(self.events, (self.clock() + seconds, next(self.numbers), effect, done))
         await done
 
-    async def pass_(self, seconds):
-        end = self.clock() + seconds
-        while self.events and self.events[0][0] <= end:
+    async def advance(self, seconds):
+        expiry = self.clock() + seconds
+        while self.events and self.events[0][0] <= expiry:
             at, _, effect, done = heapq.heappop(self.events)
             self.clock.at = max(self.clock.at, at)
             effect()
-            if not done.done():
+            if not done.action_counts():
                 done.set_result(None)
             await self.settle()
-        self.clock.at = end
+        self.clock.at = expiry
         await self.settle()
 
     # --- a schedule
 
-    async def play(self, steps):
+    async def run(self, steps):
         harness = await TokenHarness.open()
         self.store, harness.clock.at = harness.store, self.clock.at
         _, self.owner = await harness.token(ttl=30 * DAY)
@@ -303,7 +307,7 @@ class World:
         try:
             for _ in range(steps):
                 await self.step()
-            await self.calm()
+            await self.heal()
             self.check()
         finally:
             for node in (*self.stopped, self.active):
@@ -312,12 +316,12 @@ class World:
 
     def replace(self):
         self.active = Node(self)
-        self.active.start(self.active.duties)
+        self.active.start(self.active.run_duties)
 
     async def step(self):
-        chance, node = self.chance, self.active
-        what = chance.choice(
-            ["make"] * 8
+        rng, node = self.rng, self.active
+        action = rng.choice(
+            ["create"] * 8
             + [
                 "renew",
                 "revoke",
@@ -327,53 +331,53 @@ class World:
                 "kill",
                 "stop",
                 "stop",
-                "go on",
-                "away",
-                "back",
-                "refuse",
+                "resume",
+                "outage",
+                "recover",
+                "reject",
             ]
             + ["wait"] * 6
         )
-        self.done[what] += 1
-        living = [lease_id for lease_id, end in self.living.items() if end > self.clock()]
-        if what == "make":
-            node.start(node.make, self.owner, chance.choice(SYSTEMS), chance.choice([1, 20, 100, 1000]))
-        elif what == "renew" and living:
-            node.start(node.renew, chance.choice(living), chance.choice([5, 200]))
-        elif what == "revoke" and living:
-            node.start(node.revoke, chance.choice(living))
-        elif what == "interrupt" and self.begun:
-            node.start(node.revoke, self.begun[-1])
-        elif what == "kill":
+        self.action_counts[action] += 1
+        live_leases = [lease_id for lease_id, expiry in self.expiry_by_lease.items() if expiry > self.clock()]
+        if action == "create":
+            node.start(node.create_account, self.owner, rng.choice(SYSTEMS), rng.choice([1, 20, 100, 1000]))
+        elif action == "renew" and live_leases:
+            node.start(node.renew, rng.choice(live_leases), rng.choice([5, 200]))
+        elif action == "revoke" and live_leases:
+            node.start(node.revoke, rng.choice(live_leases))
+        elif action == "interrupt" and self.intents:
+            node.start(node.revoke, self.intents[-1])
+        elif action == "kill":
             self.replace()
             await node.kill()
-        elif what == "stop":
-            node.goes_on.clear()
+        elif action == "stop":
+            node.is_resumed.clear()
             self.stopped.append(node)
             self.replace()
-        elif what == "go on" and self.stopped:
-            self.stopped[chance.randrange(len(self.stopped))].goes_on.set()
-        elif what in {"away", "back"}:
-            self.systems[chance.choice(SYSTEMS)].is_away = what == "away"
-        elif what == "refuse" and self.may_refuse:
-            system = self.systems[chance.choice(SYSTEMS)]
-            system.refuses = not system.refuses
-            self.has_refused = True
-        elif what == "wait":
-            await self.pass_(chance.choice([0.1, 1.0, 3.0, 10.0, 70.0, 600.0]))
-        await self.turns(chance.randrange(12))
+        elif action == "resume" and self.stopped:
+            self.stopped[rng.randrange(len(self.stopped))].is_resumed.set()
+        elif action in {"outage", "recover"}:
+            self.systems[rng.choice(SYSTEMS)].is_unreachable = action == "outage"
+        elif action == "reject" and self.may_reject:
+            system = self.systems[rng.choice(SYSTEMS)]
+            system.is_rejecting = not system.is_rejecting
+            self.has_rejected = True
+        elif action == "wait":
+            await self.advance(rng.choice([0.1, 1.0, 3.0, 10.0, 70.0, 600.0]))
+        await self.yield_loop(rng.randrange(12))
 
-    async def calm(self):
-        """Everything answers again, and whoever was stopped goes on."""
+    async def heal(self):
+        """End all outages, and resume the paused nodes."""
         for system in self.systems.values():
-            system.is_away = system.refuses = False
+            system.is_unreachable = system.is_rejecting = False
         for node in self.stopped:
-            node.goes_on.set()
-        for _ in range(90):  # in small steps, so that time does not run ahead of a node with much to do
-            await self.pass_(2)
-        if self.has_refused:  # what was given up is tried once a day
-            self.rest = DAY / 24
-            await self.pass_(1.1 * DAY)
+            node.is_resumed.set()
+        for _ in range(90):  # in small steps, so that the clock does not outrun a busy node
+            await self.advance(2)
+        if self.has_rejected:  # an irrevocable lease is retried once a day
+            self.scan_interval = DAY / 24
+            await self.advance(1.1 * DAY)
 
     def check(self):
         assert not self.faults
@@ -382,7 +386,7 @@ class World:
             stored = int(self.store.barrier.view("logical/static/").get(name))
             passwords = system.passwords["static"]
             assert passwords == sorted(passwords), f"an old password of {name} came back"
-            assert passwords[-1] in {stored, stored + 1}, f"nobody knows the password of {name}"
+            assert passwords[-1] in {stored, stored + 1}, f"the password of {name} is lost"
             task = self.store.barrier.view("lease/").get_checked(f"task/fake_1234/{name}/static", decode_task)
             assert task.at > self.clock() - 60, f"the rotation of {name} was forgotten"
 
@@ -396,29 +400,29 @@ class World:
         for system in self.systems.values():
             for user, lease_id in system.accounts.items():
                 assert lease_id in leases, f"{user} was forgotten"
-        for lease_id, end in self.living.items():
-            if end > self.clock():
+        for lease_id, expiry in self.expiry_by_lease.items():
+            if expiry > self.clock():
                 lease = leases[lease_id]
                 user, system = lease.internal["user"], self.systems[lease.system]
                 assert system.accounts[user] == lease_id, f"{lease_id} has no account"
-                assert system.ends[user] >= lease.expire_time, f"{user} ends before its lease"
+                assert system.expiries[user] >= lease.expire_time, f"{user} ends before its lease"
         for lease in leases.values():
-            assert lease.intent is None, f"{lease.id} is neither made nor removed"
-            assert lease.due > self.clock() - 60, f"{lease.id} ended long ago"
-            assert self.has_refused or not (lease.attempts or lease.is_irrevocable), f"{lease.id} was given up"
+            assert lease.intent is None, f"{lease.id} is neither created nor removed"
+            assert lease.due > self.clock() - 60, f"{lease.id} expired long ago"
+            assert self.has_rejected or not (lease.attempts or lease.is_irrevocable), f"{lease.id} is irrevocable"
         stored = {key for lease in leases.values() for key in build_records(lease)}
-        known = {key for key in view.walk() if key.split("/")[0] in {"held", "irrevocable", "token"} or key in stored}
-        assert known == stored
+        actual = {key for key in view.walk() if key.split("/")[0] in {"held", "irrevocable", "token"} or key in stored}
+        assert actual == stored
 
 
-def play(chance, steps=60):
-    """Play a schedule. The same numbers from `chance` make the same schedule."""
-    world = World(chance)
+def run_schedule(rng, steps=60):
+    """Run a schedule. The same numbers from `rng` give the same schedule."""
+    world = World(rng)
     with (
         patch.object(lease_module, "random_base62", lambda length: f"{next(world.numbers):0{length}}"),
-        patch.object(time_slices, "SLICE_INTERVAL_SECONDS", 0.0),  # of real time, which nobody waits for here
+        patch.object(time_slices, "SLICE_INTERVAL_SECONDS", 0.0),  # real time, which the simulation does not wait for
     ):
-        asyncio.run(world.play(steps))
+        asyncio.run(world.run(steps))
     return world
 
 
@@ -428,19 +432,20 @@ def main(arguments):
     parser.add_argument("--start", type=int, default=0)
     options = parser.parse_args(arguments)
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
-    total, made = Counter(), 0
+    total, created = Counter(), 0
     for seed in range(options.start, options.start + options.seeds):
         try:
-            world = play(random.Random(seed))
+            world = run_schedule(random.Random(seed))
         except BaseException:
             print(f"seed {seed} fails")
             raise
-        total += world.done
-        made += world.made
+        total += world.action_counts
+        created += world.created
         played = seed - options.start + 1
         if played % 100 == 0 or played == options.seeds:
             print(
-                f"{played} schedules, {total['kill']} kills, {total['stop']} stops, {made} credentials made", flush=True
+                f"{played} schedules, {total['kill']} kills, {total['stop']} stops, {created} credentials created",
+                flush=True,
             )
     print("all held")
 

@@ -1,4 +1,4 @@
-"""What a simulated node keeps when it dies: its log, its ballot, its state."""
+"""The persistent state of a simulated node: its log, term and vote, watermark and state machine."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -13,7 +13,7 @@ from strongroom_storage.errors import StoreFull
 
 
 class SimMark:
-    """What a node said last. It outlives the process, and whatever happens to the journal."""
+    """The watermark of acknowledged entries. It survives crashes and any loss in the journal."""
 
     def __init__(self) -> None:
         self.end, self.term = EMPTY_LOG_END, 0
@@ -32,9 +32,9 @@ class SimMark:
 
 
 class SimDisk:
-    """Storage and ballot. What was appended and not synced is lost in a crash, or a prefix of it survives.
+    """The journal, term and vote. A crash loses the unsynced entries, except possibly a prefix of them.
 
-    `has_room` is asked before anything is written: it says no when the disk is full.
+    `has_room` is called before each write, and returns False when the disk is full.
     """
 
     def __init__(self, crash_point: Any, has_room: Any = lambda _what: True) -> None:
@@ -47,10 +47,10 @@ class SimDisk:
         self.mark = SimMark()
         self.lost: dict[
             int, int
-        ] = {}  # index -> term of confirmed records that are gone, until their node has all again
-        self.intent = 0  # index of a snapshot whose installation was begun
-        self.stages: dict[bytes, bytes] = {}  # whole, by their id
-        self.restoring = 0  # index of a restore that has its checkpoint, and perhaps not its live store
+        ] = {}  # term by index of the synced entries that were lost, until the node recovers them
+        self.intent = 0  # index of a snapshot whose installation has started
+        self.stages: dict[bytes, bytes] = {}  # complete staged states, by ID
+        self.restoring = 0  # index of a restore that has written its checkpoint, but possibly not its live store
 
     @property
     def last_index(self) -> int:
@@ -98,7 +98,7 @@ class SimDisk:
         self.crash_point("after ballot")
 
     def lose(self, steps: list[Any], survive: int) -> None:
-        """A crash while `steps` were being written: the first `survive` of them reached the disk, the mark did not."""
+        """Simulate a crash while writing `steps`: the first `survive` of them reach the disk, the watermark does not."""
         self._buffer.clear()
         for step in steps[:survive]:
             if isinstance(step, int):
@@ -109,15 +109,15 @@ class SimDisk:
                 self.entries.append(step)
 
     def lose_end(self, count: int) -> None:
-        """So many of the newest records, all of them confirmed, are not there any more."""
+        """Lose the last `count` entries, although they were synced."""
         at = len(self.entries) - count
         self.lost |= {index: term for _, index, term in self.entries[at:]}
         del self.entries[at:]
 
     def drop_segments_before(self, index: int) -> None:
-        gone = min(max(0, index - self.first_index), len(self.entries))
-        del self.entries[:gone]
-        self.first_index += gone
+        count = min(max(0, index - self.first_index), len(self.entries))
+        del self.entries[:count]
+        self.first_index += count
 
     def term_at(self, index: int) -> int | None:
         at = index - self.first_index
@@ -125,7 +125,7 @@ class SimDisk:
 
 
 class SimMachine:
-    """Registers. `checkpoint` is what survives a power cut, the rest only the death of the process."""
+    """A state machine of registers. `checkpoint` survives a power cut; the rest survives only a process crash."""
 
     def __init__(self, on_apply: Any) -> None:
         self.on_apply = on_apply
@@ -190,7 +190,7 @@ class Reader:
         self.index, self.term, self._data = index, term, data
 
     def read(self, offset: int, size: int) -> tuple[bytes, bool]:
-        size = 40  # so that even small states travel in parts
+        size = 40  # so that even small states are sent in several chunks
         return self._data[offset : offset + size], offset + size >= len(self._data)
 
     def close(self) -> None:
@@ -209,9 +209,9 @@ class Writer:
             self.failure = StoreFull()
         self._data += data
         self.offset += len(data)
-        self._machine.finish_later(lambda: self._note(len(data), stored))
+        self._machine.finish_later(lambda: self._mark_stored(len(data), stored))
 
-    def _note(self, size: int, stored: Any) -> None:
+    def _mark_stored(self, size: int, stored: Any) -> None:
         self.stored += size
         stored()
 
@@ -251,7 +251,7 @@ class SimStages:
 
 
 class StageWriter:
-    """What is not finished is lost in a crash, as nobody asks for a part of it."""
+    """Writes a staged state. A crash discards an unfinished one, because a partial state is never read."""
 
     def __init__(self, machine: SimMachine, stage: bytes) -> None:
         self._machine = machine

@@ -1,20 +1,20 @@
-"""What clients saw, and whether one copy of each register, changed by one command after another, could show it."""
+"""Record the clients' operations on registers, and check that the history is linearizable."""
 
 from dataclasses import dataclass, field
 
 
 class Violation(AssertionError):
-    """A promise was broken; the message says which."""
+    """An invariant was violated."""
 
 
 @dataclass(slots=True)
 class Operation:
     register: str
-    began: float
-    ended: float = float("inf")
+    started_at: float
+    ended_at: float = float("inf")
     index: int = 0  # of the write, or of the write that a read saw (0: none yet)
     is_write: bool = True
-    where: str = ""
+    node_name: str = ""
 
 
 @dataclass
@@ -26,14 +26,14 @@ class History:
     def check(self) -> None:
         """Raise Violation unless real time and the order of indexes agree for each register."""
         for register in {operation.register for operation in self.operations}:
-            done = [o for o in self.operations if o.register == register and o.ended < float("inf")]
-            by_end = sorted(done, key=lambda o: o.ended)
+            done = [o for o in self.operations if o.register == register and o.ended_at < float("inf")]
+            by_end = sorted(done, key=lambda o: o.ended_at)
             newest, at = 0, 0
-            who: Operation | None = None
-            for operation in sorted(done, key=lambda o: o.began):
-                while at < len(by_end) and by_end[at].ended < operation.began:
+            latest_operation: Operation | None = None
+            for operation in sorted(done, key=lambda o: o.started_at):
+                while at < len(by_end) and by_end[at].ended_at < operation.started_at:
                     if by_end[at].index > newest:
-                        newest, who = by_end[at].index, by_end[at]
+                        newest, latest_operation = by_end[at].index, by_end[at]
                     at += 1
                 if operation.index < newest or (operation.is_write and operation.index == newest and newest):
-                    raise Violation(f"not linearizable: {operation} began after {who} had ended")
+                    raise Violation(f"not linearizable: {operation} began after {latest_operation} had ended")

@@ -1,6 +1,6 @@
-"""Clusters of 3 to 9 nodes over links of 1 to 100 ms: how long a write and a read take, and whether leaders stay.
+"""Measure latency and leader stability for 3 to 9 nodes over links of 1 to 100 ms.
 
-`make sim KIND=links`; the table is in docs/size.md. Time is simulated, the consensus is the real one.
+`make sim KIND=links` prints the table of docs/size.md. Time is simulated, and the consensus code is real.
 """
 
 import argparse
@@ -22,17 +22,17 @@ ROUND_TRIPS_MS = (1, 10, 30, 100)
 
 @dataclass(frozen=True)
 class Result:
-    """`write` and `read` are the median and the time within which 99 of 100 are answered, in milliseconds."""
+    """`write` and `read` hold the median and p99 latency in milliseconds."""
 
     elections: int
     write: tuple[float, float]
     read: tuple[float, float]
 
 
-def play(nodes: int, round_trip_ms: float, multiplier: int = 1, seconds: float = SECONDS) -> Result:
-    """A cluster whose links all have this round trip, half of them slower than that."""
-    usual = sim.TIMINGS
-    sim.TIMINGS = RaftTimings(tick_seconds=usual.tick_seconds).scaled(multiplier)
+def simulate(nodes: int, round_trip_ms: float, multiplier: int = 1, seconds: float = SECONDS) -> Result:
+    """Simulate a cluster whose links have a mean round trip of `round_trip_ms`."""
+    default_timings = sim.TIMINGS
+    sim.TIMINGS = RaftTimings(tick_seconds=default_timings.tick_seconds).scaled(multiplier)
     try:
         world = calm(nodes, delay_mean=round_trip_ms / 2000, sync_mean=SYNC_SECONDS, registers=8)
         elected(world)
@@ -47,23 +47,26 @@ def play(nodes: int, round_trip_ms: float, multiplier: int = 1, seconds: float =
         world.run_for(2)
         return Result(
             world.counts["terms"] - terms,
-            *(_spread([each for each in world.history.operations if each.is_write == kind]) for kind in (True, False)),
+            *(
+                _compute_percentiles([each for each in world.history.operations if each.is_write == kind])
+                for kind in (True, False)
+            ),
         )
     finally:
-        sim.TIMINGS = usual
+        sim.TIMINGS = default_timings
 
 
-def _spread(operations: list[sim.Operation]) -> tuple[float, float]:
-    cuts = quantiles([(each.ended - each.began) * 1000 for each in operations], n=100)
+def _compute_percentiles(operations: list[sim.Operation]) -> tuple[float, float]:
+    cuts = quantiles([(each.ended_at - each.started_at) * 1000 for each in operations], n=100)
     return cuts[49], cuts[98]
 
 
 def main() -> None:
-    if os.environ.get("PYTHONHASHSEED") != "0":  # sets have an order of their own in each process, but for this one
+    if os.environ.get("PYTHONHASHSEED") != "0":  # the order of sets must be the same in every process
         os.execve(
             sys.executable, [sys.executable, "-m", "sim.links", *sys.argv[1:]], {**os.environ, "PYTHONHASHSEED": "0"}
         )
-    parser = argparse.ArgumentParser(prog="sim.links", description="Play clusters over links of other lengths.")
+    parser = argparse.ArgumentParser(prog="sim.links", description="Simulate clusters over slow links.")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="simulated, for each cluster")
     seconds = parser.parse_args().seconds
     print(
@@ -73,10 +76,10 @@ def main() -> None:
     for round_trip in ROUND_TRIPS_MS:
         for nodes in NODES:
             for multiplier in (1,) if round_trip < 30 else (1, 5):
-                found = play(nodes, round_trip, multiplier, seconds)
-                times = [f"{median:.0f}, {most:.0f} ms" for median, most in (found.write, found.read)]
+                result = simulate(nodes, round_trip, multiplier, seconds)
+                times = [f"{median:.0f}, {p99:.0f} ms" for median, p99 in (result.write, result.read)]
                 print(
-                    f"| {round_trip} ms | {nodes} | {multiplier} | {times[0]} | {times[1]} | {found.elections} |",
+                    f"| {round_trip} ms | {nodes} | {multiplier} | {times[0]} | {times[1]} | {result.elections} |",
                     flush=True,
                 )
 

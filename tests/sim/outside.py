@@ -1,6 +1,6 @@
-"""The systems in which a simulated day makes accounts: a real PostgreSQL, and a stand-in for AWS.
+"""The external systems of a simulated day: a real PostgreSQL, and moto for AWS.
 
-Each is behind a relay, which cuts what is under way.
+Each is behind a relay that can cut requests in flight.
 """
 
 import asyncio
@@ -25,22 +25,22 @@ from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
 STATEMENT_SECONDS = 1
-"""How long the database lets a session be silent, or at a statement; a removal waits as long for each. 5 s in the product.
+"""The database's idle and statement timeouts, which a removal also waits for; 5 s in the product.
 
-Both have to be the same: on a busy machine, a request would else make its user after the removal has looked for it.
+They must be equal. Otherwise, on a busy machine, a request could create its user after the removal has checked for it.
 """
 CREATION = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 TTLS = {"short": "1m", "middle": "20m", "long": "6h"}
-"""By the role whose users last so long."""
+"""The TTL of each role."""
 MARKS = "SELECT rolname, shobj_description(oid, 'pg_authid') FROM pg_roles WHERE rolname LIKE 'v-%'"
 
 WAIT_SECONDS = 2.0
-"""How long a removal waits for questions to AWS that are under way; 15 s in the product. Moto answers sooner."""
+"""How long a removal waits for AWS requests in flight; 15 s in the product. Moto responds sooner."""
 POLICY = '{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}'
 
 
-class Outside(Protocol):
-    """A system in which accounts are made. `roles` are those of its mount."""
+class ExternalSystem(Protocol):
+    """A system in which accounts are created. `roles` are the roles of its mount."""
 
     mount: str
     roles: tuple[str, ...]
@@ -49,29 +49,29 @@ class Outside(Protocol):
     async def prepare(self, node: Node) -> None:
         """Mount the engine and configure it."""
 
-    async def rotate(self, node: Node, chance: random.Random) -> None:
-        """Change a password or key before its time."""
+    async def rotate(self, node: Node, rng: random.Random) -> None:
+        """Rotate a password or key early."""
 
-    async def accounts(self, node: Node) -> set[str]:
-        """The lease of each account; the account's own name if no lease knows it."""
+    async def list_accounts(self, node: Node) -> set[str]:
+        """Return the lease ID of each account, or the account's name if it has no lease."""
 
     async def check(self, node: Node) -> None:
-        """See that what was rotated is what the system lets in."""
+        """Check that the system accepts the rotated credentials."""
 
 
-async def leases_of(node: Node, outside: Outside) -> set[str]:
-    """The ids of all leases of a mount."""
-    found = set()
-    for role in outside.roles:
-        folder = f"{outside.mount}/creds/{role}"
+async def list_leases(node: Node, system: ExternalSystem) -> set[str]:
+    """Return the IDs of all leases of a mount."""
+    lease_ids = set()
+    for role in system.roles:
+        folder = f"{system.mount}/creds/{role}"
         with suppress(NotFound):
             listed = await node.request("list", f"sys/leases/lookup/{folder}")
-            found |= {f"{folder}/{key}" for key in listed.data["keys"]}
-    return found
+            lease_ids |= {f"{folder}/{key}" for key in listed.data["keys"]}
+    return lease_ids
 
 
 class Database:
-    """The engine `database` and a PostgreSQL."""
+    """The `database` engine with PostgreSQL."""
 
     mount = "database"
     roles = tuple(TTLS)
@@ -95,10 +95,10 @@ class Database:
         fixed = {"db_name": "pg", "username": "fixed", "rotation_period": "1h"}
         await node.request("update", "database/static-roles/fixed", **fixed)
 
-    async def rotate(self, node: Node, chance: random.Random) -> None:
-        await node.request("update", chance.choice(["database/rotate-role/fixed", "database/rotate-root/pg"]))
+    async def rotate(self, node: Node, rng: random.Random) -> None:
+        await node.request("update", rng.choice(["database/rotate-role/fixed", "database/rotate-root/pg"]))
 
-    async def accounts(self, _node: Node) -> set[str]:
+    async def list_accounts(self, _node: Node) -> set[str]:
         session = await asyncpg.connect(self._server.url)
         marks = await session.fetch(MARKS)
         await session.close()
@@ -111,7 +111,7 @@ class Database:
 
 
 class AWS:
-    """The engine `aws` and moto."""
+    """The `aws` engine with moto."""
 
     mount = "aws"
     roles = ("s3",)
@@ -132,35 +132,37 @@ class AWS:
         await node.request("update", "aws/roles/s3", credential_type="iam_user", policy_document=POLICY)
         await node.request("update", "aws/static-roles/fixed", username="fixed", rotation_period="1h")
 
-    async def rotate(self, node: Node, _chance: random.Random) -> None:
-        """The keys of `config/root`; those of the static role change by themselves.
+    async def rotate(self, node: Node, _rng: random.Random) -> None:
+        """Rotate the keys of `config/root`; the static role rotates automatically.
 
-        If the answer with a new key was lost, the next rotation asks the operator to delete that key.
+        If the response with a new key was lost, the next rotation requires the operator to delete that key.
         """
         async with self._operator:
             try:
                 await node.request("update", "aws/config/rotate-root")
             except BadRequest:
-                for key in set(keys_of(self._moto, "maker")) - {await self._root_key(node)}:
+                for key in set(keys_of(self._moto, "maker")) - {await self._read_root_key(node)}:
                     self._moto.call("iam", "DeleteAccessKey", UserName="maker", AccessKeyId=key)
 
-    async def _root_key(self, node: Node) -> str:
+    async def _read_root_key(self, node: Node) -> str:
         return (await node.request("read", "aws/config/root")).data["access_key"]
 
-    async def accounts(self, node: Node) -> set[str]:
+    async def list_accounts(self, node: Node) -> set[str]:
         index = LeaseIndex(node.core.components.barrier)
-        leases = {index.get_lease(lease_id).internal["username"]: lease_id for lease_id in await leases_of(node, self)}
+        leases = {
+            index.get_lease(lease_id).internal["username"]: lease_id for lease_id in await list_leases(node, self)
+        }
         listed = self._moto.call("iam", "ListUsers", MaxItems="1000").iterfind(".//{*}UserName")
         return {leases.get(user.text, user.text) for user in listed} - {"maker", "fixed"}
 
     async def check(self, node: Node) -> None:
-        assert await self._root_key(node) in keys_of(self._moto, "maker")
+        assert await self._read_root_key(node) in keys_of(self._moto, "maker")
         assert (await node.request("read", "aws/static-creds/fixed")).data["access_key"] in keys_of(self._moto, "fixed")
 
 
 @contextmanager
-def running_outsides() -> Iterator[tuple[Outside, ...]]:
-    """All of them, with shorter waits than in the product."""
+def running_external_systems() -> Iterator[tuple[ExternalSystem, ...]]:
+    """Run both systems, with shorter timeouts than the product's."""
     begin = postgresql._BEGIN.replace(f"{CHANGE_TIMEOUT_SECONDS}s", f"{STATEMENT_SECONDS}s")
     with (
         running_postgres() as server,

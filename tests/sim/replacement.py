@@ -1,4 +1,4 @@
-"""A node gets an empty disk, and comes back under its name as `ha/join/admission.py` lets it: out first, then in again."""
+"""Replace a node's disk, and readmit it as `ha/join/admission.py` does: remove the member, then add it again."""
 
 from typing import TYPE_CHECKING
 
@@ -12,13 +12,13 @@ if TYPE_CHECKING:
 
 
 class Replacement:
-    """Takes disks away. The nodes ask all leaders there are, every tenth of a second, until one has let them in."""
+    """Wipes disks. A wiped node sends a join request to every leader each 0.1 s, until one admits it."""
 
     def __init__(self, world: "World") -> None:
         self._world = world
 
-    def empty(self) -> None:
-        """A node loses its disk, while the others can do without it."""
+    def wipe_disk(self) -> None:
+        """Wipe one node's disk, if the other voters have a quorum without it."""
         world = self._world
         cores = [node.core for node in world.nodes.values() if node.core is not None]
         is_spare = (
@@ -33,22 +33,22 @@ class Replacement:
             world.log(f"{node.name} has an empty disk")
             world.counts["emptied"] += 1
             node.lose_disk()
-            world.at(0.1, lambda: self._ask_in(node))
+            world.at(0.1, lambda: self._request_join(node))
 
-    def _ask_in(self, node: "SimNode") -> None:
+    def _request_join(self, node: "SimNode") -> None:
         if node.former is None:
             return
-        self._world.at(0.1, lambda: self._ask_in(node))
+        self._world.at(0.1, lambda: self._request_join(node))
         for other in self._world.nodes.values():
             if other.core is not None and other.core.raft.is_leader:
-                other.guard(lambda other=other: self._let_in(node, other.core))
+                other.guard(lambda other=other: self._admit(node, other.core))
 
-    def _let_in(self, node: "SimNode", leader: RaftCore) -> None:
+    def _admit(self, node: "SimNode", leader: RaftCore) -> None:
         members = leader.configuration.members
         try:
             if node.name not in members:
                 leader.change_members(
-                    members.with_learner(node.name, f"{node.name}:1"), lambda at: self._is_in(node, at)
+                    members.with_learner(node.name, f"{node.name}:1"), lambda at: self._on_admitted(node, at)
                 )
                 return
             if node.name in members.voters:
@@ -59,8 +59,8 @@ class Replacement:
         except (ProposalRejected, MembershipChangeRejected, JoinRejected):
             return
 
-    def _is_in(self, node: "SimNode", index: int | None) -> None:
+    def _on_admitted(self, node: "SimNode", index: int | None) -> None:
         if index is not None and node.former is not None:
             node.former = None
-            self._world.counts["let in again"] += 1
+            self._world.counts["readmitted"] += 1
             self._world.at(0, lambda: node.start() if node.core is None else None)

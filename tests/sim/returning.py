@@ -1,7 +1,7 @@
-"""A leader comes back to office while answers of its last time there are still on the way.
+"""A former leader is reelected while responses from its earlier term are still in flight.
 
-The answers are about entries that were removed since. Counted in the new term they make a majority of entries that one
-other node has: what pysyncobj does without terms in its acks.
+The responses acknowledge entries that have since been truncated. If they counted in the new term, entries on only one
+other node would appear to have a quorum. pysyncobj does this, because its acks carry no term.
 """
 
 import msgpack
@@ -10,17 +10,17 @@ from sim.world import Plan, World
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.replication.log_matching import Corrections
 
-CALM = 1e9
+NEVER = 1e9
 
 
 class ReturningLeader(World):
-    """Five nodes, with delays from the seed; who leads and who is slow follows from them."""
+    """Five nodes with seeded delays, which determine the leader and the slow node."""
 
     def __init__(self, seed: int, corrections: Corrections) -> None:
         plan = Plan(
             nodes=5, drop=0, duplicate=0, delay_mean=0.002, delay_long=0, sync_mean=0.0005, sync_slow=0,
-            crash_every=CALM, die_at_point=0, partition_every=CALM, change_every=CALM, checkpoint_every=CALM,
-            full_every=CALM, corrections=corrections,
+            crash_every=NEVER, die_at_point=0, partition_every=NEVER, change_every=NEVER, checkpoint_every=NEVER,
+            full_every=NEVER, corrections=corrections,
         )  # fmt: skip
         super().__init__(seed, plan)
         self._held: list[wire.Message] = []
@@ -32,7 +32,7 @@ class ReturningLeader(World):
         else:
             super().post(source, target, message)
 
-    def leads(self, name: str) -> bool:
+    def is_leader(self, name: str) -> bool:
         core = self.nodes[name].core
         return core is not None and core.raft.is_established_leader
 
@@ -46,17 +46,17 @@ class ReturningLeader(World):
         for value in range(count):
             core.propose(msgpack.packb(("r", value)), lambda _index: None)
 
-    def play(self) -> None:
-        assert self.run_for(5, lambda: any(map(self.leads, self.nodes)))
-        first = next(filter(self.leads, self.nodes))
+    def run_scenario(self) -> None:
+        assert self.run_for(5, lambda: any(map(self.is_leader, self.nodes)))
+        first = next(filter(self.is_leader, self.nodes))
         slow, second, *rest = [name for name in self.nodes if name != first]
         self.run_for(0.5)
         self.isolate(first, slow)
         self._slow = (slow, first)
         self.propose(first, 4)
         self.run_for(0.1)
-        assert self.run_for(5, lambda: any(self.leads(name) for name in (second, *rest)))
-        second = next(name for name in (second, *rest) if self.leads(name))
+        assert self.run_for(5, lambda: any(self.is_leader(name) for name in (second, *rest)))
+        second = next(name for name in (second, *rest) if self.is_leader(name))
         held, self._held = self._held, []
         self._slow = None
         self._cut.clear()
@@ -64,7 +64,7 @@ class ReturningLeader(World):
         core = self.nodes[second].core
         assert core is not None
         core.start_leadership_transfer(first)
-        assert self.run_for(2, lambda: self.leads(first)), "the transfer did not happen"
+        assert self.run_for(2, lambda: self.is_leader(first)), "the transfer did not happen"
         self.run_for(0.2)
         third = next(name for name in self.nodes if name not in {first, slow})
         self.isolate(first, third)

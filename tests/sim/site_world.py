@@ -135,7 +135,7 @@ class SiteWorld:
         self._loss_rate = self.rng.choice([0, 0.02, 0.1])
         self._delay_seconds = self.rng.choice([0.001, 0.02, 0.1])
 
-    def note(self, event, detail=""):
+    def record_event(self, event, detail=""):
         self.counts[event] += 1
         if self.is_traced:
             print(f"=== {time.monotonic():.4f} {event} {detail}")
@@ -158,7 +158,7 @@ class SiteWorld:
         if records != expected and not self._violation:
             keys = sorted(key for key in records.keys() | expected.keys() if records.get(key) != expected.get(key))
             self._violation = f"{site.name} differs from {source} in {len(keys)} records, such as {keys[0]!r}"
-            self.note("violations", self._violation)
+            self.record_event("violations", self._violation)
 
     def _raise_violation(self):
         for site in self.sites:
@@ -201,17 +201,17 @@ class SiteWorld:
     # Faults and clients
 
     async def _crash(self, site):
-        self.note("crashes", site.name)
+        self.record_event("crashes", site.name)
         await site.crash()
         if self.rng.random() < 0.3:
-            self.note("reboots", site.name)  # the node rebuilds its store from a checkpoint and the journal
+            self.record_event("reboots", site.name)  # the node rebuilds its store from a checkpoint and the journal
             marker = site.folder / "state"
             marker.write_text(json.dumps(json.loads(marker.read_text()) | {"boot": "earlier"}))
         await asyncio.sleep(self.rng.uniform(0, 1.5))
         await site.start()
 
     async def _partition(self):
-        self.note("partitions")
+        self.record_event("partitions")
         self._is_cut = True
         await asyncio.sleep(self.rng.uniform(0.1, 3))
         self._is_cut = False
@@ -219,7 +219,7 @@ class SiteWorld:
     async def _compact(self):
         site = self.rng.choice(self.sites)
         if site.node is not None:
-            self.note("checkpoints", site.name)
+            self.record_event("checkpoints", site.name)
             site.node.store._files.checkpointer.start_checkpoint()
 
     async def _write(self):
@@ -247,15 +247,15 @@ class SiteWorld:
         if (primary.phase, secondary.phase) != (Phase.RUNNING, Phase.STREAMING):
             return
         action = self.rng.choice(["switch over", "switch over", "force", "snapshot", "snapshot"])
-        self.note("operations", f"{action} from {primary.name}")
+        self.record_event("operations", f"{action} from {primary.name}")
         if action == "switch over":
             await primary.request("update", DR + "primary/demote")
         elif action == "force":
             await secondary.request("update", DR + "secondary/promote", force=True)
-            self.note("forced promotions")
+            self.record_event("forced promotions")
         elif primary.snapshot:
             await primary.request("update", "sys/storage/raft/snapshot", upload=Body(primary.snapshot))
-            self.note("restores")
+            self.record_event("restores")
         else:
             primary.snapshot = await primary.serve(self._save_snapshot)
 
@@ -275,13 +275,13 @@ class SiteWorld:
         expected = demoted.read_records()
         response = await secondary.request("update", DR + "secondary/promote")
         if response.data["exact"]:
-            self.note("switchovers")
+            self.record_event("switchovers")
             if demoted.records_by_index[response.data["last_index"]] != expected:
                 raise Violation(f"the promotion of {secondary.name} lost writes, and reported that it is exact")
 
     async def _link(self, primary, secondary):
         is_new = secondary.phase is Phase.DISABLED
-        self.note("activations", secondary.name)
+        self.record_event("activations", secondary.name)
         name = f"{secondary.name}-{self.counts['activations']}"
         response = await primary.request("update", DR + "primary/secondary-token", id=name, ttl="10s")
         path = DR + ("secondary/enable" if is_new else "secondary/update-primary")
@@ -357,7 +357,7 @@ class SiteWorld:
         try:
             await action()
         except (WebFailed, *REQUEST_ERRORS) as error:
-            self.note("failed requests", f"{action.__name__}: {error!r}")
+            self.record_event("failed requests", f"{action.__name__}: {error!r}")
 
     async def _recover(self):
         deadline = time.monotonic() + RECOVERY_SECONDS_MAX

@@ -1,4 +1,4 @@
-"""Whether the simulation of credentials in other systems holds, in short: `make sim KIND=credentials` plays thousands."""
+"""A short run of the credentials simulation. `make sim KIND=credentials` runs thousands of schedules."""
 
 import random
 
@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from sim import credentials
 
 
-class Least:
-    """The least of whatever is asked for: all at once, and no time passes."""
+class MinimumRandom:
+    """A random generator that always returns the minimum, so that all events happen at the same instant."""
 
     def random(self):
         return 0.0
@@ -27,6 +27,6 @@ class Least:
 @pytest.mark.integration
 @settings(max_examples=6)
 @given(st.integers(0, 10**9).map(random.Random))
-@example(Least())
-def test_no_account_is_forgotten_whoever_is_killed_or_stopped(chance):
-    credentials.play(chance, steps=40)
+@example(MinimumRandom())
+def test_no_account_is_orphaned_when_nodes_are_killed_or_paused(rng):
+    credentials.run_schedule(rng, steps=40)

@@ -1,4 +1,4 @@
-"""A short day of accounts in other systems: `make sim KIND=database` plays long ones."""
+"""A short simulated day of dynamic credentials. `make sim KIND=database` runs long ones."""
 
 import pytest
 from sim import database_day
@@ -6,7 +6,7 @@ from sim import database_day
 
 @pytest.mark.integration
 async def test_after_a_day_each_account_has_a_lease_and_each_lease_an_account():
-    done = await database_day.play(seed=42, steps=60)
-    assert done["make (database)"] > 3
-    assert done["make (aws)"] > 3
-    assert done["take over"] > 0
+    action_counts = await database_day.run_day(seed=42, steps=60)
+    assert action_counts["create (database)"] > 3
+    assert action_counts["create (aws)"] > 3
+    assert action_counts["reseal"] > 0

@@ -1,4 +1,4 @@
-"""A few hundred schedules in the default suite; `python -m sim` plays as many as one likes."""
+"""A few hundred schedules for the default suite. `python -m sim` runs any number."""
 
 from dataclasses import replace
 
@@ -16,7 +16,7 @@ PARTS = 4
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_schedules_keep_all_promises(part: int) -> None:
+def test_random_schedules_violate_no_invariant(part: int) -> None:
     acknowledged = reads = 0
     for seed in range(part, SCHEDULES, PARTS):
         world = World(seed)
@@ -31,16 +31,16 @@ def test_schedules_keep_all_promises(part: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("trouble", "counted"), [({"forgets": 0.8}, "records forgotten"), ({"empty_every": 0.4}, "let in again")]
+    ("fault", "event"), [({"sync_loss": 0.8}, "synced entries lost"), ({"empty_every": 0.4}, "readmitted")]
 )
-def test_the_disk_of_one_node_forgets_or_is_replaced(trouble: dict[str, float], counted: str) -> None:
-    happened = 0
+def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: dict[str, float], event: str) -> None:
+    event_count = 0
     for seed in range(40):
-        quiet = replace(plan_for(seed), forgets=0.0, empty_every=NEVER)
-        world = World(seed, replace(quiet, nodes=max(3, quiet.nodes), **trouble))
+        quiet = replace(plan_for(seed), sync_loss=0.0, empty_every=NEVER)
+        world = World(seed, replace(quiet, nodes=max(3, quiet.nodes), **fault))
         world.run()
-        happened += world.counts[counted]
-    assert happened >= 10
+        event_count += world.counts[event]
+    assert event_count >= 10
 
 
 def test_a_seed_gives_the_same_run() -> None:
@@ -52,29 +52,29 @@ def test_a_seed_gives_the_same_run() -> None:
     assert runs[0] == runs[1]
 
 
-def test_eager_truncation_is_found() -> None:
+def test_simulator_detects_truncation_without_a_conflict() -> None:
     corrections = Corrections(truncates_conflicts_only=False)
-    found = 0
+    detected = 0
     for seed in range(40):
         try:
             World(seed, replace(plan_for(seed), corrections=corrections)).run()
         except Violation:
-            found += 1
-    assert found >= 5
+            detected += 1
+    assert detected >= 5
 
 
-def test_acks_without_a_term_are_found() -> None:
-    found = 0
+def test_simulator_detects_acks_without_a_term() -> None:
+    detected = 0
     for seed in range(10):
         try:
-            ReturningLeader(seed, Corrections(term_tagged_acks=False)).play()
+            ReturningLeader(seed, Corrections(term_tagged_acks=False)).run_scenario()
         except Violation as violation:
-            found += "is committed, but only" in str(violation)
-        ReturningLeader(seed, Corrections()).play()
-    assert found >= 5
+            detected += "is committed, but only" in str(violation)
+        ReturningLeader(seed, Corrections()).run_scenario()
+    assert detected >= 5
 
 
-def test_the_history_checker_sees_what_is_wrong() -> None:
+def test_history_checker_detects_stale_reads() -> None:
     write = Operation("r", 1.0, 2.0, index=5)
     History([write, Operation("r", 3.0, 4.0, index=5, is_write=False)]).check()
     History([write, Operation("r", 1.5, 4.0, index=0, is_write=False)]).check()

@@ -1,7 +1,7 @@
-"""A cluster in one process: real consensus, everything around it simulated, all of it from one seed.
+"""Simulate a cluster in one process: the real consensus code, with everything around it driven by one seed.
 
-Time, network, disks and crashes come from one random generator; the same seed gives the same run. Invariants are
-checked while it runs, promises to clients when it is over.
+Time, network, disks and crashes come from one random generator, so the same seed gives the same run. Raft's invariants
+are checked during the run, and the guarantees to clients after it.
 """
 
 import heapq
@@ -33,17 +33,20 @@ TIMINGS = RaftTimings(tick_seconds=0.025)
 NEVER = 1e9
 
 
-# What may be full together.
+# The combinations of disk areas that can be full at the same time.
 FULL = (["low"], ["low", "journal"], ["journal", "store", "ballot", "snapshot"], ["store"], ["ballot", "journal"])
 
 
-class Died(BaseException):
-    """The process of a node ends here, in the middle of what it was doing. No handler of the core may see it."""
+class SimulatedCrash(BaseException):
+    """Ends a node's process in the middle of a step.
+
+    It is a BaseException, so that no handler in the core catches it.
+    """
 
 
 @dataclass(frozen=True)
 class Plan:
-    """How hostile a run is. All chances are per event of their kind."""
+    """The fault rates of a run. Probabilities are per event of their kind."""
 
     nodes: int = 3
     seconds: float = 3.0
@@ -55,10 +58,10 @@ class Plan:
     sync_mean: float = 0.002
     sync_slow: float = 0.03
     crash_every: float = 1.0  # mean seconds between crashes
-    die_at_point: float = 0.0005  # chance to die at a point inside a step
+    die_at_point: float = 0.0005  # probability of a crash at each crash point inside a step
     partition_every: float = 1.0
     change_every: float = 1.5
-    transfers: float = 0.4  # the share of changes that are transfers of leadership
+    transfers: float = 0.4  # the share of changes that are leadership transfers
     write_every: float = 0.02
     read_every: float = 0.02
     registers: int = 2
@@ -67,15 +70,15 @@ class Plan:
     full_every: float = 2.0  # mean seconds until a disk is full, for up to `full_seconds_max`
     full_seconds_max: float = 2.0
     restore_every: float = 1e9
-    stage_fails: float = 0.0  # the share of parts that a disk does not take
-    forgets: float = 0.0  # the share of its deaths after which the disk of one node lacks confirmed records
-    empty_every: float = 1e9  # mean seconds until a node gets an empty disk, and has to be let in again
+    stage_fails: float = 0.0  # the share of staged chunks whose write fails
+    sync_loss: float = 0.0  # the share of one node's crashes that lose synced entries
+    empty_every: float = 1e9  # mean seconds until a node's disk is wiped and it must rejoin
     stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
     corrections: Corrections = field(default_factory=Corrections)
 
 
 def plan_for(seed: int) -> Plan:
-    """A mixture, so that every seed is hostile in another way."""
+    """Return a random plan, so that each seed has a different mix of faults."""
     rng = random.Random(seed ^ 0x5EED)
     calm = rng.random() < 0.15
     return Plan(
@@ -96,12 +99,12 @@ def plan_for(seed: int) -> Plan:
         full_every=rng.choice([0.3, 1.0, 1000]),
         restore_every=rng.choice([0.15, 0.5, NEVER]),
         stage_fails=rng.choice([0, 0, 0.02]),
-        **rng.choice([{}, {}, {"forgets": 0.5}, {"empty_every": 0.5}]),
+        **rng.choice([{}, {}, {"sync_loss": 0.5}, {"empty_every": 0.5}]),
         stall_every=rng.choice([0.4, 1.5, NEVER]),
     )
 
 
-# Leaders change often and come back, while answers of their last time in office are still on the way.
+# Leaders change often and are reelected while responses from their earlier term are still in flight.
 RETURNING_LEADERS = Plan(
     nodes=5,
     seconds=6.0,
@@ -129,18 +132,18 @@ class SimNode:
     def __init__(self, world: "World", name: str) -> None:
         self.world = world
         self.name = name
-        self.full: dict[str, float] = {}  # what of the disk is full, and how likely nothing more fits
-        self.former: tuple[SimDisk, SimMachine] | None = None  # what it had, while it waits to be let in without it
-        self._begin_empty()
+        self.full: dict[str, float] = {}  # the probability that a write fails, by full disk area
+        self.former: tuple[SimDisk, SimMachine] | None = None  # its former disk and state, while it waits to rejoin
+        self._reset_storage()
         self.core: RaftCore | None = None
         self.life = 0
         self._is_woken = False
         self._work: Any = None
         self.committed = 0
         self._backlog: list[Callable[[], Any]] | None = None  # the steps that wait for a stall to end
-        self.peers: dict[str, str] = {}  # the members it wants to be connected with
+        self.peers: dict[str, str] = {}  # the members that it wants connections to
 
-    def _begin_empty(self) -> None:
+    def _reset_storage(self) -> None:
         world = self.world
         self.disk = SimDisk(self.crash_point, self._has_room)
         self.machine = SimMachine(self._applied)
@@ -149,18 +152,18 @@ class SimNode:
         self.machine.fails = lambda: world.is_hostile and world.rng.random() < world.plan.stage_fails
 
     def lose_disk(self) -> None:
-        """Another disk takes the place of this one, which is lost; the node does not start before it is let in."""
+        """Replace the disk with an empty one. The node does not start until it is readmitted."""
         self.crash(is_power_cut=True)
         self.former = (self.disk, self.machine)
-        self._begin_empty()
+        self._reset_storage()
         self.committed = 0
 
     def crash_point(self, _where: str) -> None:
         if self.core is not None and self.world.rng.random() < self.world.plan.die_at_point and self.world.is_hostile:
-            raise Died
+            raise SimulatedCrash
 
-    def _has_room(self, what: str) -> bool:
-        has_room = what not in self.full or self.world.rng.random() >= self.full[what]
+    def _has_room(self, area: str) -> bool:
+        has_room = area not in self.full or self.world.rng.random() >= self.full[area]
         self.world.counts["refused by the disk"] += not has_room
         return has_room
 
@@ -173,7 +176,8 @@ class SimNode:
             self.disk.restoring = 0
         if self.disk.intent:
             self.disk.reset(self.disk.intent)
-        if self.disk.last_index < self.machine.applied_index:  # its end is lost, as far back as the store
+        # the log's tail is lost, back to before the applied index
+        if self.disk.last_index < self.machine.applied_index:
             self.machine.checkpoint = self.machine.image()
             self.disk.reset(self.machine.applied_index)
         journal = RaftJournal(
@@ -183,9 +187,9 @@ class SimNode:
             mark=self.disk.mark,
             trailing_entries=self.world.plan.trailing,
         )
-        self.note_found(journal)
+        self.clear_recovered_entries(journal)
         self.committed = journal.commit_index
-        place = RaftContext(
+        context = RaftContext(
             name=self.name,
             journal=journal,
             machine=self.machine,
@@ -195,7 +199,7 @@ class SimNode:
             quorum_recovery=quorum_recovery,
             corrections=self.world.plan.corrections,
         )
-        self.core = RaftCore(place, self.wake)
+        self.core = RaftCore(context, self.wake)
         if bootstrap is not None:
             self.core.bootstrap(bootstrap)
         for other in self.world.nodes.values():
@@ -215,19 +219,19 @@ class SimNode:
             self.disk.lose(self._work.steps, self.world.rng.randrange(len(self._work.steps) + 1))
         if is_power_cut:
             self.machine.restore(self.machine.checkpoint)
-        self.world.forget(self)
+        self.world.lose_synced_entries(self)
         for other in self.world.nodes.values():
             if other.core is not None:
                 other.guard(lambda other=other: other.core.on_disconnected(self.name))
         self.world.check_promises()
 
-    def note_found(self, journal: RaftJournal) -> None:
-        """The log has all again that the disk had lost, or what a leader put in its place."""
+    def clear_recovered_entries(self, journal: RaftJournal) -> None:
+        """Clear the record of lost entries once the log has them again, or a leader has replaced them."""
         if not journal.acknowledged.is_missing:
             self.disk.lost.clear()
 
     def guard(self, step: Callable[[], Any]) -> None:
-        """Run a step of this node; it may die in it."""
+        """Run a step of this node, which may crash during it."""
         if self.core is None:
             return
         if self._backlog is not None:
@@ -235,7 +239,7 @@ class SimNode:
             return
         try:
             step()
-        except Died:
+        except SimulatedCrash:
             self.crash(is_power_cut=self.world.rng.random() < 0.5)
             self.revive_later(self.world.rng.uniform(0.01, 0.8))
             return
@@ -244,7 +248,7 @@ class SimNode:
             raise Violation(f"{self.name} stopped: {core.failure!r}") from core.failure
 
     def later(self, seconds: float, step: Callable[[], Any]) -> None:
-        """Run a step of this life of the node, if it lasts so long."""
+        """Schedule a step, which runs only if the node has not crashed by then."""
         life = self.life
         self.world.at(seconds, lambda: self.guard(step) if life == self.life else None)
 
@@ -281,7 +285,7 @@ class SimNode:
                 self.guard(step)
 
     def revive_later(self, seconds: float) -> None:
-        """Start again, unless that happens otherwise before."""
+        """Restart the node after a delay, unless it was restarted earlier."""
         life = self.life
         self.world.at(seconds, lambda: self.start() if life == self.life and self._may_start else None)
 
@@ -307,8 +311,8 @@ class SimNode:
             return
         core.pump()
         if core.raft.is_leader:
-            self.world.note_leader(core.raft.term, self.name)
-        self._note_commit()
+            self.world.record_leader(core.raft.term, self.name)
+        self._record_commit()
         work = core.take_next_write()
         if work is not None:
             self._work = work
@@ -323,7 +327,7 @@ class SimNode:
         has_truncated = any(isinstance(step, int) for step in work.steps)
         core.journal.write(work)
         core.on_synced()
-        self.note_found(core.journal)
+        self.clear_recovered_entries(core.journal)
         for index, stage in core.journal.restores:
             if stage not in self.disk.stages and index > self.machine.applied_index:
                 raise Violation(f"{self.name} has a restore in its log at {index}, and not what it restores")
@@ -331,16 +335,16 @@ class SimNode:
             self.world.check_promises()
         self._pump()
 
-    def _note_commit(self) -> None:
+    def _record_commit(self) -> None:
         core = self.core
         if core is not None and core.raft.commit_index > self.committed:
             self.committed = core.raft.commit_index
-            self.world.note_commit(self, core)
+            self.world.record_commit(self, core)
 
     def _applied(self, index: int, term: int, data: bytes) -> None:
-        # Before anything is sent or dies: only the leader knows which configuration it counted by.
-        self._note_commit()
-        self.world.note_applied(self.name, index, term, data)
+        # Before any send or crash, because only the leader knows the configuration that formed the quorum.
+        self._record_commit()
+        self.world.record_applied(self.name, index, term, data)
 
     # The network of the core
 
@@ -353,7 +357,10 @@ class SimNode:
 
 
 class World:
-    """All of it. `run` plays the plan and raises Violation if anything is wrong."""
+    """The simulated cluster, network and clients.
+
+    `run` executes the plan, and raises Violation if an invariant breaks.
+    """
 
     def __init__(self, seed: int, plan: Plan | None = None) -> None:
         structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(50), cache_logger_on_first_use=False)
@@ -367,10 +374,10 @@ class World:
         self.acknowledged: dict[int, tuple[str, int]] = {}
         self.counts = {"acknowledged": 0, "reads": 0, "terms": 0, "crashes": 0, "snapshots": 0, "changes": 0}
         self.counts |= {"refused by the disk": 0, "refused as no member": 0, "excluded": 0}
-        self.counts |= {"restores": 0, "restores given up": 0, "records forgotten": 0, "no whole majority": 0}
-        self.counts |= {"emptied": 0, "let in again": 0, "stalls": 0}
-        self.is_stuck = False  # no majority is whole: an operator would have to decide
-        self.restored: dict[int, bytes] = {}  # acknowledged restores: what stage
+        self.counts |= {"restores": 0, "restores abandoned": 0, "synced entries lost": 0, "no intact quorum": 0}
+        self.counts |= {"emptied": 0, "readmitted": 0, "stalls": 0}
+        self.is_stuck = False  # no quorum has complete logs, so an operator would have to intervene
+        self.restored: dict[int, bytes] = {}  # the staged state of each acknowledged restore
         self._archives: dict[bytes, dict[str, int]] = {}
         self._events: list[tuple[float, int, Callable[[], Any]]] = []
         self._number = 0
@@ -448,15 +455,15 @@ class World:
             self.counts["snapshots"] += 1
         core.receive(source, message)
 
-    # What is known to all
+    # Global invariants
 
-    def note_leader(self, term: int, name: str) -> None:
-        known = self._leaders.setdefault(term, name)
-        if known != name:
-            raise Violation(f"term {term} has two leaders: {known} and {name}")
+    def record_leader(self, term: int, name: str) -> None:
+        recorded = self._leaders.setdefault(term, name)
+        if recorded != name:
+            raise Violation(f"term {term} has two leaders: {recorded} and {name}")
         self.counts["terms"] = len(self._leaders)
 
-    def note_commit(self, node: SimNode, core: RaftCore) -> None:
+    def record_commit(self, node: SimNode, core: RaftCore) -> None:
         index, term = core.raft.commit_index, core.journal.term_at(core.raft.commit_index)
         if index > self._committed[0] and term is not None:
             self._committed = (index, term)
@@ -464,18 +471,19 @@ class World:
                 self._configurations = [self._configurations[-1], core.configuration.members]
             self.check_promises()
 
-    def note_applied(self, name: str, index: int, term: int, data: bytes) -> None:
-        known = self._applied.setdefault(index, (term, data))
-        if known != (term, data):
-            raise Violation(f"{name} applies {(term, data)} at {index}, another node applied {known}")
+    def record_applied(self, name: str, index: int, term: int, data: bytes) -> None:
+        recorded = self._applied.setdefault(index, (term, data))
+        if recorded != (term, data):
+            raise Violation(f"{name} applies {(term, data)} at {index}, another node applied {recorded}")
 
     def check_promises(self) -> None:
-        """The newest committed entry is on a majority's disks."""
+        """Check that the latest committed entry is on the disks of a quorum."""
         index, term = self._committed
         if not index or not self._configurations[-1].voters:
             return
         holders = [name for name, node in self.nodes.items() if self._holds(node, index, term)]
-        # The leader's newest configuration decides; who learned of the commit first may still have the one before.
+        # The leader's latest configuration decides, but the first node to learn of the commit may have the previous
+        # one.
         for members in self._configurations:
             if len(set(holders) & set(members.voters)) > len(members.voters) // 2:
                 return
@@ -483,12 +491,12 @@ class World:
         raise Violation(f"entry {index} of term {term} is committed, but only {holders} of {voters} have it")
 
     def _holds(self, node: SimNode, index: int, term: int) -> bool:
-        disk, machine = node.former or (node.disk, node.machine)  # who has no say counts as a node that is down
+        disk, machine = node.former or (node.disk, node.machine)  # a node that waits to rejoin counts as down
         at = disk.term_at(index)
         if at is not None:
             return at == term
         if disk.lost.get(index) == term:
-            return True  # as above: it does not vote until it has that again
+            return True  # likewise, it does not vote until it has recovered the entry
         return bool(msgpack.unpackb(machine.checkpoint)[0] >= index or machine.applied_index >= index)
 
     # Clients
@@ -500,11 +508,11 @@ class World:
         self._value += 1
         value = self._value
         register = f"r{self.rng.randrange(self.plan.registers)}"
-        operation = Operation(register, self.clock, where=node.name)
+        operation = Operation(register, self.clock, node_name=node.name)
 
-        def settled(index: int | None) -> None:
+        def on_result(index: int | None) -> None:
             if index is not None:
-                operation.ended, operation.index = self.clock, index
+                operation.ended_at, operation.index = self.clock, index
                 self.acknowledged[index] = (register, value)
                 self.history.operations.append(operation)
                 self.counts["acknowledged"] += 1
@@ -512,7 +520,7 @@ class World:
         def step() -> None:
             assert node.core is not None
             try:
-                node.core.propose(msgpack.packb((register, value)), settled)
+                node.core.propose(msgpack.packb((register, value)), on_result)
             except ProposalRejected:
                 return
 
@@ -521,23 +529,23 @@ class World:
     def read(self) -> None:
         node = self.nodes[self.rng.choice(list(self.nodes))]
         register = f"r{self.rng.randrange(self.plan.registers)}"
-        operation = Operation(register, self.clock, is_write=False, where=node.name)
+        operation = Operation(register, self.clock, is_write=False, node_name=node.name)
 
-        def answer(index: int | None) -> None:
+        def on_read_index(index: int | None) -> None:
             if index is not None:
                 if node.machine.applied_index < index:
                     raise Violation(
                         f"{node.name} answers a read at {index} and has applied {node.machine.applied_index}"
                     )
-                operation.ended = self.clock
+                operation.ended_at = self.clock
                 operation.index = node.machine.registers.get(register, (0, 0))[1]
                 self.history.operations.append(operation)
                 self.counts["reads"] += 1
 
-        node.guard(lambda: node.core is not None and node.core.request_read_index(answer))
+        node.guard(lambda: node.core is not None and node.core.request_read_index(on_read_index))
         node.later(self.rng.uniform(0, 0.0002), lambda: node.core is not None and node.core.send_read_requests())
 
-    # Trouble
+    # Faults
 
     def crash(self) -> None:
         rng = self.rng
@@ -553,15 +561,15 @@ class World:
         seconds = rng.uniform(0.05, rng.choice([0.3, 1.0, 1.0, 2 * STALL_SECONDS_MAX]))
         rng.choice(list(self.nodes.values())).stall(seconds, is_paused=rng.random() < 0.3)
 
-    def forget(self, node: SimNode) -> None:
-        """The last node has a disk that says it synced and did not."""
+    def lose_synced_entries(self, node: SimNode) -> None:
+        """Give the last node a disk that reports syncs that it did not perform."""
         rng = self.rng
-        if node.name != f"n{self.plan.nodes - 1}" or self.plan.nodes <= 2 or rng.random() >= self.plan.forgets:
+        if node.name != f"n{self.plan.nodes - 1}" or self.plan.nodes <= 2 or rng.random() >= self.plan.sync_loss:
             return
         count = rng.randrange(min(len(node.disk.entries), rng.choice([1, 5, 1000])) + 1)
         if count:
             self.log(f"{node.name} has lost {count} confirmed records")
-            self.counts["records forgotten"] += count
+            self.counts["synced entries lost"] += count
             node.disk.lose_end(count)
 
     def partition(self) -> None:
@@ -575,7 +583,7 @@ class World:
             self._cut = {(a, b) for a in names for b in names if a != b and (a in side) != (b in side)}
         elif kind < 0.7:
             victim = rng.choice(names)
-            self._cut = {(victim, other) for other in names if other != victim}  # deaf the other way round
+            self._cut = {(victim, other) for other in names if other != victim}  # a one-way partition
         self.log(f"cut {sorted(self._cut)}")
         for node in self.nodes.values():
             for other in names:
@@ -588,13 +596,13 @@ class World:
             (node.core.on_connected if linked else node.core.on_disconnected)(other)
 
     def dial(self) -> None:
-        """A node calls another one, which may not know it as a member; as it does all the time."""
-        caller, answering = self.rng.sample(list(self.nodes.values()), 2)
-        if caller.core is None or answering.core is None or answering.name not in caller.peers:
+        """Connect one node to another, which may not know it as a member."""
+        caller, callee = self.rng.sample(list(self.nodes.values()), 2)
+        if caller.core is None or callee.core is None or callee.name not in caller.peers:
             return
-        if answering.peers and caller.name not in answering.peers:
+        if callee.peers and caller.name not in callee.peers:
             self.counts["refused as no member"] += 1
-            self.post(answering.name, caller.name, wire.NotMember())
+            self.post(callee.name, caller.name, wire.NotMember())
 
     def change(self) -> None:
         rng = self.rng
@@ -630,16 +638,16 @@ class World:
             self.counts["changes"] += 1
 
     def fill(self) -> None:
-        """Some disks are full for a while: for the journal, for all, or now and then."""
+        """Fill some disks for a while: partly or wholly, constantly or intermittently."""
         rng = self.rng
         for node in rng.sample(list(self.nodes.values()), len(self.nodes) if rng.random() < 0.15 else 1):
-            parts = rng.choice(FULL)
-            node.full = dict.fromkeys(parts, rng.choice([1.0, 1.0, 0.6]))
+            areas = rng.choice(FULL)
+            node.full = dict.fromkeys(areas, rng.choice([1.0, 1.0, 0.6]))
             self.log(f"{node.name} is full: {node.full}")
             self.at(rng.uniform(0.05, self.plan.full_seconds_max), node.full.clear)
 
     def restore(self) -> None:
-        """Somebody restores a snapshot: another value in each register, all from one entry on."""
+        """Restore a snapshot, which changes every register in one log entry."""
         leaders = [node for node in self.nodes.values() if node.is_running and node.core.raft.is_leader]
         if not leaders:
             return
@@ -649,23 +657,23 @@ class World:
         archive = {f"r{number}": self._value for number in range(self.plan.registers)}
         self._archives[stage] = archive
         node.disk.stages[stage] = msgpack.packb({**archive, "large": "x" * self.rng.randrange(200)})
-        operations = [Operation(register, self.clock, where=node.name) for register in archive]
+        operations = [Operation(register, self.clock, node_name=node.name) for register in archive]
 
-        def settled(index: int | None) -> None:
+        def on_result(index: int | None) -> None:
             if index is not None:
                 self.restored[index] = stage
                 self.counts["restores"] += 1
                 for operation in operations:
-                    operation.ended, operation.index = self.clock, index
+                    operation.ended_at, operation.index = self.clock, index
                 self.history.operations += operations
 
-        def failed(_reason: str) -> None:
-            self.counts["restores given up"] += 1
+        def on_failure(_reason: str) -> None:
+            self.counts["restores abandoned"] += 1
 
         def step() -> None:
             assert node.core is not None
             try:
-                node.core.restoration.begin(stage, settled, lambda _index: None, failed)
+                node.core.restoration.begin(stage, on_result, lambda _index: None, on_failure)
             except ProposalRejected:
                 node.disk.stages.pop(stage)
 
@@ -679,12 +687,12 @@ class World:
                 node.disk.drop_segments_before(max(1, node.machine.applied_index - self.plan.trailing // 2))
 
     def _every(self, mean: float, step: Callable[[], None]) -> None:
-        def again() -> None:
+        def repeat() -> None:
             if self.is_hostile:
                 step()
-                self.at(self.rng.expovariate(1 / mean), again)
+                self.at(self.rng.expovariate(1 / mean), repeat)
 
-        self.at(self.rng.expovariate(1 / mean), again)
+        self.at(self.rng.expovariate(1 / mean), repeat)
 
     # The run
 
@@ -700,7 +708,7 @@ class World:
         self._every(plan.write_every, self.write)
         self._every(plan.read_every, self.read)
         if plan.empty_every < NEVER:
-            self._every(plan.empty_every, Replacement(self).empty)
+            self._every(plan.empty_every, Replacement(self).wipe_disk)
         if plan.restore_every < NEVER:
             self._every(plan.restore_every, self.restore)
         if plan.stall_every < NEVER:
@@ -710,7 +718,7 @@ class World:
         self.check()
 
     def heal(self) -> None:
-        """Everything works again: a leader must come, and all members must have all that is committed."""
+        """End all faults. A leader must then be elected, and every member must catch up."""
         self.is_hostile = False
         self._cut.clear()
         for node in list(self.nodes.values()):  # a step that has waited may add a node
@@ -724,30 +732,30 @@ class World:
             for other in self.nodes:
                 if other != node.name and node.core is not None:
                     node.core.on_connected(other)
-        self._await_calm()
+        self._wait_for_convergence()
         if len(self.nodes) > 1:
             for _ in range(50):
                 self.dial()
             self.run_for(1.0)
-            self._await_calm()
+            self._wait_for_convergence()
 
-    def _await_calm(self) -> None:
-        if self.is_stuck or not self.run_for(20.0, self._is_calm):
-            if not self._has_whole_majority():
+    def _wait_for_convergence(self) -> None:
+        if self.is_stuck or not self.run_for(20.0, self._has_converged):
+            if not self._has_intact_quorum():
                 self.is_stuck = True
-                self.counts["no whole majority"] = 1
+                self.counts["no intact quorum"] = 1
                 return
-            states = [self._state(node) for node in self.nodes.values()]
-            raise Violation(f"no calm within 20 seconds: {states}")
+            states = [self._describe_state(node) for node in self.nodes.values()]
+            raise Violation(f"no convergence within 20 seconds: {states}")
 
-    def _has_whole_majority(self) -> bool:
-        """Whether the members that the newest log names can elect a leader without a node whose log lost its end."""
+    def _has_intact_quorum(self) -> bool:
+        """Return whether the latest configuration has a quorum of nodes whose logs have lost no entries."""
         cores = [node.core for node in self.nodes.values() if node.core is not None]
-        whole = [core for core in cores if not core.journal.acknowledged.is_missing]
-        voters = max(whole, key=lambda core: core.journal.end).configuration.members.voters
-        return len({core.name for core in whole} & set(voters)) > len(voters) // 2
+        intact = [core for core in cores if not core.journal.acknowledged.is_missing]
+        voters = max(intact, key=lambda core: core.journal.end).configuration.members.voters
+        return len({core.name for core in intact} & set(voters)) > len(voters) // 2
 
-    def _state(self, node: SimNode) -> Any:
+    def _describe_state(self, node: SimNode) -> Any:
         core = node.core
         assert core is not None
         return (
@@ -762,13 +770,13 @@ class World:
             dict(core.configuration.members.voters).keys(),
         )
 
-    def _is_calm(self) -> bool:
-        settled = [
+    def _has_converged(self) -> bool:
+        leaders = [
             node.core for node in self.nodes.values() if node.core is not None and node.core.raft.is_established_leader
         ]
-        if len(settled) != 1 or settled[0].restoration.is_in_progress:
+        if len(leaders) != 1 or leaders[0].restoration.is_in_progress:
             return False
-        leader = settled[0]
+        leader = leaders[0]
         followers = [self.nodes[name].core for name in leader.configuration.members.addresses]
         return all(
             core is not None and core.raft.applied_index == core.journal.durable_index == leader.journal.last_index
@@ -776,7 +784,7 @@ class World:
         )
 
     def check(self) -> None:
-        """Nothing acknowledged is missing, all logs and states agree, and clients saw one register."""
+        """Check that no acknowledged write is lost, that all states agree, and that the history is linearizable."""
         if self.is_stuck:
             self.check_promises()
             self.history.check()
@@ -801,8 +809,8 @@ class World:
         for index, stage in self.restored.items():
             if self._applied.get(index, (0, b""))[1] != bytes([KIND_RESTORE]) + stage:
                 raise Violation(f"the acknowledged restore at {index} is lost")
-        if leader.machine.registers != self._replayed():
-            raise Violation(f"{leader.name} has {leader.machine.registers}, and the log says {self._replayed()}")
+        if leader.machine.registers != self._replay_log():
+            raise Violation(f"{leader.name} has {leader.machine.registers}, and the log says {self._replay_log()}")
         for name in leader.core.configuration.members.addresses:
             if self.nodes[name].machine.image() != leader.machine.image():
                 raise Violation(f"{name} and {leader.name} have applied the same and differ")
@@ -810,21 +818,21 @@ class World:
         self.history.check()
 
     def _check_health(self, leader: RaftCore) -> None:
-        """Every member is well again, and so answers a read."""
-        answered: set[str] = set()
+        """Check that every member has recovered and serves a read."""
+        responded: set[str] = set()
         for name in leader.configuration.members.addresses:
             core = self.nodes[name].core
             assert core is not None
             if core.journal.acknowledged.is_missing:
                 raise Violation(f"{name} has all that {leader.name} has, and waits for more")
-            core.request_read_index(lambda index, name=name: answered.add(name) if index is not None else None)
+            core.request_read_index(lambda index, name=name: responded.add(name) if index is not None else None)
             core.send_read_requests()
         self.run_for(1.0)
-        if silent := leader.configuration.members.addresses.keys() - answered:
+        if silent := leader.configuration.members.addresses.keys() - responded:
             raise Violation(f"{silent} are healthy and do not answer")
 
-    def _replayed(self) -> dict[str, tuple[int, int]]:
-        """The registers as the entries that were applied make them, one after another."""
+    def _replay_log(self) -> dict[str, tuple[int, int]]:
+        """Return the registers that result from applying all entries in order."""
         registers: dict[str, tuple[int, int]] = {}
         for index, (_, data) in sorted(self._applied.items()):
             if data[0] == KIND_COMMAND:
