@@ -63,8 +63,7 @@ def import_state_into_directory(path: Path, state: ExportedState, own: Sequence[
     try:
         draft = path / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)  # left by an interrupted migration
-        if others := sorted(entry.name for entry in path.iterdir() if entry.name not in _EMPTY):
-            raise TransferRejected(f"{path} is not empty: it has {', '.join(others[:5])}; specify an empty directory")
+        require_empty_directory(path)
         live, checkpoint = draft / "store", draft / f"{CHECKPOINT_PREFIX}{state.at:020d}"
         for created_path in (live, checkpoint):
             created_path.mkdir(mode=0o700, parents=True)
@@ -85,6 +84,12 @@ def import_state_into_directory(path: Path, state: ExportedState, own: Sequence[
 
 
 _EMPTY: Final = frozenset({"lock", "node-id", "lost+found"})
+
+
+def require_empty_directory(path: Path) -> None:
+    """Raise TransferRejected if a directory exists and cannot receive a state."""
+    if path.exists() and (others := sorted({entry.name for entry in path.iterdir()} - _EMPTY - {_DRAFT})):
+        raise TransferRejected(f"{path} is not empty: it has {', '.join(others[:5])}; specify an empty directory")
 
 
 def _write_store(directory: Path, state: ExportedState, own: Sequence[Change]) -> None:

@@ -145,6 +145,7 @@ _OPERATOR = CommandGroup(
         "rotate": _make_leaf("keys:ROTATE", "Rotates the underlying encryption key"),
         "seal": _make_leaf("unseal:SEAL", "Seals the server"),
         "step-down": _make_leaf("unseal:STEP_DOWN", "Forces the active node to step down"),
+        "takeover": _make_leaf("takeover:TAKEOVER", "Converts the backup of a Vault or OpenBao cluster"),
         "unseal": _make_leaf("unseal:UNSEAL", "Unseals the server"),
     },
 )

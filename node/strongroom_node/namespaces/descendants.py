@@ -226,7 +226,7 @@ class Descendants:
         def set_lock(record: NamespaceRecord) -> NamespaceRecord:
             if record.lock is not None and record.lock.depth <= depth:
                 raise BadRequest(f'cannot lock namespace "{record.path}": is already locked')
-            return replace(record, lock=NamespaceLock(_hash_key(key), depth))
+            return replace(record, lock=NamespaceLock(hash_unlock_key(key), depth))
 
         _log.info("namespace locked", path=(await self.change(path, set_lock)).path)
         return key
@@ -237,7 +237,7 @@ class Descendants:
         def remove_lock(record: NamespaceRecord) -> NamespaceRecord:
             if record.lock is None:
                 raise BadRequest(f'namespace "{record.path}" is not locked')
-            if key and not hmac.compare_digest(_hash_key(key), record.lock.key_hash):
+            if key and not hmac.compare_digest(hash_unlock_key(key), record.lock.key_hash):
                 raise BadRequest("incorrect unlock key")
             if not key and (sudo_depth is None or sudo_depth > record.lock.depth):
                 raise BadRequest("provide unlock_key, or use sudo from the namespace that set the lock or an ancestor")
@@ -282,5 +282,6 @@ def _require_live(record: NamespaceRecord) -> NamespaceRecord:
     return record
 
 
-def _hash_key(key: str) -> bytes:
+def hash_unlock_key(key: str) -> bytes:
+    """Return the stored form of an API lock's key."""
     return hashlib.sha256(key.encode(errors="surrogatepass")).digest()

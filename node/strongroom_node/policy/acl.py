@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from strongroom_node.policy import capability
+from strongroom_node.policy.builtin import DENY_ALL_TEXT
 from strongroom_node.policy.capability import list_capabilities
 from strongroom_node.policy.denials import WildcardDenial
 from strongroom_node.policy.permission import Decision, Permission
@@ -249,6 +250,7 @@ class PolicySet:
 
     def __init__(self, policies: tuple[Policy, ...]) -> None:
         """Defer compilation until first use."""
+        policies = tuple(policy for policy in policies if policy.text == DENY_ALL_TEXT) or policies
         self.policies = policies
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
         self.templated = tuple(resolved for resolved in _iter_rules(policies) if resolved[2].is_templated)

@@ -102,6 +102,14 @@ path "sys/wrapping/unwrap" {
 """
 """The policy of control group tokens."""
 
+DENY_ALL_TEXT: Final = """
+# A takeover could not carry this policy. Until it is rewritten, it overrides all other policies of a token.
+path "*" {
+    capabilities = ["deny"]
+}
+"""
+"""Replaces a policy whose deny rules are lost. Unlike any other rule, it also wins over more specific ones."""
+
 BUILTIN_TEXTS: Final = {
     "default": DEFAULT_TEXT,
     "response-wrapping": RESPONSE_WRAPPING_TEXT,

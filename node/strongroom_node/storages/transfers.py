@@ -7,12 +7,18 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_cluster.database.store import DatabaseSettings
-from strongroom_cluster.database.transfer import import_state_into_database, open_database_state
+from strongroom_cluster.database.transfer import import_state_into_database, open_database_state, require_empty_database
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.store import open_store
-from strongroom_cluster.transfer import ExportedState, TransferRejected, import_state_into_directory, open_state
+from strongroom_cluster.transfer import (
+    ExportedState,
+    TransferRejected,
+    import_state_into_directory,
+    open_state,
+    require_empty_directory,
+)
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.storages.database import build_dialect
@@ -24,10 +30,11 @@ SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 
 @dataclass(frozen=True, slots=True)
 class StorageTransfer:
-    """Export and import for one storage type. Both raise StorageError or ConfigInvalid without changing anything."""
+    """Export and import for one storage type. All raise StorageError or ConfigInvalid without changing anything."""
 
     state: Callable[[ServerConfig], AbstractAsyncContextManager[ExportedState]]
     fill: Callable[[ServerConfig, ExportedState], Awaitable[None]]
+    require_empty: Callable[[ServerConfig], Awaitable[None]]
 
 
 def _require_directory(config: ServerConfig) -> Path:
@@ -57,6 +64,10 @@ async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]
 
 async def _import_into_file_storage(config: ServerConfig, state: ExportedState) -> None:
     import_state_into_directory(_require_directory(config), state)
+
+
+async def _require_empty_directory(config: ServerConfig) -> None:
+    require_empty_directory(_require_directory(config))
 
 
 def _require_raft_settings(config: ServerConfig) -> RaftSettings:
@@ -110,12 +121,14 @@ async def _import_into_database(config: ServerConfig, state: ExportedState) -> N
 
 
 _DATABASE: Final = StorageTransfer(
-    lambda config: open_database_state(_build_database_settings(config)), _import_into_database
+    lambda config: open_database_state(_build_database_settings(config)),
+    _import_into_database,
+    lambda config: require_empty_database(_build_database_settings(config)),
 )
 
 TRANSFERS: Final = {
-    "file": StorageTransfer(_open_file_state, _import_into_file_storage),
+    "file": StorageTransfer(_open_file_state, _import_into_file_storage, _require_empty_directory),
     "mysql": _DATABASE,
     "postgresql": _DATABASE,
-    "raft": StorageTransfer(_open_raft_state, _import_into_raft),
+    "raft": StorageTransfer(_open_raft_state, _import_into_raft, _require_empty_directory),
 }

@@ -65,15 +65,20 @@ def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
             contents = store.load(archive, lambda done: options.on_progress("Reading", done / size))
             verdict.index = contents.index
             unseal_snapshot(store.barrier, contents, options.unwrap)
-            _decrypt_records(store, verdict, options.on_progress)
-            mounts = {namespace_id: load_mounts(store, namespace_id) for namespace_id in list_namespace_ids(store)}
-            _check_secrets(store, mounts, verdict, options.on_progress)
-            _check_mount_types(list(chain.from_iterable(mounts.values())), verdict)
-            if options.boot:
-                boot_mounts(store.barrier, list(mounts), verdict, options.on_progress)
+            check_store(store, verdict, options.on_progress, options.boot)
     except VerificationFailed as failure:
         return verdict.with_failure(failure)
     return verdict
+
+
+def check_store(store: ScratchStore, verdict: Verdict, on_progress: Callable[[str, float], None], boot: bool) -> None:
+    """Run the checks of an unsealed store's content, and count in `verdict`. Raises VerificationFailed."""
+    _decrypt_records(store, verdict, on_progress)
+    mounts = {namespace_id: load_mounts(store, namespace_id) for namespace_id in list_namespace_ids(store)}
+    _check_secrets(store, mounts, verdict, on_progress)
+    _check_mount_types(list(chain.from_iterable(mounts.values())), verdict)
+    if boot:
+        boot_mounts(store.barrier, list(mounts), verdict, on_progress)
 
 
 def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callable[[StoredRootKey], bytes]) -> None:

@@ -80,7 +80,7 @@ def _unwrap_root_key(seals: tuple[Seal, Seal | None] | None, read_share: ShareRe
     if keys.active_seal.kind != stored.seal_type:
         message = f'the snapshot is sealed with "{stored.seal_type}", but the configured seal is "{keys.seal.kind}"'
         raise VerificationFailed(FailureReason.WRONG_KEY, message)
-    unseal_key = _collect_shares(read_share, keys.read_share_plan().threshold) if is_shamir else None
+    unseal_key = collect_shares(read_share, keys.read_share_plan().threshold) if is_shamir else None
 
     async def unwrap() -> bytes:
         await keys.resolve_active_seal()
@@ -90,7 +90,7 @@ def _unwrap_root_key(seals: tuple[Seal, Seal | None] | None, read_share: ShareRe
         return asyncio.run(unwrap())
 
 
-def _collect_shares(read_share: ShareReader, threshold: int) -> bytes:
+def collect_shares(read_share: ShareReader, threshold: int) -> bytes:
     """Read key shares up to the threshold and combine them. Raises VerificationFailed."""
     if threshold < 1:
         raise VerificationFailed(FailureReason.CORRUPT, "the snapshot has no valid seal configuration")

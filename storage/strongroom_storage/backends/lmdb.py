@@ -206,6 +206,10 @@ class LMDBBackend:
         """Return the size of the pages that are or have been in use."""
         return (int(self._env.info()["last_pgno"]) + 1) * self._page_bytes
 
+    def count_records(self) -> int:
+        """Return the number of records."""
+        return int(self._env.stat()["entries"])
+
     def snapshot(self) -> LMDBSnapshot:
         """Pin the current state so that another thread can copy it.
 

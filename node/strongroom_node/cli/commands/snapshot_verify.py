@@ -1,7 +1,7 @@
 """`operator raft snapshot verify`: on the server, or on this machine with a configured seal or key shares."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from importlib import import_module
 from typing import Any, BinaryIO, Final
 
@@ -67,14 +67,6 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
         offline = import_module("strongroom_node.verification.offline")
     except ImportError as error:
         raise CommandFailed(f"The server is not installed here: {error.name} is missing.") from error
-    piped_shares = _iter_piped_shares(context)
-
-    def read_share(number: int, threshold: int) -> str:
-        if not context.streams.stdin.isatty():
-            return next(piped_shares, "")
-        progress.clear()
-        return context.streams.prompt_hidden(f"Unseal Key {number} of {threshold} (will be hidden): ").strip()
-
     phases: list[str] = []
 
     def show_phase(phase: str, fraction: float) -> None:
@@ -88,13 +80,26 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
             file,
             config_paths=context.flags.get_list("config"),
             environ=context.environment,
-            read_share=read_share,
+            read_share=create_share_reader(context, progress),
             on_progress=show_phase,
             boot=context.flags.get_bool("boot"),
         )
     except ValueError as error:
         raise CommandFailed(f"Error loading the configuration: {error}") from error
     return verdict
+
+
+def create_share_reader(context: Context, progress: ProgressLine) -> Callable[[int, int], str]:
+    """Return a function that prompts for an unseal key, or reads it from standard input if that is a pipe."""
+    piped_shares = _iter_piped_shares(context)
+
+    def read_share(number: int, threshold: int) -> str:
+        if not context.streams.stdin.isatty():
+            return next(piped_shares, "")
+        progress.clear()
+        return context.streams.prompt_hidden(f"Unseal Key {number} of {threshold} (will be hidden): ").strip()
+
+    return read_share
 
 
 def _iter_piped_shares(context: Context) -> Iterator[str]:

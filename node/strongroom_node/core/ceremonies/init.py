@@ -10,7 +10,7 @@ from msgspec import structs
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.pgp import PGPRecipient, encrypt_shares, parse_recipient, parse_recipients
-from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, RootKeyStore
+from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.seal.shares import SharePlan, split_key
 
@@ -118,17 +118,8 @@ async def generate_keys(order: InitRequest, key_store: RootKeyStore) -> InitKeys
     has_shares = order.plan != NO_PLAN
     shares = split_key(held_key, order.plan, key_store.entropy) if has_shares else []
     encrypted_shares = await encrypt_shares(shares, order.recipients)
-    kind = key_store.seal.kind
     with translate_errors():
-        if key_store.seal.stores_keys:
-            records = await key_store.build_root_records(root_key, None)
-            records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(SharePlan(1, 1), kind)
-            if has_shares:
-                records |= await key_store.build_recovery_records(key_store.seal, held_key, order.plan, root_key)
-        else:
-            records = await key_store.build_root_records(root_key, held_key)
-            records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(order.plan, kind)
-        await key_store.barrier.keyring.initialize(root_key, records)
+        await key_store.initialize(root_key, held_key, order.plan)
     return InitKeys(root_key, tuple(encrypted_shares), key_store.seal.stores_keys)
 
 

@@ -129,6 +129,18 @@ class RootKeyStore:
         """Generate a 32-byte key."""
         return self.entropy(KEY_BYTES)
 
+    async def initialize(self, root_key: bytes, held_key: bytes, plan: SharePlan) -> None:
+        """Store the first keyring and the seal's records in one commit. `held_key` is what the shares combine to."""
+        if self.seal.stores_keys:
+            records = await self.build_root_records(root_key, None)
+            records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), self.seal.kind)
+            if plan != NO_PLAN:
+                records |= await self.build_recovery_records(self.seal, held_key, plan, root_key)
+        else:
+            records = await self.build_root_records(root_key, held_key)
+            records[SEAL_CONFIG_PATH] = self.encode_share_plan(plan, self.seal.kind)
+        await self.barrier.keyring.initialize(root_key, records)
+
     async def build_root_records(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
         """Build the records of `root_key` and of the join key derived from it. Only a Shamir seal uses `unseal_key`."""
         return await _wrap_root(_apply_unseal_key(self.seal, unseal_key), root_key)

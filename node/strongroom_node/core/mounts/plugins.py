@@ -16,6 +16,11 @@ _STORAGE = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
 """Singleton mounts with fixed storage prefixes that other components use: revoking a token deletes its cubbyhole."""
 
 
+def get_storage_prefix(mount: Mount) -> str:
+    """Return the prefix of the view that a mount's engine receives."""
+    return _STORAGE.get(mount.type, mount.storage_prefix)
+
+
 def find_installed_plugins() -> dict[tuple[str, bool], EntryPoint]:
     """Return the entry points of installed packages, by name and by whether they are auth methods. Takes 7 ms."""
     return {
@@ -76,7 +81,7 @@ class PluginCatalog:
     def create_engine(self, mount: Mount) -> tuple[EngineType, Engine]:
         """Return a mount's type and a new engine instance for it."""
         kind = self.find_type(mount.type, is_auth=mount.is_auth)
-        view = self._scope.view(_STORAGE.get(mount.type, mount.storage_prefix))
+        view = self._scope.view(get_storage_prefix(mount))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
         return kind, kind.create(context)
 

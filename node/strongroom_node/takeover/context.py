@@ -1,0 +1,166 @@
+"""What a converter works on: the whole conversion, one namespace, or one mount."""
+
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, TypeVar
+
+from strongroom_node.config.schema import ServerConfig
+from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.plugins import get_storage_prefix
+from strongroom_node.sdk.engine import Engine
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.takeover.errors import Omitted
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item, Section
+from strongroom_node.takeover.records import Outcome, Record, SourceStore
+from strongroom_node.takeover.report import Report, SourceInfo
+from strongroom_node.takeover.scratch import JoinIndex, ScratchDirectory
+from strongroom_node.takeover.target import TargetStore
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SourceLease:
+    """The lease of a secret. `internal` is its tracked `internal_data`, whose `secret_type` is already read.
+
+    `data` is the response that the client received. It holds the secret itself, so copy only names from it.
+    """
+
+    id: str
+    secret_type: str
+    internal: JSONFields = field(repr=False)
+    data: dict[str, Any] = field(repr=False)
+    issue_time: float
+    expire_time: float
+
+
+@dataclass(frozen=True, slots=True)
+class ConvertedLease:
+    """The fields of our `Lease` that its engine defines."""
+
+    kind: str
+    internal: dict[str, Any] = field(repr=False)
+    system: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SourceLogin:
+    """The login that issued a token. `internal` is its tracked `internal_data`, and `path` includes the mount's."""
+
+    path: str
+    internal: JSONFields = field(repr=False)
+    metadata: dict[str, str]
+    alias_name: str = ""
+
+
+def _reject_lease(_mount: "SourceMount", _item: Item, _lease: SourceLease) -> ConvertedLease:
+    raise Omitted("leases of this mount type are not supported")
+
+
+@dataclass(frozen=True, slots=True)
+class MountConverter:
+    """The converter of a mount type: `CONVERTER` in the module that `registry.py` names.
+
+    `convert` converts the mount's records. The hooks run later, inside the item of a lease or token, and may raise
+    Omitted or Obsolete. `convert_lease` writes companion records with `item.tx.at(mount.view)`. `convert_login` returns
+    the internal data that our auth method needs to renew the token.
+    """
+
+    convert: Callable[["SourceMount"], None]
+    convert_lease: Callable[["SourceMount", Item, SourceLease], ConvertedLease] = _reject_lease
+    convert_login: Callable[["SourceMount", Item, SourceLogin], dict[str, Any]] = lambda _mount, _item, _login: {}
+
+
+@dataclass(slots=True, kw_only=True)
+class Conversion:
+    """One run. `config` is the new server's, and `now` the start in Unix seconds."""
+
+    source: SourceInfo
+    store: SourceStore
+    target: TargetStore
+    config: ServerConfig
+    report: Report
+    now: float
+    scratch: ScratchDirectory
+    namespaces: "dict[str, SourceNamespace]" = field(default_factory=dict)
+    """The carried namespaces by ID, each before its children."""
+
+    def create_index(self) -> JoinIndex:
+        """Create a map on disk. Each has its own file, so share one among namespaces and mounts."""
+        return JoinIndex(self.scratch.create_store())
+
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Run one of the server's asynchronous functions. Its writes are not part of any item."""
+        return self.target.runner.run(coroutine)
+
+
+class SourceNamespace(Section):
+    """A namespace that is carried. Keys are relative to its part of the source, such as `sys/policy/default`."""
+
+    def __init__(self, conversion: Conversion, namespace: Namespace, prefix: str) -> None:
+        view = conversion.target.namespaces.store.create_scope(namespace.id).view("")
+        super().__init__(conversion.store, conversion.report, prefix, namespace.path, view)
+        self.conversion = conversion
+        self.namespace = namespace
+        self.mounts: dict[str, SourceMount] = {}
+        """The mounts by path, including the omitted ones."""
+        self.mounts_by_accessor: dict[str, SourceMount] = {}
+
+    @property
+    def components(self) -> Components:
+        """Return the namespace's stores in the target, such as `tokens` and `policies`."""
+        return self.conversion.target.namespaces.open(self.namespace.id).components
+
+    def find_mount(self, path: str) -> "SourceMount | None":
+        """Return the mount, carried or omitted, that serves a request path or issued a lease ID."""
+        end = 0
+        while end := path.find("/", end) + 1:
+            if (mount := self.mounts.get(path[:end])) is not None:
+                return mount
+        return None
+
+
+class SourceMount(Section):
+    """A mount. Keys are relative to its storage, and `view` is that of our engine. `entry` is our table entry."""
+
+    def __init__(self, namespace: SourceNamespace, entry: Mount, backend_aware_uuid: str) -> None:
+        view = namespace.view.within(get_storage_prefix(entry))
+        prefix = namespace.prefix + entry.storage_prefix
+        super().__init__(namespace.store, namespace.report, prefix, namespace.path + entry.path, view)
+        self.conversion = namespace.conversion
+        self.namespace = namespace
+        self.entry = entry
+        self.backend_aware_uuid = backend_aware_uuid
+        self.converter = MountConverter(lambda _mount: None)
+        self.omission = ""
+        """Why the mount is omitted; empty if it is carried."""
+        self.omitted_leases = 0
+        self.omitted_tokens = 0
+
+    @cached_property
+    def engine(self) -> Engine:
+        """Return an instance of our engine over the target. It must not contact an external system."""
+        return self.namespace.components.plugins.create_engine(self.entry)[1]
+
+    def omit_lease(self, *records: Record) -> None:
+        """Omit the records of one lease under the entry of this omitted mount."""
+        self.omitted_leases += 1
+        self._omit_records(records)
+
+    def omit_token(self, *records: Record) -> None:
+        """Omit the records of one token under the entry of this omitted mount."""
+        self.omitted_tokens += 1
+        self._omit_records(records)
+
+    def report_expired_lease(self) -> None:
+        """Count a carried lease that is due for revocation."""
+        self.report.expired_leases[self.path] += 1
+
+    def _omit_records(self, records: tuple[Record, ...]) -> None:
+        if not self.omission:
+            raise ValueError("the mount is carried, so the omission would not be reported")
+        for record in records:
+            self.store.settle(record.number, Outcome.OMITTED)

@@ -1,0 +1,1 @@
+"""Converters from the records of Vault and OpenBao to ours. `registry.py` lists them."""

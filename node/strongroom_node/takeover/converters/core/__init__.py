@@ -1,0 +1,1 @@
+"""Converters of the tables that the core owns."""

@@ -1,0 +1,63 @@
+"""The records that no converter takes: the state of the old nodes is obsolete, and everything else is omitted."""
+
+from typing import Final
+
+from strongroom_node.takeover.context import Conversion, SourceNamespace
+from strongroom_node.takeover.items import Section
+from strongroom_node.takeover.records import Outcome
+
+_OUTSIDE_KEYRING: Final = (
+    "core/cluster/local/name",
+    "core/initialize-lock",
+    "core/keyring",
+    "core/lock",
+    "core/recovery-config",
+    "core/recovery-key",
+    "core/seal-config",
+)
+_OUTSIDE_KEYRING_PREFIXES: Final = ("core/hsm/", "raftchunking/")
+_NODE_STATE: Final = (
+    "core/canary-keyring",
+    "core/cluster/feature-flags",
+    "core/index-header-hmac-key",
+    "core/leader/",
+    "core/master",
+    "core/raft/",
+    "core/root-key",
+    "core/shamir-kek",
+    "core/upgrade/",
+    "core/versions/",
+    "pki-certificate-counts/",
+    "sys/billing/",
+    "sys/counters/",
+    "sys/pki-certificate-counts/",
+)
+_UNKNOWN: Final = "the record is not known"
+
+
+def discard_node_state(namespace: SourceNamespace) -> None:
+    """Mark the old keys, the state of the old nodes, and the data of mounts that no longer exist as obsolete."""
+    if namespace.namespace.is_root:
+        records = [namespace.get(key) for key in _OUTSIDE_KEYRING]
+        records += [record for prefix in _OUTSIDE_KEYRING_PREFIXES for record in namespace.scan(prefix)]
+        for record in filter(None, records):
+            namespace.store.settle(record.number, Outcome.OBSOLETE)
+    if any(namespace.store.has_records(f"{namespace.prefix}sys/counters/activity/{log}/") for log in ("log", "local")):
+        namespace.report_change("sys/internal/counters/activity", "client counts are not carried")
+    namespace.discard(*_NODE_STATE)
+    mounted = {mount.entry.storage_prefix for mount in namespace.mounts.values()}
+    for directory in ("logical/", "auth/"):
+        for record in namespace.scan(directory):
+            if f"{directory}{record.name.partition('/')[0]}/" not in mounted:
+                namespace.discard(record)
+
+
+def omit_unknown_records(conversion: Conversion) -> None:
+    """Omit each record that is still pending, by its key below the path of its mount or namespace."""
+    namespaces = list(conversion.namespaces.values())
+    sections: list[Section] = [mount for namespace in namespaces for mount in namespace.mounts.values()]
+    for section in (*sections, *reversed(namespaces)):  # the root namespace is last, and its prefix is empty
+        if Outcome.PENDING not in conversion.store.outcomes:
+            return
+        for record in section.scan():
+            section.omit(record.name, _UNKNOWN, record)

@@ -1,0 +1,40 @@
+"""ACL policies."""
+
+from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE
+from strongroom_node.policy.parse import parse_policy
+from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
+
+
+def convert_policies(namespace: SourceNamespace) -> None:
+    """Convert the policies. An omitted one may have had a `deny`, so it is replaced by one that denies everything."""
+    policies = namespace.components.policies
+    namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE))
+    with namespace.item("sys/policies/acl/default") as item:
+        policies.put_in(item.tx, "default", DEFAULT_TEXT)
+    for record in namespace.scan("sys/policy/"):
+        path = f"sys/policies/acl/{record.name}"
+        with namespace.item(path, "policies") as item:
+            policies.put_in(item.tx, record.name, _read_text(item, record.name, item.read_json(record)))
+        if not item.is_carried:
+            with namespace.item(path) as item:
+                policies.put_in(item.tx, record.name, DENY_ALL_TEXT)
+                item.report_change("the policy is omitted, so tokens that have it are denied everything")
+
+
+def _read_text(item: Item, name: str, fields: JSONFields) -> str:
+    fields.ignore("Version", "DataVersion", "Templated")
+    item.report_write_time(fields.time("Modified"))
+    if name != name.lower():
+        raise Omitted("its name is not in lower case")
+    if fields.time("Expiration"):
+        raise Omitted("policies that expire are not supported")
+    for setting in ("AllowWildcardsInIdentityTemplates", "AllowSlashesInIdentityTemplates"):
+        if fields.boolean(setting):
+            item.report_change("a template grants nothing if its value contains /, + or *")
+    text = fields.text("Raw")
+    with omit_on_error("its text cannot be parsed"):
+        parse_policy(name, text)
+    return text

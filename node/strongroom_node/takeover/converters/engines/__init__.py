@@ -1,0 +1,1 @@
+"""Converters of secrets engines, one for each mount type."""

@@ -1,0 +1,186 @@
+"""The KV engine, in both versions."""
+
+import hashlib
+from functools import partial
+from typing import Final
+
+from strongroom_node.engines.kv import custom_metadata, record
+from strongroom_node.engines.kv.author import ACTOR_CHARACTERS_MAX, Author
+from strongroom_node.engines.kv.body import decode_members, validate_secret_json
+from strongroom_node.engines.kv.engine import (
+    CONFIG,
+    METADATA,
+    UNVERSIONED,
+    build_data_key,
+    generate_secret_id,
+    is_versioned,
+)
+from strongroom_node.engines.kv.record import AUTHORS_MAX, VERSIONS_MAX, Config, SecretMetadata, SecretVersion
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
+from strongroom_node.takeover.context import MountConverter, SourceMount
+from strongroom_node.takeover.errors import Omitted, TakeoverFailed, omit_on_error
+from strongroom_node.takeover.fields import ProtobufFields
+from strongroom_node.takeover.items import Item
+from strongroom_storage.transaction import Transaction
+
+_INLINE_BYTES_MAX: Final = 4 << 20
+"""Versions beyond this size are written in transactions of their own."""
+
+_METADATA_VERSION: Final = 401
+"""OpenBao counts the changes of a secret's metadata. The count matters only with field 400, which is not supported."""
+
+
+def convert(mount: SourceMount) -> None:
+    """Convert the secrets of a mount."""
+    if is_versioned(mount.entry):
+        _convert_versioned(mount)
+        return
+    if (mount.entry.options or {}).get("leased_passthrough") == "true":
+        raise Omitted("the option leased_passthrough is not supported")
+    for source_record in mount.scan():
+        with mount.item(source_record.name, "secrets") as item:
+            item.tx.put(UNVERSIONED + source_record.name, _validate_body(item.read(source_record)))
+
+
+def _validate_body(body: bytes) -> bytes:
+    try:
+        validate_secret_json(body)
+    except BadRequest as error:  # these messages name only the limit
+        raise Omitted(str(error)) from error
+    decode_members(body)
+    return body
+
+
+def _convert_versioned(mount: SourceMount) -> None:
+    prefix = mount.backend_aware_uuid + "/"
+    _require_upgraded(mount, prefix)
+    if config_record := mount.get(prefix + "config"):
+        with mount.item("config", is_essential=True) as item:
+            fields = item.read_protobuf(config_record)
+            config = Config(_read_max_versions(fields, 1), fields.boolean(2), fields.microseconds(3))
+            item.tx.put(CONFIG, record.encode(config))
+    salt = b""
+    for metadata in mount.scan(prefix + "metadata/"):
+        salt = salt or _read_salt(mount, prefix)
+        with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:  # until the name is known
+            _convert_secret(mount, item, item.read_protobuf(metadata), salt)
+    if salt:
+        mount.report_change("", "the names of secrets are no longer encrypted in storage")
+    # The remaining versions belong to no secret. The policy and its archive hold the key that encrypted the names.
+    mount.discard(*(prefix + key for key in ("versions/", "salt", "upgrading", "policy/metadata", "archive/metadata")))
+
+
+def _require_upgraded(mount: SourceMount, prefix: str) -> None:
+    status = mount.get(prefix + "upgrading")
+    if status is None:
+        is_upgraded = all(each.name.startswith(prefix) for each in mount.scan())
+    else:
+        is_upgraded = ProtobufFields(status.peek()).boolean(2)
+    if not is_upgraded:
+        raise TakeoverFailed(f"the upgrade of {mount.path} to version 2 is unfinished: let the old cluster complete it")
+
+
+def _read_salt(mount: SourceMount, prefix: str) -> bytes:
+    """Return the salt of the versions' keys. A mount has none until its first version is written."""
+    salt = mount.get(prefix + "salt")
+    return b"-" if salt is None else salt.peek()
+
+
+def _read_max_versions(fields: ProtobufFields, number: int) -> int:
+    if not 0 <= (max_versions := fields.integer(number)) <= VERSIONS_MAX:
+        raise Omitted(f"max_versions is above {VERSIONS_MAX}")
+    return max_versions
+
+
+def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt: bytes) -> None:
+    name = item.path = fields.text(1)
+    versions = {entry.integer(1): entry.message(2) for entry in fields.messages(2)}
+    keys = {}
+    for number, version in versions.items():  # first claim all data, so that it shares the outcome of the secret
+        if not version.boolean(3):
+            digest = hashlib.sha256(salt + f"{name}|{number}".encode()).hexdigest()
+            keys[number] = f"{mount.backend_aware_uuid}/versions/{digest[:3]}/{digest[3:]}"
+            if data_record := mount.get(keys[number]):
+                item.claim(data_record)
+    secret = _read_metadata(fields, versions, micros(mount.conversion.now))
+    item.tx.put(METADATA + name, record.encode(secret))
+    size = 0
+    for number, key in keys.items():
+        body = _read_body(mount, key, number)
+        size += len(body)
+        if size <= _INLINE_BYTES_MAX:
+            item.tx.put(build_data_key(secret, number), body)
+        else:
+            item.defer(partial(_copy_body, mount, key, secret, number))
+    item.count("versions", len(keys))
+    item.report_write_time(secret.updated / MICROSECONDS)
+
+
+def _read_body(mount: SourceMount, key: str, number: int) -> bytes:
+    if (data_record := mount.get(key)) is None:
+        raise Omitted(f"the data of version {number} is missing")
+    version = ProtobufFields(data_record.peek())
+    body = version.data(1)
+    version.ignore(2, 3)  # copies of the times in the metadata
+    if any(version.iter_unread()):
+        raise Omitted(f"version {number} has fields that are not supported")
+    return _validate_body(body)
+
+
+def _copy_body(mount: SourceMount, key: str, secret: SecretMetadata, number: int, tx: Transaction) -> None:
+    tx.put(build_data_key(secret, number), _read_body(mount, key, number))
+
+
+def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], now: int) -> SecretMetadata:
+    current = fields.integer(3)
+    numbers = range(current - len(versions) + 1, current + 1)
+    if len(versions) > VERSIONS_MAX or numbers.start < 1 or any(number not in versions for number in numbers):
+        raise Omitted(f"its version numbers have a gap, or it has more than {VERSIONS_MAX} versions")
+    custom = fields.text_map(10)
+    with omit_on_error("its custom_metadata is not valid here"):
+        custom_metadata.validate(custom)
+    fields.ignore(_METADATA_VERSION)
+    authors: dict[bytes, int] = {}
+    updated_by = _intern_author(authors, fields.data(11))
+    newest_first = [
+        SecretVersion(
+            created=version.microseconds(1),
+            deleted=version.microseconds(2),
+            destroyed=version.boolean(3),
+            created_by=_intern_author(authors, version.data(4)),
+            deleted_by=_intern_author(authors, version.data(5)),
+        )
+        for version in map(versions.__getitem__, reversed(numbers))
+    ]
+    return SecretMetadata(
+        id=generate_secret_id(),
+        created=fields.microseconds(5),
+        updated=fields.microseconds(6),
+        current=current,
+        oldest=fields.integer(4),
+        versions=tuple(reversed(newest_first)),
+        max_versions=_read_max_versions(fields, 7),
+        cas_required=fields.boolean(8),
+        delete_after=fields.microseconds(9),
+        custom=custom or None,
+        authors={key: _decode_author(encoded) for encoded, key in authors.items()},
+        updated_by=updated_by,
+        gaps_known_from=now,  # the source does not record past deletions, so undo cannot go back before the takeover
+    )
+
+
+def _intern_author(authors: dict[bytes, int], encoded: bytes) -> int:
+    """Return the key of an encoded author; 0 if there is none, or if the secret already has too many."""
+    if encoded and len(authors) < AUTHORS_MAX:
+        authors.setdefault(encoded, len(authors) + 1)
+    return authors.get(encoded, 0)
+
+
+def _decode_author(encoded: bytes) -> Author:
+    fields = ProtobufFields(encoded)
+    entity_id = fields.text(3)
+    return Author(fields.text(1)[:ACTOR_CHARACTERS_MAX], fields.text(2), entity_id, "" if entity_id else fields.text(4))
+
+
+CONVERTER: Final = MountConverter(convert)

@@ -1,0 +1,28 @@
+"""The converters. A mount whose type has no line here is omitted. Names are relative to this package."""
+
+from importlib import import_module
+from typing import Any, Final
+
+ENGINES: Final[dict[str, str]] = {
+    "kv": "engines.kv",
+}
+"""The module with the `CONVERTER` of each secrets engine, by our name of its type."""
+
+AUTH_METHODS: Final[dict[str, str]] = {}
+
+STEPS: Final = (
+    "core.mounts:convert_mount_tables",
+    "core.policies:convert_policies",
+    "core.mounts:convert_mounts",
+    "core.leftovers:discard_node_state",
+)
+"""Functions that take a `SourceNamespace`. Each runs for all namespaces, parents first, before the next one starts."""
+
+FINAL_STEPS: Final[tuple[str, ...]] = ()
+"""Functions that take the `Conversion` and the finished report, after every record is accounted for."""
+
+
+def load_attribute(name: str) -> Any:
+    """Import and return what `module:attribute` names."""
+    module, _, attribute = name.partition(":")
+    return getattr(import_module(f"{__package__}.{module}"), attribute)

@@ -1,0 +1,59 @@
+"""The errors of a takeover. Their messages reach the operator, so they contain names but never a stored value."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import PurePath
+from traceback import extract_tb
+from typing import Final
+
+import lmdb
+
+from strongroom_node.sdk.errors import RequestError
+from strongroom_storage.errors import InputRefused, StorageError
+
+
+class TakeoverFailed(Exception):
+    """The takeover cannot continue, and the target storage is unchanged."""
+
+
+class Omitted(Exception):
+    """The current item cannot be carried. The message is the reason in the report."""
+
+
+class FormatInvalid(Omitted):
+    """Bytes do not have the expected encoding."""
+
+
+class Obsolete(Exception):
+    """The current item means nothing to any client, like a revoked token, and is dropped without consent."""
+
+
+_FATAL: Final = (TakeoverFailed, StorageError, OSError, MemoryError, lmdb.Error)
+
+
+def is_item_error(error: BaseException) -> bool:
+    """Return whether an exception concerns only the data that was being converted, and not the run itself."""
+    return isinstance(error, InputRefused) or (isinstance(error, Exception) and not isinstance(error, _FATAL))
+
+
+def describe_item_error(error: BaseException) -> str:
+    """Return the reason for an omission. Decoders and validators quote values, so only their location is reported."""
+    if isinstance(error, Omitted | InputRefused):
+        return str(error)
+    frames = extract_tb(error.__traceback__)
+    frame = next((each for each in reversed(frames) if "converters" in PurePath(each.filename).parts), frames[-1])
+    problem = "has a setting that is not accepted here" if isinstance(error, RequestError) else "cannot be decoded"
+    return f"it {problem} ({type(error).__name__} at {PurePath(frame.filename).name}:{frame.lineno})"
+
+
+@contextmanager
+def omit_on_error(reason: str) -> Iterator[None]:
+    """Replace the error of a parser or validator by an omission with a reason that the operator can act on."""
+    try:
+        yield
+    except (Omitted, Obsolete):
+        raise
+    except Exception as error:
+        if is_item_error(error):
+            raise Omitted(reason) from error
+        raise

@@ -1,0 +1,1 @@
+"""Decoders for the encodings in the storage of Vault and OpenBao. Pure."""

@@ -1,0 +1,35 @@
+"""A value as one of Vault's seals has encrypted it."""
+
+from dataclasses import dataclass
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from strongroom_node.takeover.errors import FormatInvalid
+from strongroom_node.takeover.fields import ProtobufFields
+
+
+@dataclass(frozen=True, slots=True)
+class SealBlob:
+    """The ciphertext, and what the seal needs to decrypt it. `wrapped_key` is a data key that a KMS has encrypted."""
+
+    ciphertext: bytes
+    iv: bytes
+    mechanism: int
+    key_id: str
+    wrapped_key: bytes
+
+    def decrypt(self, key: bytes) -> bytes:
+        """Decrypt with AES-GCM. Without an IV, the ciphertext starts with its nonce. Raises FormatInvalid."""
+        nonce, ciphertext = (self.iv, self.ciphertext) if self.iv else (self.ciphertext[:12], self.ciphertext[12:])
+        try:
+            return AESGCM(key).decrypt(nonce, ciphertext, None)
+        except (InvalidTag, ValueError):
+            raise FormatInvalid("the key does not decrypt it") from None
+
+
+def decode_seal_blob(data: bytes) -> SealBlob:
+    """Decode a seal's protobuf message. Raises FormatInvalid."""
+    blob = ProtobufFields(data)
+    key_info = blob.message(5)
+    return SealBlob(blob.data(1), blob.data(2), key_info.integer(1), key_info.text(3), key_info.data(5))

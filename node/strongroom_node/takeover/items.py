@@ -1,0 +1,204 @@
+"""Items, the unit of a conversion: a role, a secret or a token is carried completely or not at all."""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from types import TracebackType
+from typing import Final, Self, TypeVar
+
+from strongroom_node.takeover.errors import FormatInvalid, Obsolete, Omitted, describe_item_error, is_item_error
+from strongroom_node.takeover.fields import JSONFields, ProtobufFields
+from strongroom_node.takeover.records import Outcome, Record, SourceStore
+from strongroom_node.takeover.report import Report
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+Fields = TypeVar("Fields", JSONFields, ProtobufFields)
+
+_REPORTED_FIELDS_MAX: Final = 8
+
+
+class Section:
+    """The source records below a prefix, with the API path and the target view that correspond to them."""
+
+    def __init__(self, store: SourceStore, report: Report, prefix: str, path: str, view: StorageView) -> None:
+        self.store = store
+        self.report = report
+        self.prefix = prefix
+        self.path = path
+        self.view = view
+
+    def get(self, key: str) -> Record | None:
+        """Return a record whatever its outcome, or None. This accounts for nothing."""
+        return self.store.get(self.prefix + key, key)
+
+    def require(self, key: str) -> Record:
+        """Return a record like `get`. Raises Omitted if it does not exist; the reason does not contain the key."""
+        if (record := self.get(key)) is None:
+            raise Omitted("a record that it depends on is missing")
+        return record
+
+    def scan(self, prefix: str = "", *, include_settled: bool = False) -> Iterator[Record]:
+        """Yield the records at any depth below a prefix that are not accounted for yet, in key order."""
+        return self.store.scan(self.prefix + prefix, include_settled=include_settled)
+
+    def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "Item":
+        """Start an item, to use in a `with` block.
+
+        `path` is its API path below this section's, and `kind` the plural under which the report counts it. If an
+        essential item is omitted, so is its whole mount.
+        """
+        return Item(self, path, kind, is_essential=is_essential)
+
+    def discard(self, *targets: str | Record) -> None:
+        """Mark pending records as obsolete. A string is a key, or a prefix if it ends with a slash."""
+        for record in self._select_pending(targets):
+            with suppress(FormatInvalid):  # an unreadable record is omitted instead
+                record.peek()
+                self.store.settle(record.number, Outcome.OBSOLETE)
+
+    def omit(self, path: str, reason: str, *targets: str | Record) -> int:
+        """Omit pending records, selected as in `discard`, under one entry of the report. Return their number."""
+        count = 0
+        for record in self._select_pending(targets):
+            self.store.settle(record.number, Outcome.OMITTED)
+            count += 1
+        if count or not targets:
+            self.report.add_omission(self.path + path, reason)
+        return count
+
+    def report_change(self, path: str, reason: str) -> None:
+        """Report that something behaves differently from now on. Inside an item, use `Item.report_change`."""
+        self.report.add_change(self.path + path, reason)
+
+    def _select_pending(self, targets: tuple[str | Record, ...]) -> Iterator[Record]:
+        for target in targets:
+            if isinstance(target, str) and target[-1:] in {"", "/"}:
+                yield from self.scan(target)
+            elif (record := self.get(target) if isinstance(target, str) else target) and not record.outcome:
+                yield record
+
+
+class Item:
+    """One atomic conversion, with a transaction `tx` on its section's view.
+
+    If the block raises, or leaves a field unread that is set, nothing is written: the item and the records that it has
+    taken are omitted, or obsolete after `Obsolete`. Execution then continues after the block.
+    """
+
+    tx: Transaction
+
+    def __init__(self, section: Section, path: str, kind: str, *, is_essential: bool) -> None:
+        self.path = path
+        """May be replaced inside the block, if only the record's content has the name."""
+        self.outcome = Outcome.PENDING
+        self._section = section
+        self._is_essential = is_essential
+        self._counts = {kind: 1} if kind else {}
+        self._numbers: list[int] = []
+        self._tracked: list[JSONFields | ProtobufFields] = []
+        self._changes: list[str] = []
+        self._rotations: list[float] = []
+        self._deferred: list[Callable[[Transaction], None]] = []
+
+    @property
+    def is_carried(self) -> bool:
+        """Return whether the block has ended and its writes are stored."""
+        return self.outcome is Outcome.CARRIED
+
+    def claim(self, *records: Record) -> None:
+        """Make records share the item's outcome, without reading them. Raises Omitted if one is already settled."""
+        outcomes = self._section.store.outcomes
+        pending = [record.number for record in records if not outcomes[record.number]]
+        self._numbers += pending
+        if len(pending) != len(records):
+            raise Omitted("one of its records is unreadable, or belongs to another item")
+
+    def read(self, record: Record) -> bytes:
+        """Claim a record and return its plaintext."""
+        self.claim(record)
+        return record.peek()
+
+    def read_json(self, record: Record) -> JSONFields:
+        """Claim a record and return its tracked JSON object."""
+        return self.track(JSONFields.decode(self.read(record)))
+
+    def read_protobuf(self, record: Record) -> ProtobufFields:
+        """Claim a record and return its tracked protobuf message."""
+        return self.track(ProtobufFields(self.read(record)))
+
+    def track(self, fields: Fields) -> Fields:
+        """Require that all fields are read, for an object that is compressed or only a part of a record."""
+        self._tracked.append(fields)
+        return fields
+
+    def count(self, kind: str, count: int = 1) -> None:
+        """Add to the report's `items` if the item is carried."""
+        self._counts[kind] = self._counts.get(kind, 0) + count
+
+    def report_change(self, reason: str) -> None:
+        """Add to the report's `changed` if the item is carried."""
+        self._changes.append(reason)
+
+    def report_rotation(self, time: float) -> None:
+        """Add a scheduled rotation, in Unix seconds, to the report's `due` if the item is carried."""
+        self._rotations.append(time)
+
+    def report_write_time(self, time: float) -> None:
+        """Report when the source wrote the item, in Unix seconds. The latest time shows the age of the backup."""
+        report = self._section.report
+        report.newest_record = max(report.newest_record, time)
+
+    def defer(self, write: Callable[[Transaction], None]) -> None:
+        """Call `write` in a transaction of its own if the item is carried, for data beyond one transaction's 8 MiB.
+
+        Validate that data first: an exception in `write` omits the whole mount.
+        """
+        self._deferred.append(write)
+
+    def __enter__(self) -> Self:
+        """Open the transaction."""
+        self.tx = self._section.view.transaction().__enter__()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool:
+        """Store or drop the writes, account for the records, and suppress an error that concerns only this item."""
+        error = error or self._find_unread_fields()
+        self.tx.__exit__(error and type(error), error, trace)
+        if error is None:
+            self._settle(Outcome.CARRIED)
+            self._complete()
+        elif isinstance(error, Obsolete):
+            self._settle(Outcome.OBSOLETE)
+        elif not is_item_error(error):
+            return False
+        elif self._is_essential:
+            raise Omitted(f"{self.path}: {describe_item_error(error)}") from error
+        else:
+            self._settle(Outcome.OMITTED)
+            self._section.report.add_omission(self._section.path + self.path, describe_item_error(error))
+        return True
+
+    def _find_unread_fields(self) -> Omitted | None:
+        names = {name for fields in self._tracked for name in fields.iter_unread()}
+        if not names:
+            return None
+        return Omitted(f"it sets fields that are not supported: {', '.join(sorted(names)[:_REPORTED_FIELDS_MAX])}")
+
+    def _settle(self, outcome: Outcome) -> None:
+        self.outcome = outcome
+        for number in self._numbers:
+            self._section.store.settle(number, outcome)
+
+    def _complete(self) -> None:
+        section = self._section
+        for write in self._deferred:
+            with section.view.transaction() as tx:
+                write(tx)
+        for kind, count in self._counts.items():
+            section.report.items[kind] += count
+        for reason in self._changes:
+            section.report_change(self.path, reason)
+        for time in self._rotations:
+            section.report.add_rotation(time)

@@ -1,0 +1,117 @@
+"""Unseal the source, and protect the target's new root key so that the key holders keep their shares."""
+
+import base64
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from strongroom_node.core.ceremonies.root_key_store import (
+    NO_PLAN,
+    RECOVERY_CONFIG_PATH,
+    RECOVERY_KEY_PATH,
+    ROOT_KEY_PATH,
+    SEAL_CONFIG_PATH,
+    RootKeyStore,
+)
+from strongroom_node.ha.snapshots.verdict import VerificationFailed
+from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.formats.go_json import decode_json
+from strongroom_node.takeover.formats.keyring import KEYRING_KEY, open_keyring
+from strongroom_node.takeover.formats.seal_blob import SealBlob, decode_seal_blob
+from strongroom_node.takeover.records import SourceStore
+from strongroom_node.verification.offline import ShareReader, collect_shares
+from strongroom_storage.seal.shares import KEY_BYTES, SharePlan
+
+
+@dataclass(frozen=True, slots=True)
+class SourceSeal:
+    """The source's seal. `decrypt` raises FormatInvalid or SealError."""
+
+    type: str
+    decrypt: Callable[[SealBlob], bytes] = field(repr=False)
+
+    def unwrap(self, blob: bytes) -> bytes:
+        """Decode and decrypt a seal blob."""
+        return self.decrypt(decode_seal_blob(blob))
+
+
+@dataclass(frozen=True, slots=True)
+class SourceKeys:
+    """The source's seal, and the key that the holders' shares combine to: the unseal key or the recovery key."""
+
+    seal: SourceSeal
+    plan: SharePlan
+    held_key: bytes = field(repr=False)
+
+
+def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: ShareReader) -> SourceKeys:
+    """Set `store.keyring`. Without `seal`, the source must use Shamir's. Raises TakeoverFailed or SealError."""
+    config = store.get(SEAL_CONFIG_PATH)
+    keyring = store.get(KEYRING_KEY)
+    if config is None or keyring is None:
+        raise TakeoverFailed("the source has no keyring: it is damaged, or is not an initialized Vault or OpenBao")
+    try:
+        seal_type = JSONFields.decode(config.stored).text("type") or "shamir"
+        if seal_type != (seal.type if seal else "shamir"):
+            raise TakeoverFailed(
+                f"the source is sealed with {seal_type[:64]!r}: pass the old server's configuration with -from-config. "
+                "If a seal migration is unfinished, complete it first"
+            )
+        keys = _read_shamir_keys(config.stored, read_share) if seal is None else _read_recovery_keys(store, seal)
+        stored_root = store.get(ROOT_KEY_PATH)
+        # Before Vault 1.3, the shares combined to the root key itself.
+        root_key = keys.held_key if stored_root is None else _decode_root_key(keys.seal.unwrap(stored_root.stored))
+    except FormatInvalid as error:
+        raise TakeoverFailed(f"the keys are wrong, or the source's root key is damaged: {error}") from error
+    try:
+        store.keyring = open_keyring(root_key, keyring.stored)
+    except FormatInvalid as error:
+        cause = "the keys are wrong" if stored_root is None else "a rekey is unfinished"
+        raise TakeoverFailed(f"the keyring cannot be decrypted: {cause}, or the source is damaged") from error
+    return keys
+
+
+def _read_shamir_keys(config: bytes, read_share: ShareReader) -> SourceKeys:
+    plan = _read_share_plan(config)
+    try:
+        key = collect_shares(read_share, plan.threshold)
+    except VerificationFailed as error:
+        raise TakeoverFailed(str(error).replace("snapshot", "source")) from error
+    return SourceKeys(SourceSeal("shamir", lambda blob: blob.decrypt(key)), plan, key)
+
+
+def _read_recovery_keys(store: SourceStore, seal: SourceSeal) -> SourceKeys:
+    config = store.get(RECOVERY_CONFIG_PATH)
+    wrapped = store.get(RECOVERY_KEY_PATH)
+    if wrapped is None:
+        return SourceKeys(seal, NO_PLAN, b"")
+    key = seal.unwrap(wrapped.stored)
+    if config is None or len(key) != KEY_BYTES:
+        raise FormatInvalid("the recovery key has no configuration, or an unsupported size")
+    return SourceKeys(seal, _read_share_plan(config.stored), key)
+
+
+def _read_share_plan(config: bytes) -> SharePlan:
+    fields = JSONFields.decode(config)
+    plan = SharePlan(fields.integer("secret_shares"), fields.integer("secret_threshold"))
+    plan.check()
+    return plan
+
+
+def _decode_root_key(plaintext: bytes) -> bytes:
+    try:
+        (encoded,) = decode_json(plaintext)
+        return base64.b64decode(encoded, validate=True)
+    except (ValueError, TypeError):
+        raise FormatInvalid("it is not a list of one key") from None
+
+
+async def initialize_target(key_store: RootKeyStore, keys: SourceKeys) -> bytes:
+    """Create a keyring under a new root key, unseal, and return that key. Raises TakeoverFailed or SealError."""
+    seal = key_store.seal
+    if keys.plan == NO_PLAN and not seal.stores_keys:
+        raise TakeoverFailed("the source has no recovery keys that could become unseal keys: configure a seal")
+    root_key = key_store.generate_key()
+    await key_store.initialize(root_key, keys.held_key, keys.plan)
+    key_store.barrier.unseal(root_key)
+    return root_key

@@ -1,0 +1,140 @@
+"""The copy of the source's records, and the account of what became of each."""
+
+import hashlib
+from collections.abc import Callable, Iterator
+from enum import IntEnum
+from struct import Struct
+from typing import Final
+
+from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
+from strongroom_node.takeover.formats.keyring import SourceKeyring
+from strongroom_node.takeover.report import Report
+from strongroom_node.takeover.scratch import ScratchDirectory
+
+SOURCE_KEY_BYTES_MAX: Final = 32_768
+"""The limit of bbolt, below Vault's Raft storage."""
+
+_HEAD_BYTES: Final = 479
+"""A longer key is stored as its first bytes and its SHA-256, which together fill LMDB's limit of 511."""
+
+_HEADER: Final = Struct(">IH")
+"""Precedes the rest of a long key and the ciphertext: the record's number, and the length of that rest."""
+
+_PROGRESS_RECORDS: Final = 2048
+
+
+class Outcome(IntEnum):
+    """What became of a source record."""
+
+    PENDING = 0
+    CARRIED = 1
+    OBSOLETE = 2
+    OMITTED = 3
+
+
+class Record:
+    """One source record. `key` is its whole storage key, and `name` the part after the prefix that selected it."""
+
+    __slots__ = ("_store", "key", "name", "number", "stored")
+
+    def __init__(self, store: "SourceStore", key: str, name: str, number: int, stored: bytes) -> None:
+        self._store = store
+        self.key = key
+        self.name = name
+        self.number = number
+        self.stored = stored
+
+    @property
+    def outcome(self) -> Outcome:
+        """Return what has become of the record so far."""
+        return Outcome(self._store.outcomes[self.number])
+
+    def peek(self) -> bytes:
+        """Decrypt the record without accounting for it. Raises FormatInvalid, and then omits it under its key."""
+        return self._store.decrypt(self)
+
+    def __repr__(self) -> str:
+        """Show only the key."""
+        return f"<Record {self.key}>"
+
+
+class SourceStore:
+    """The source's ciphertext, with random access. `outcomes` has one byte for each record."""
+
+    keyring: SourceKeyring
+    """Set when the source is unsealed."""
+
+    def __init__(self, directory: ScratchDirectory, report: Report) -> None:
+        self._directory = directory
+        self._store = directory.create_store()
+        self._report = report
+        self._settled_count = 0
+        self.outcomes = bytearray()
+        self.on_progress: Callable[[int], None] = lambda _settled_count: None
+
+    def add(self, key: bytes, stored: bytes) -> None:
+        """Copy a record. Raises TakeoverFailed for an invalid or repeated key."""
+        if not 0 < len(key) <= SOURCE_KEY_BYTES_MAX:
+            raise TakeoverFailed(f"the source is damaged: a key is empty or has over {SOURCE_KEY_BYTES_MAX} bytes")
+        short_key = _shorten_key(key)
+        if self._store.get(short_key) is not None:
+            raise TakeoverFailed("the source is damaged: two records have the same key")
+        tail = key[_HEAD_BYTES:]
+        self._store.apply([(short_key, _HEADER.pack(len(self.outcomes), len(tail)) + tail + stored)])
+        self.outcomes.append(Outcome.PENDING)
+
+    def get(self, key: str, name: str = "") -> Record | None:
+        """Return a record whatever its outcome, or None."""
+        packed = self._store.get(_shorten_key(key.encode(errors="surrogateescape"))) if key else None
+        if packed is None:
+            return None
+        number, tail_bytes = _HEADER.unpack_from(packed)
+        return Record(self, key, name or key, number, packed[_HEADER.size + tail_bytes :])
+
+    def scan(self, prefix: str, *, include_settled: bool = False) -> Iterator[Record]:
+        """Yield the pending records below a prefix, ordered by the first 479 bytes of their keys."""
+        head = prefix.encode(errors="surrogateescape")[:_HEAD_BYTES]
+        read_batch = self._store.scan_records(head)
+        while batch := read_batch(1):  # a record may have many megabytes
+            short_key, packed = batch[0]
+            if not short_key.startswith(head):
+                return
+            self._directory.count_access(len(packed))
+            number, tail_bytes = _HEADER.unpack_from(packed)
+            if include_settled or not self.outcomes[number]:
+                start = _HEADER.size + tail_bytes
+                key = (short_key[:_HEAD_BYTES] + packed[_HEADER.size : start]).decode(errors="surrogateescape")
+                if key.startswith(prefix):
+                    yield Record(self, key, key[len(prefix) :], number, packed[start:])
+
+    def has_records(self, prefix: str) -> bool:
+        """Return whether any key starts with a prefix."""
+        return next(self.scan(prefix, include_settled=True), None) is not None
+
+    def decrypt(self, record: Record) -> bytes:
+        """Decrypt a record. Raises FormatInvalid, and then omits it under its key."""
+        try:
+            return self.keyring.decrypt(record.key.encode(errors="surrogateescape"), record.stored)
+        except FormatInvalid as error:
+            self.settle(record.number, Outcome.OMITTED)
+            self._report.add_omission(record.key, str(error))
+            raise
+
+    def settle(self, number: int, outcome: Outcome) -> None:
+        """Set a record's outcome. An omission is final."""
+        previous = self.outcomes[number]
+        if previous != Outcome.OMITTED:
+            self.outcomes[number] = outcome
+        if not previous:
+            self._settled_count += 1
+            if not self._settled_count % _PROGRESS_RECORDS:
+                self.on_progress(self._settled_count)
+
+    def count_outcomes(self) -> dict[str, int]:
+        """Return the `records` of the report."""
+        counts = {outcome.name.lower(): self.outcomes.count(outcome) for outcome in Outcome if outcome}
+        return {"total": len(self.outcomes), **counts}
+
+
+def _shorten_key(key: bytes) -> bytes:
+    return key if len(key) <= _HEAD_BYTES else key[:_HEAD_BYTES] + hashlib.sha256(key).digest()

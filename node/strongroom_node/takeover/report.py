@@ -1,0 +1,89 @@
+"""The report of a takeover. It has names and counts, never a stored value."""
+
+from collections import Counter
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Any
+
+from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+
+
+@dataclass(frozen=True, slots=True)
+class SourceInfo:
+    """The cluster that is taken over. `version` is empty before Vault 1.9, and `raft_index` 0 without a snapshot."""
+
+    product: str
+    version: str
+    cluster_name: str
+    raft_index: int
+
+    @property
+    def is_openbao(self) -> bool:
+        """Return whether OpenBao has run on the storage. It may still hold records that Vault wrote."""
+        return self.product == "OpenBao"
+
+
+@dataclass(slots=True)
+class Report:
+    """The findings of a conversion. Paths are the API's, and start with the path of their namespace."""
+
+    items: Counter[str] = field(default_factory=Counter)
+    omitted: dict[str, str] = field(default_factory=dict)
+    changed: dict[tuple[str, str], None] = field(default_factory=dict)
+    """An ordered set of paths with their reasons."""
+    expired_leases: Counter[str] = field(default_factory=Counter)
+    next_rotation: float = 0.0
+    newest_record: float = 0.0
+
+    def add_omission(self, path: str, reason: str) -> None:
+        """Report an omission. A path has one entry, with its first reason."""
+        self.omitted.setdefault(escape_path(path), escape_path(reason))
+
+    def add_change(self, path: str, reason: str) -> None:
+        """Report that something is carried but behaves differently."""
+        self.changed[escape_path(path), escape_path(reason)] = None
+
+    def add_rotation(self, time: float) -> None:
+        """Report when a scheduled rotation is due, in Unix seconds."""
+        self.next_rotation = min(self.next_rotation or time, time)
+
+    def mark(self) -> tuple[Counter[str], int, int, float]:
+        """Return the current state, for `roll_back`."""
+        return self.items.copy(), len(self.omitted), len(self.changed), self.next_rotation
+
+    def roll_back(self, mark: tuple[Counter[str], int, int, float]) -> None:
+        """Drop what the conversion of a mount has reported since `mark`."""
+        self.items, omitted_count, changed_count, self.next_rotation = mark
+        self.omitted = dict(islice(self.omitted.items(), omitted_count))
+        self.changed = dict(islice(self.changed.items(), changed_count))
+
+    def describe(self, source: SourceInfo, records: dict[str, int]) -> dict[str, Any]:
+        """Build the JSON object that the command prints and `sys/takeover` returns."""
+        return {
+            "source": {
+                "product": source.product,
+                "version": source.version,
+                "cluster_name": source.cluster_name,
+                "raft_index": source.raft_index,
+                "newest_record": _format_time(self.newest_record),
+            },
+            "records": records,
+            "items": {kind: count for kind, count in sorted(self.items.items()) if count},
+            "omitted": [{"path": path, "reason": reason} for path, reason in sorted(self.omitted.items())],
+            "changed": [{"path": path, "reason": reason} for path, reason in sorted(self.changed)],
+            "due": {
+                "expired_leases": dict(sorted(self.expired_leases.items())),
+                "next_rotation": _format_time(self.next_rotation),
+            },
+        }
+
+
+def escape_path(path: str) -> str:
+    """Escape unprintable characters and invalid UTF-8, so that a path fits on one line of an `-omit-file`."""
+    if path.isprintable():
+        return path
+    return "".join(letter if letter.isprintable() else letter.encode("unicode_escape").decode() for letter in path)
+
+
+def _format_time(seconds: float) -> str | None:
+    return format_micros(micros(int(seconds))) if seconds else None

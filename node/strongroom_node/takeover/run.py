@@ -1,0 +1,163 @@
+"""The steps of a takeover: copy the source, convert it, verify the result, and fill the target storage."""
+
+import asyncio
+import time
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final, Protocol
+
+from strongroom_cluster.transfer import ExportedState
+from strongroom_node.config.load import load_config
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.config.schema import ServerConfig
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
+from strongroom_node.server.seals import create_seals
+from strongroom_node.storages.transfers import TRANSFERS
+from strongroom_node.takeover.context import Conversion
+from strongroom_node.takeover.converters import registry
+from strongroom_node.takeover.converters.core.leftovers import omit_unknown_records
+from strongroom_node.takeover.converters.core.mounts import report_omitted_credentials
+from strongroom_node.takeover.converters.core.namespaces import convert_namespaces
+from strongroom_node.takeover.errors import TakeoverFailed, describe_item_error, is_item_error
+from strongroom_node.takeover.keys import initialize_target
+from strongroom_node.takeover.records import SourceStore
+from strongroom_node.takeover.report import Report
+from strongroom_node.takeover.scratch import SPARE_BYTES, ScratchDirectory
+from strongroom_node.takeover.source import copy_source
+from strongroom_node.takeover.target import TargetStore
+from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.verification.checks import check_store
+from strongroom_node.verification.offline import ShareReader
+from strongroom_node.verification.scratch import ScratchStore
+from strongroom_storage.errors import StorageError
+
+_PROGRESS_RECORDS: Final = 2048
+
+
+class ShowProgress(Protocol):
+    """Receives a phase and its number of records so far, of a `total` that is 0 if it is unknown."""
+
+    def __call__(self, phase: str, count: int, total: int, /) -> None:
+        """Show the progress."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TakeoverOptions:
+    """The command's input. Without `writes`, the result is discarded. `consents` are the paths that may be omitted."""
+
+    config_paths: Sequence[str]
+    environ: Mapping[str, str]
+    read_share: ShareReader
+    snapshot_path: str = ""
+    source_config_paths: Sequence[str] = ()
+    writes: bool = False
+    consents: Container[str] = ()
+    on_progress: ShowProgress = lambda _phase, _count, _total: None
+    now: Callable[[], float] = time.time
+
+
+@dataclass(frozen=True, slots=True)
+class TakeoverResult:
+    """The report, the omissions that lack consent, and the disk space that the run needs."""
+
+    report: dict[str, Any]
+    missing_consents: list[str]
+    scratch_bytes: int
+    state_bytes: int
+
+
+def take_over(options: TakeoverOptions) -> TakeoverResult:
+    """Convert the source, and fill the target if `options.writes` and no consent is missing. Raises TakeoverFailed."""
+    try:
+        config, storage_type = _load_target_config(options)
+        with ExitStack() as stack:
+            parent = options.environ.get("TMPDIR") or None
+            path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-takeover-", dir=parent)))
+            scratch = stack.enter_context(closing(ScratchDirectory(path)))
+            return _run_steps(options, config, storage_type, scratch, stack.enter_context(asyncio.Runner()))
+    except (ConfigInvalid, StorageError, OSError) as error:
+        raise TakeoverFailed(str(error)) from error
+    except VerificationFailed as error:
+        raise TakeoverFailed(f"the converted state fails verification: {error}") from error
+
+
+def _load_target_config(options: TakeoverOptions) -> tuple[ServerConfig, str]:
+    config = load_config(options.config_paths, options.environ).config
+    if config.storage is None or config.storage.type not in TRANSFERS:
+        raise ConfigInvalid(f"the new storage must be one of {', '.join(sorted(TRANSFERS))}")
+    return config, config.storage.type
+
+
+def _run_steps(
+    options: TakeoverOptions, config: ServerConfig, storage_type: str, scratch: ScratchDirectory, runner: asyncio.Runner
+) -> TakeoverResult:
+    transfer = TRANSFERS[storage_type]
+    runner.run(transfer.require_empty(config))
+    seal = create_seals(config.seals, Metrics())[0]
+    report = Report()
+    store = SourceStore(scratch, report)
+    source, keys = copy_source(
+        store,
+        options.snapshot_path,
+        options.read_share,
+        lambda count: options.on_progress("Reading", count, 0),
+    )
+    store.on_progress = lambda count: options.on_progress("Converting", count, len(store.outcomes))
+    core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)
+    with closing(TargetStore(scratch.create_store(), core_config, options.now, runner)) as target:
+        root_key = runner.run(initialize_target(RootKeyStore(target.barrier, seal), keys))
+        conversion = Conversion(
+            source=source, store=store, target=target, config=config, report=report, now=options.now(), scratch=scratch
+        )
+        document = _convert(conversion)
+        target.finish()
+    scratch.close()
+    missing_consents = sorted(path for path in report.omitted if path not in options.consents)
+    with closing(ScratchStore(target.store.path, SPARE_BYTES)) as state:
+        state.record_count = total = state.backend.count_records()
+        state.barrier.unseal(root_key)
+        check_store(state, Verdict(), lambda phase, done: options.on_progress(phase, int(done * total), total), True)
+        result = TakeoverResult(document, missing_consents, scratch.measure_bytes(), state.backend.size_bytes())
+        if options.writes and not missing_consents:
+            runner.run(transfer.fill(config, ExportedState(_StateView(state, options.on_progress), target.index, 1)))
+    return result
+
+
+def _convert(conversion: Conversion) -> dict[str, Any]:
+    """Run all converters, and return the report."""
+    try:
+        convert_namespaces(conversion)
+        for step in (*map(registry.load_attribute, registry.STEPS), report_omitted_credentials):
+            for namespace in conversion.namespaces.values():
+                step(namespace)
+        omit_unknown_records(conversion)
+        document = conversion.report.describe(conversion.source, conversion.store.count_outcomes())
+        for name in registry.FINAL_STEPS:
+            registry.load_attribute(name)(conversion, document)
+    except Exception as error:
+        if is_item_error(error):  # its message may quote a value
+            raise TakeoverFailed(f"a table of the source cannot be converted: {describe_item_error(error)}") from error
+        raise
+    return document
+
+
+class _StateView:
+    """A view of the converted state that releases mapped pages and reports progress."""
+
+    def __init__(self, state: ScratchStore, on_progress: ShowProgress) -> None:
+        self._state = state
+        self._on_progress = on_progress
+
+    def items(self) -> Iterator[tuple[bytes, bytes]]:
+        for count, item in enumerate(self._state.scan()):
+            if not count % _PROGRESS_RECORDS:
+                self._on_progress("Writing", count, self._state.record_count)
+            yield item
+
+    def close(self) -> None:
+        """Do nothing: the store's owner closes it."""

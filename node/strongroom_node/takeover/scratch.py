@@ -1,0 +1,154 @@
+"""The temporary stores of a takeover. They hold only ciphertext, and keep the resident memory bounded."""
+
+import hashlib
+import shutil
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+from strongroom_storage.backend import Change, Seek
+from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.backends.resident import RELEASE_INTERVAL_SECONDS
+from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
+from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.errors import StoreFull
+
+SPARE_BYTES: Final = 64 << 20
+"""Space that stays free for other users of the temporary directory."""
+
+_BATCH_RECORDS: Final = 2048
+_BATCH_BYTES: Final = 4 << 20
+"""One LMDB transaction. With a page for each record, it holds at most 12 MiB of dirty pages."""
+
+_ACCESSES_PER_RELEASE: Final = 256
+"""Each access maps up to 64 KiB for each level of the tree, so about 16 to 32 MiB are added between two releases."""
+
+_LARGE_BYTES: Final = 64 << 10
+_RELEASE_STEPS_MAX: Final = 64
+"""`LMDBBackend.trim` releases this fraction of a map at a time."""
+
+
+class ScratchDirectory:
+    """The stores in one temporary directory, which share the process's limit on mapped pages."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._stores: list[BufferedStore] = []
+        self._accesses = 0
+
+    def create_store(self) -> "BufferedStore":
+        """Create an empty store. Raises StoreFull."""
+        store = BufferedStore(self, self.path / f"store-{len(self._stores)}")
+        self._stores.append(store)
+        return store
+
+    def count_access(self, size: int) -> None:
+        """Count a read of `size` bytes, and regularly release mapped pages."""
+        self._accesses += 1 + size // _LARGE_BYTES
+        if self._accesses >= _ACCESSES_PER_RELEASE:
+            self._accesses = 0
+            backends = [store.backend for store in self._stores if store.is_open]
+            for _ in range(_RELEASE_STEPS_MAX):
+                if any(backend.trim() != RELEASE_INTERVAL_SECONDS for backend in backends):
+                    break
+
+    def require_space(self) -> None:
+        """Raise StoreFull if the disk is almost full."""
+        if shutil.disk_usage(self.path).free < SPARE_BYTES:
+            raise StoreFull(f"less than {SPARE_BYTES >> 20} MiB are free in {self.path.parent}; set TMPDIR")
+
+    def measure_bytes(self) -> int:
+        """Return the size of the stores' files."""
+        return sum(file.stat().st_size for file in self.path.glob("*/*"))
+
+    def close(self) -> None:
+        """Close all stores, without writing what they have buffered."""
+        for store in self._stores:
+            store.close()
+
+
+class BufferedStore:
+    """A `Backend` that collects changes in memory and writes them to LMDB in batches. Reads see every change."""
+
+    def __init__(self, directory: ScratchDirectory, path: Path) -> None:
+        self.path = path
+        self.backend = LMDBBackend(path)
+        self.is_open = True
+        self.epoch = 0
+        self._directory = directory
+        self._pending: dict[bytes, bytes | None] = {}
+        self._pending_bytes = 0
+
+    def get(self, key: bytes, /) -> bytes | None:
+        """Return the record stored under a key, or None."""
+        if key in self._pending:
+            return self._pending[key]
+        record = self.backend.get(key)
+        self._directory.count_access(len(record or b""))
+        return record
+
+    def create_seeker(self) -> Seek:
+        """Return a function that seeks keys in order."""
+        self.flush()
+        return self.backend.create_seeker()
+
+    def scan_keys(self, key: bytes, /) -> Callable[[int], list[bytes]]:
+        """Return a function that reads keys in batches from `key` on."""
+        self.flush()
+        return self.backend.scan_keys(key)
+
+    def scan_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
+        """Return a function that reads (key, record) pairs in batches from `key` on."""
+        self.flush()
+        return self.backend.scan_records(key)
+
+    def apply(self, changes: Sequence[Change]) -> None:
+        """Apply the changes in order. Raises StoreFull."""
+        self.epoch += 1
+        for key, record in changes:
+            self._pending[key] = record
+            self._pending_bytes += len(record or b"")
+        if len(self._pending) >= _BATCH_RECORDS or self._pending_bytes >= _BATCH_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        """Write the buffered changes. Raises StoreFull."""
+        if self._pending:
+            self._directory.require_space()
+            self.backend.apply(sorted(self._pending.items()))
+            self._directory.count_access(len(self._pending) * _LARGE_BYTES)
+            self._pending = {}
+            self._pending_bytes = 0
+
+    def size_bytes(self) -> int:
+        """Return the size of the written pages."""
+        return self.backend.size_bytes()
+
+    def close(self) -> None:
+        """Close the store, without writing what it has buffered. Idempotent."""
+        if self.is_open:
+            self.is_open = False
+            self.backend.close()
+
+
+class JoinIndex:
+    """A map on disk, for a join that the source has no key for. Keys are hashed and values encrypted."""
+
+    def __init__(self, store: BufferedStore) -> None:
+        self._store = store
+        self._hash_key = random_bytes(KEY_BYTES)
+        self._cipher = AEAD(random_bytes(KEY_BYTES))
+
+    def put(self, key: str, value: bytes = b"") -> None:
+        """Set a key's value. This is not undone if the current item is omitted."""
+        digest = self._hash(key)
+        self._store.apply([(digest, self._cipher.seal(value, digest))])
+
+    def get(self, key: str) -> bytes | None:
+        """Return a key's value, or None."""
+        digest = self._hash(key)
+        record = self._store.get(digest)
+        return None if record is None else self._cipher.open(record, digest)
+
+    def _hash(self, key: str) -> bytes:
+        return hashlib.blake2b(key.encode(errors="surrogatepass"), key=self._hash_key, digest_size=20).digest()

@@ -1,0 +1,85 @@
+"""Copy and unseal the source, and identify the cluster that wrote it."""
+
+from collections.abc import Callable, Generator
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.keys import SourceKeys, SourceSeal, unseal_source
+from strongroom_node.takeover.records import SourceStore
+from strongroom_node.takeover.report import SourceInfo, escape_path
+from strongroom_node.takeover.sources.snapshot import SnapshotReader
+from strongroom_node.verification.offline import ShareReader
+
+_PROGRESS_RECORDS: Final = 2048
+_ENTERPRISE_PREFIXES: Final = (
+    "core/autoloaded-license",
+    "core/cluster/replicated",
+    "core/license",
+    "core/replication/",
+    "index-dr/",
+    "index/",
+    "wal/",
+)
+_OPENBAO_PREFIXES: Final = ("core/initialize-lock", "core/mounts/", "core/root-key")
+
+
+def copy_source(
+    store: SourceStore,
+    snapshot_path: str,
+    read_share: ShareReader,
+    on_progress: Callable[[int], None],
+) -> tuple[SourceInfo, SourceKeys]:
+    """Fill and unseal `store` from a snapshot, or else from the storage of the old server's configuration."""
+    seal = None
+    with Path(snapshot_path).open("rb") as file:
+        snapshot = SnapshotReader(file)
+        keys = _copy_records(store, snapshot.iter_records(), seal, read_share, on_progress)
+    snapshot.authenticate(keys.seal.unwrap)
+    return _identify_source(store, snapshot.index), keys
+
+
+def _copy_records(
+    store: SourceStore,
+    records: Generator[tuple[bytes, bytes], None, None],
+    seal: SourceSeal | None,
+    read_share: ShareReader,
+    on_progress: Callable[[int], None],
+) -> SourceKeys:
+    """Copy all records, and check the keys as soon as those below `core/` are complete."""
+    keys = None
+    was_in_core = False
+    with closing(records):
+        for count, (key, value) in enumerate(records):
+            if not count % _PROGRESS_RECORDS:
+                on_progress(count)
+            store.add(key, value)
+            if keys is None:
+                is_in_core = key.startswith(b"core/")
+                if was_in_core and not is_in_core:
+                    _reject_enterprise(store)
+                    keys = unseal_source(store, seal, read_share)
+                was_in_core = is_in_core
+    _reject_enterprise(store)
+    return keys or unseal_source(store, seal, read_share)
+
+
+def _reject_enterprise(store: SourceStore) -> None:
+    for prefix in _ENTERPRISE_PREFIXES:
+        if store.has_records(prefix):
+            raise TakeoverFailed(f"the source has {prefix} of Vault Enterprise, which is not supported")
+
+
+def _identify_source(store: SourceStore, raft_index: int) -> SourceInfo:
+    """Describe the source. A damaged record is reported by the conversion."""
+    name = ""
+    versions = [(0.0, "")]
+    with suppress(FormatInvalid):
+        if cluster := store.get("core/cluster/local/info"):
+            name = JSONFields.decode(cluster.peek()).text("name")
+        for record in store.scan("core/versions/"):
+            versions.append((JSONFields.decode(record.peek()).time("TimestampInstalled"), record.name))  # noqa: PERF401
+    product = "OpenBao" if any(map(store.has_records, _OPENBAO_PREFIXES)) else "Vault"
+    return SourceInfo(product, escape_path(max(versions)[1]), name, raft_index)

@@ -1,0 +1,109 @@
+"""A Raft snapshot: a compressed tar file with `meta.json`, `state.bin`, their checksums, and the sealed checksums."""
+
+import gzip
+import hashlib
+import tarfile
+import zlib
+from collections.abc import Callable, Generator, Iterator
+from typing import IO, BinaryIO, Final
+
+from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
+from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.formats.protobuf import decode_message, read_varint
+
+RECORD_BYTES_MAX: Final = 64 << 20
+"""Twice Vault's default limit for a request, which bounds what `max_entry_size` can usefully be."""
+
+_CHUNK_BYTES: Final = 1 << 20
+_SMALL_FILE_BYTES_MAX: Final = 1 << 20
+_VARINT_BYTES_MAX: Final = 10
+_META: Final = "meta.json"
+_STATE: Final = "state.bin"
+_CHECKSUMS: Final = "SHA256SUMS"
+_SEALED_CHECKSUMS: Final = "SHA256SUMS.sealed"
+
+
+class SnapshotReader:
+    """Reads a snapshot once. `index` and `authenticate` are valid after `iter_records` has ended."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._files: dict[str, bytes] = {}
+        self._digests: dict[str, str] = {}
+        self.index = 0
+
+    def iter_records(self) -> Generator[tuple[bytes, bytes], None, None]:
+        """Yield the records in key order, and then verify the checksums. Raises TakeoverFailed."""
+        try:
+            with gzip.GzipFile(fileobj=self._file) as plain, tarfile.open(fileobj=plain, mode="r|") as archive:
+                for member in archive:
+                    yield from self._read_member(archive, member)
+                while plain.read(_CHUNK_BYTES):  # gzip verifies its own checksum at the end
+                    pass
+            self._require_checksums(self._files.get(_CHECKSUMS, b""))
+            self.index = JSONFields.decode(self._files[_META]).integer("Index")
+        except FormatInvalid as error:
+            raise TakeoverFailed(f"the snapshot is damaged: {error}") from error
+        except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, ValueError, RecursionError) as error:
+            raise TakeoverFailed("the snapshot is truncated or damaged, or is not a Raft snapshot") from error
+
+    def authenticate(self, unwrap: Callable[[bytes], bytes]) -> None:
+        """Verify the checksums that the source's seal has encrypted. Raises TakeoverFailed.
+
+        Each record is authenticated by itself, but only this shows that none was removed or replaced by an older one.
+        """
+        try:
+            self._require_checksums(unwrap(self._files[_SEALED_CHECKSUMS]))
+        except FormatInvalid as error:
+            raise TakeoverFailed("the snapshot was modified: its sealed checksums are invalid") from error
+
+    def _read_member(self, archive: tarfile.TarFile, member: tarfile.TarInfo) -> Iterator[tuple[bytes, bytes]]:
+        is_expected = member.name in {_META, _STATE, _CHECKSUMS, _SEALED_CHECKSUMS} - self._digests.keys()
+        content = archive.extractfile(member) if is_expected and member.type == tarfile.REGTYPE else None
+        if content is None or (member.name != _STATE and member.size > _SMALL_FILE_BYTES_MAX):
+            raise FormatInvalid("it has an unexpected file")
+        digest = hashlib.sha256()
+        if member.name == _STATE:
+            yield from _parse_state(content, digest.update)
+        else:
+            self._files[member.name] = content.read()
+            digest.update(self._files[member.name])
+        self._digests[member.name] = digest.hexdigest()
+
+    def _require_checksums(self, text: bytes) -> None:
+        """Compare a list of checksums, whose lines may have any order, with the content."""
+        if len(self._digests) != 4:
+            raise FormatInvalid("a file is missing")
+        if sorted(text.splitlines()) != sorted(f"{self._digests[name]}  {name}".encode() for name in (_META, _STATE)):
+            raise FormatInvalid("its checksums do not match")
+
+
+def _parse_state(content: IO[bytes], on_chunk: Callable[[bytes], None]) -> Iterator[tuple[bytes, bytes]]:
+    """Parse a sequence of protobuf messages, each after its length."""
+    buffer = b""
+    offset = 0
+
+    def fill(size: int) -> None:
+        nonlocal buffer, offset
+        chunk = content.read(max(size, _CHUNK_BYTES))
+        on_chunk(chunk)
+        buffer = buffer[offset:] + chunk
+        offset = 0
+
+    while True:
+        if len(buffer) - offset < _VARINT_BYTES_MAX:
+            fill(_VARINT_BYTES_MAX)
+            if not buffer:
+                return
+        length, offset = read_varint(buffer, offset)
+        if length > RECORD_BYTES_MAX:
+            raise FormatInvalid(f"a record has more than {RECORD_BYTES_MAX >> 20} MiB")
+        if len(buffer) - offset < length:
+            fill(length)
+        fields = decode_message(buffer[offset : offset + length])
+        offset += length
+        key = fields.get(1, (0,))[-1]
+        value = fields.get(2, (b"",))[-1]
+        if offset > len(buffer) or not isinstance(key, bytes) or not isinstance(value, bytes):
+            raise FormatInvalid("its state is not in the format of Vault or OpenBao")
+        yield key, value

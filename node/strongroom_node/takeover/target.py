@@ -1,0 +1,80 @@
+"""The converted state: a temporary store behind our barrier, without a journal, and the components over it."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import NoReturn
+
+from strongroom_cluster.fsm import list_generation_classes
+from strongroom_node.audit.manager import AuditManager
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.services import NodeServices
+from strongroom_node.core.settings import ClusterSettings
+from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.runtime.host import HostServices
+from strongroom_node.takeover.scratch import BufferedStore
+from strongroom_storage.backend import Change
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import GENERATION_PREFIX, INDEX
+from strongroom_storage.errors import NotActive
+from strongroom_storage.log import Operation
+from strongroom_storage.write_future import WriteFuture
+
+
+class _ImmediateLog:
+    """A write log that applies each transaction at once, as the state machine would."""
+
+    is_active = True
+
+    def __init__(self, store: BufferedStore) -> None:
+        self._store = store
+        self.index = 0
+
+    def admit(self) -> None:
+        """Admit every transaction."""
+
+    def submit(self, operations: Sequence[Operation]) -> WriteFuture:
+        self.index += 1
+        stamp = INDEX.pack(self.index)
+        changes: list[Change] = [(key, None if body is None else stamp + body) for key, body in operations]
+        changes += [(GENERATION_PREFIX + name, stamp) for name in list_generation_classes(key for key, _ in operations)]
+        self._store.apply(changes)
+        applied = WriteFuture()
+        applied.resolve(self.index)
+        return applied
+
+
+async def _reject_external_change(*_arguments: object) -> NoReturn:
+    raise NotActive("a takeover changes no external system")
+
+
+class TargetStore:
+    """The new cluster's state. No background task runs on it, and a write is visible as soon as its block ends."""
+
+    def __init__(
+        self, store: BufferedStore, config: CoreConfig, now: Callable[[], float], runner: asyncio.Runner
+    ) -> None:
+        self.store = store
+        self.runner = runner
+        self._log = _ImmediateLog(store)
+        self.barrier = barrier = Barrier(store, self._log, now)
+        host = HostServices()
+        audit = AuditManager(barrier, None, dict, _reject_external_change, now, host.audit_rules).broker
+        self._services = NodeServices(
+            barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_external_change, now
+        )
+        self.namespaces = NamespaceTree(self._services)  # this also makes the ledger account for each write
+
+    @property
+    def index(self) -> int:
+        """Return the index of the last transaction."""
+        return self._log.index
+
+    def finish(self) -> None:
+        """Store the key's encryption count, and write everything to the store's file."""
+        self.runner.run(self.barrier.keyring.maintain())
+        self.store.flush()
+
+    def close(self) -> None:
+        """Stop the thread pools and wipe the keys."""
+        self._services.close()
+        self.barrier.seal()
