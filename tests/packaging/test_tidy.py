@@ -192,5 +192,7 @@ def test_readme_begins_with_the_two_commands() -> None:
 def test_help_lists_every_target() -> None:
     text = (PROJECT / "Makefile").read_text()
     declared = set(re.findall(r"^\.PHONY: ([a-z-]+)$", text, re.MULTILINE))
-    described = set(re.findall(r"^([a-z-]+):.*## .+$", text, re.MULTILINE))
-    assert declared == described
+    descriptions = dict(re.findall(r"^([a-z-]+):.*## (.+)$", text, re.MULTILINE))
+    mentioned = set(re.findall(r"`make ([a-z-]+)`", " ".join(descriptions.values())))
+    assert declared == {"help", *descriptions, *mentioned}
+    assert len(descriptions) <= 25, "the help must fit on one screen: add an area to tests/full.mk instead"
