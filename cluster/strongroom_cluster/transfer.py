@@ -60,8 +60,8 @@ def import_state_into_directory(path: Path, state: ExportedState, own: Sequence[
     The journal starts after the state, so a checkpoint is created too. Raises TransferRejected or StoreLocked.
     """
     directory = StoreDirectory(path)
+    draft = path / _DRAFT
     try:
-        draft = path / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)  # left by an interrupted migration
         require_empty_directory(path)
         live, checkpoint = draft / "store", draft / f"{CHECKPOINT_PREFIX}{state.at:020d}"
@@ -80,6 +80,7 @@ def import_state_into_directory(path: Path, state: ExportedState, own: Sequence[
         draft.rmdir()
         directory.write_marker(is_clean=True)
     finally:
+        shutil.rmtree(draft, ignore_errors=True)
         directory.unlock()
 
 

@@ -38,19 +38,19 @@ class KMSSeal:
         """Initialize the seal. `is_same_key` returns whether two of the service's key IDs identify the same key."""
         self.kind = kind
         self._is_same_key = is_same_key
-        self._service = service
+        self.service = service
         self._current_id = ""  # unknown until the first `wrap`
 
     async def wrap(self, key: bytes) -> bytes:
         """Encrypt `key` with a new data key that the KMS wraps. Raises SealUnavailable or SealRefused."""
         with SecretBytes(random_bytes(DATA_KEY_BYTES)) as data_key:
-            wrapped = await self._service.encrypt(data_key.reveal())
+            wrapped = await self.service.encrypt(data_key.reveal())
             self._current_id = wrapped.key_id
             return seal_wrapped(data_key.reveal(), wrapped, key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
         """Decrypt a blob. Raises UnwrapFailed, SealUnavailable or SealRefused."""
-        with SecretBytes(await self._service.decrypt(read_wrapped_key(blob))) as data_key:
+        with SecretBytes(await self.service.decrypt(read_wrapped_key(blob))) as data_key:
             return SecretBytes(open_wrapped(data_key.reveal(), blob))
 
     def is_current(self, blob: bytes) -> bool:
@@ -67,8 +67,8 @@ class KMSSeal:
 
     async def run(self) -> None:
         """Run the service's background work, such as token renewal."""
-        await self._service.run()
+        await self.service.run()
 
     def __repr__(self) -> str:
         """Show the service, whose `repr` omits secrets."""
-        return f"<KMSSeal {self.kind} {self._service!r}>"
+        return f"<KMSSeal {self.kind} {self.service!r}>"

@@ -41,6 +41,10 @@ class StaticSeal:
             raise UnwrapFailed(f"the stored key was wrapped with {key_id!r}, which is neither current nor previous key")
         return SecretBytes(open_envelope(key.reveal(), blob))
 
+    def get_key(self, key_id: str) -> SecretBytes | None:
+        """Return the current or the previous key by its ID."""
+        return self._keys.get(key_id)
+
     def is_current(self, blob: bytes) -> bool:
         """Return whether the current key wrapped the blob."""
         return read_envelope_key_id(blob) == self._current_id

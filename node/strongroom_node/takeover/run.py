@@ -9,6 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final, Protocol
 
+from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.transfer import ExportedState
 from strongroom_node.config.load import load_config
 from strongroom_node.config.report import ConfigInvalid
@@ -80,7 +81,7 @@ def take_over(options: TakeoverOptions) -> TakeoverResult:
             path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-takeover-", dir=parent)))
             scratch = stack.enter_context(closing(ScratchDirectory(path)))
             return _run_steps(options, config, storage_type, scratch, stack.enter_context(asyncio.Runner()))
-    except (ConfigInvalid, StorageError, OSError) as error:
+    except (ClusterError, ConfigInvalid, StorageError, OSError) as error:
         raise TakeoverFailed(str(error)) from error
     except VerificationFailed as error:
         raise TakeoverFailed(f"the converted state fails verification: {error}") from error
@@ -104,8 +105,11 @@ def _run_steps(
     source, keys = copy_source(
         store,
         options.snapshot_path,
+        options.source_config_paths,
+        options.environ,
         options.read_share,
         lambda count: options.on_progress("Reading", count, 0),
+        runner,
     )
     store.on_progress = lambda count: options.on_progress("Converting", count, len(store.outcomes))
     core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)

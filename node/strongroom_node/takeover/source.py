@@ -1,6 +1,7 @@
 """Copy and unseal the source, and identify the cluster that wrote it."""
 
-from collections.abc import Callable, Generator
+from asyncio import Runner
+from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
@@ -10,6 +11,7 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.keys import SourceKeys, SourceSeal, unseal_source
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import SourceInfo, escape_path
+from strongroom_node.takeover.source_config import create_source_seal, load_source_config, read_storage
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
 from strongroom_node.verification.offline import ShareReader
 
@@ -29,11 +31,20 @@ _OPENBAO_PREFIXES: Final = ("core/initialize-lock", "core/mounts/", "core/root-k
 def copy_source(
     store: SourceStore,
     snapshot_path: str,
+    config_paths: Sequence[str],
+    environ: Mapping[str, str],
     read_share: ShareReader,
     on_progress: Callable[[int], None],
+    runner: Runner,
 ) -> tuple[SourceInfo, SourceKeys]:
     """Fill and unseal `store` from a snapshot, or else from the storage of the old server's configuration."""
     seal = None
+    if config_paths:
+        config = load_source_config(config_paths, environ, needs_storage=not snapshot_path)
+        seal = create_source_seal(config, runner)
+        if not snapshot_path:
+            keys = _copy_records(store, read_storage(config, environ, runner), seal, read_share, on_progress)
+            return _identify_source(store, 0), keys
     with Path(snapshot_path).open("rb") as file:
         snapshot = SnapshotReader(file)
         keys = _copy_records(store, snapshot.iter_records(), seal, read_share, on_progress)

@@ -1,0 +1,32 @@
+"""One old server, backup and successor for the estates of all selected tests."""
+
+from concurrent.futures import Future
+from contextlib import ExitStack
+
+import pytest
+from support.takeover.estates import ESTATES
+from support.takeover.servers import SOURCES, Source, settle
+
+RUNS = [
+    pytest.param(
+        (source, successor),
+        id=f"{source}-{successor}",
+        marks=[pytest.mark.slow] * (source != SOURCES[0]) + [pytest.mark.reference] * (successor == "reference"),
+    )
+    for source in SOURCES
+    for successor in ("strongroom", "reference")
+]
+
+
+@pytest.fixture(scope="session", params=RUNS)
+def server(request, tmp_path_factory):
+    name, successor = request.param
+    used = {(str(item.path), fixture) for item in request.session.items for fixture in item.fixturenames}
+    with ExitStack() as stack:
+        source = Source(name, tmp_path_factory.mktemp(name), stack)
+        source.estates = {
+            key: settle(Future(), build, source)
+            for key, (build, products, root_only) in sorted(ESTATES.items())
+            if key in used and source.product in products and not (root_only and source.namespace)
+        }
+        yield source.restore_reference() if successor == "reference" else source.take_over()

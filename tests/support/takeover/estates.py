@@ -1,0 +1,22 @@
+"""Estates: functions that build state through the old server's API, and return what applications hold."""
+
+import pytest
+
+ESTATES = {}
+"""By file and name: the function, the products that it needs, and whether it needs the root namespace."""
+
+
+def estate(build=None, *, products=("vault", "openbao"), root_only=False):
+    """Turn `build(source)` into a fixture of the same name, whose value is its result. It runs before the backup."""
+    if build is None:
+        return lambda function: estate(function, products=products, root_only=root_only)
+    key = build.__code__.co_filename, build.__name__
+    ESTATES[key] = build, products, root_only
+
+    @pytest.fixture(name=build.__name__)
+    def get_result(server):
+        if key not in server.estates:
+            pytest.skip("this source cannot build the estate")
+        return server.estates[key].result()
+
+    return get_result
