@@ -1,8 +1,11 @@
-"""Keep the module paths and names of earlier releases working, with a warning that names their successors.
+"""Keep the module paths, names, keywords and attributes of earlier releases working, with a deprecation warning.
 
-The old paths and names are resolved at run time only, so mypy rejects built-in code that uses one. See ADR 0055.
+The warning names the successor. The old spellings are resolved at run time only, so mypy rejects built-in code that
+uses one. See ADR 0055.
 """
 
+import functools
+import inspect
 import sys
 import warnings
 from collections.abc import Callable
@@ -10,7 +13,10 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from operator import attrgetter
 from types import ModuleType
-from typing import Final
+from typing import Any, Final, TypeVar, cast
+
+F = TypeVar("F", bound=Callable[..., Any])
+C = TypeVar("C", bound=type[Any])
 
 _PREFIX: Final = "strongroom_node.sdk."
 
@@ -93,6 +99,55 @@ def keep_released_module(module_name: str, successor_name: str) -> None:
     _add_fallback(sys.modules[module_name], resolve)
 
 
+def renamed_parameters(**successors: str) -> Callable[[F], F]:
+    """Keep the old keywords of a function. Each keyword is an old name, and its value is the current name.
+
+    The old name wins if a call has both, because `dataclasses.replace` passes every field under its current name.
+    """
+
+    def decorate(function: F) -> F:
+        owner = function.__qualname__.removesuffix(".__init__")
+
+        @functools.wraps(function)
+        def call(*args: Any, **kwargs: Any) -> Any:
+            for name in successors.keys() & kwargs.keys():
+                _warn(f"the keyword {name} of {owner}", successors[name])
+                kwargs[successors[name]] = kwargs.pop(name)
+            return function(*args, **kwargs)
+
+        signature = inspect.signature(function)
+        aliases = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None) for name in successors]
+        vars(call)["__signature__"] = signature.replace(parameters=[*signature.parameters.values(), *aliases])
+        return cast(F, call)
+
+    return decorate
+
+
+def renamed_fields(**successors: str) -> Callable[[C], C]:
+    """Keep the old names of a dataclass's fields, as keywords and as read-only attributes."""
+
+    def decorate(cls: C) -> C:
+        cls.__init__ = renamed_parameters(**successors)(cls.__init__)
+        for name, successor in successors.items():
+            setattr(cls, name, _create_alias(f"{cls.__name__}.{name}", successor))
+        return cls
+
+    return decorate
+
+
+def _create_alias(name: str, successor: str) -> property:
+    def get_successor(instance: object) -> object:
+        _warn(name, successor)
+        return getattr(instance, successor)
+
+    return property(get_successor)
+
+
+def _warn(name: str, successor: str) -> None:
+    """Warn at the line that used the old name, which is two frames up."""
+    warnings.warn(f"{name} is deprecated: use {successor}", DeprecationWarning, stacklevel=3)
+
+
 _Resolver = Callable[[str], tuple[object, str]]
 """Returns the object that an old name stands for, and its current dotted name. Raises KeyError for other names."""
 
@@ -108,7 +163,7 @@ def _add_fallback(module: ModuleType, resolve: _Resolver) -> None:
             value, successor = resolve(name)
         except KeyError:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}") from None
-        warnings.warn(f"{module.__name__}.{name} is deprecated: use {successor}", DeprecationWarning, stacklevel=2)
+        _warn(f"{module.__name__}.{name}", successor)
         return value
 
     _resolvers[module.__name__] = resolve

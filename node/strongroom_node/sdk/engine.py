@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.renamed import renamed_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.system import SystemView

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
+from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
-from strongroom_node.sdk.renamed import renamed_fields
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import NamespaceFrom, OnSecondary

@@ -43,12 +43,11 @@ from typing import Any, Final, Generic, TypeVar
 import msgspec
 
 from strongroom_node.sdk.concurrency.pacing import pace
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
 from strongroom_node.sdk.path import Handler, Path
-from strongroom_node.sdk.renamed import renamed_parameters
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction

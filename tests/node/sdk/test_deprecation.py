@@ -1,11 +1,15 @@
-"""Module paths and names of earlier releases keep working, and warn with their successor."""
+"""Module paths, names, keywords and attributes of earlier releases keep working, and warn with their successor."""
 
 import importlib
+from dataclasses import replace
 
 import pytest
 
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.deprecation import MOVED_MODULES
+from strongroom_node.sdk.api import Engine, EngineType, Path, Text
+from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
+
+FIELDS = {"name": Text("The name.")}
 
 
 def run_import(statement):
@@ -63,3 +67,44 @@ def test_star_import_of_a_moved_module_has_its_names():
 def test_every_moved_module_has_a_successor_and_no_file():
     for name in MOVED_MODULES:
         assert not hasattr(importlib.import_module(f"strongroom_node.sdk.{name}"), "__file__")
+
+
+@pytest.mark.parametrize(
+    ("cls", "arguments", "name", "successor", "value"),
+    [
+        (Path, ["roles"], "answer", "response_fields", FIELDS),
+        (Path, ["roles"], "again", "rebuild_response", print),
+        (EngineType, ["notes", ""], "make", "create", Engine),
+    ],
+)
+def test_released_field_works_as_keyword_and_attribute_and_warns_at_the_caller(cls, arguments, name, successor, value):
+    current = cls(*arguments, **{successor: value})
+    with pytest.warns(
+        DeprecationWarning, match=f"keyword {name} of {cls.__name__} is deprecated: use {successor}$"
+    ) as by_keyword:
+        assert cls(*arguments, **{name: value}) == current
+    with pytest.warns(
+        DeprecationWarning, match=f"{cls.__name__}.{name} is deprecated: use {successor}$"
+    ) as by_attribute:
+        assert getattr(current, name) is value
+    assert [warning.filename for warning in (*by_keyword, *by_attribute)] == [__file__, __file__]
+
+
+def test_renamed_field_keeps_its_position():
+    assert EngineType("notes", "", Engine).create is Engine
+
+
+def test_replace_changes_a_renamed_field_under_either_name():
+    assert replace(Path("roles"), response_fields=FIELDS).response_fields == FIELDS
+    with pytest.warns(DeprecationWarning, match="use response_fields$"):
+        assert replace(Path("roles"), answer=FIELDS).response_fields == FIELDS
+
+
+def test_function_accepts_a_released_keyword_with_a_warning():
+    @renamed_parameters(delay="timeout")
+    def wait(name, timeout=1):
+        return name, timeout
+
+    assert wait("a", timeout=2) == wait("a", 2) == ("a", 2)
+    with pytest.warns(DeprecationWarning, match="use timeout$"):
+        assert wait("a", delay=2) == ("a", 2)

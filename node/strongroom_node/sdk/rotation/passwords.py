@@ -18,8 +18,7 @@ from typing import Protocol, assert_never
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
-from strongroom_node.sdk.renamed import renamed_parameters
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
