@@ -83,7 +83,7 @@ def test_groups(root: hvac.Client, unique: Unique, people: str) -> None:
 def test_developers_write_below_their_own_name(
     root: hvac.Client, open_client: Open, unique: Unique, people: str
 ) -> None:
-    """The policy of many a guide, and names that would widen it."""
+    """Check a common templated policy with names that would widen it."""
     policy = unique("developer")
     root.sys.create_or_update_policy(policy, DEVELOPER)
 

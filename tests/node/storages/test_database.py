@@ -102,7 +102,7 @@ def test_two_nodes_without_a_path_start_on_one_machine(tmp_path, postgres):
 
 @pytest.mark.integration
 def test_a_container_configured_by_one_variable(tmp_path):
-    """The guide's `VAULT_LOCAL_CONFIG`, with the addresses of this machine."""
+    """A container's `VAULT_LOCAL_CONFIG`, with the addresses of this machine."""
 
     class Container(Cluster):
         def configuration(self, node, *, joins=True):

@@ -1,4 +1,4 @@
-"""`storage "postgresql"` with `ha_storage "consul"`, as the guide configures it."""
+"""`storage "postgresql"` with `ha_storage "consul"`."""
 
 import time
 

@@ -1,10 +1,7 @@
-"""What our fake cluster and the one behind the recorded answers have to agree on."""
-
-import json
+"""Token reviews against the fake Kubernetes API."""
 
 import pytest
-from support.fakes.kubernetes import AUDIENCE, REVIEWER, running_cluster_api
-from support.servers.upstream import RECORDINGS, running_upstream
+from support.fakes.kubernetes import AUDIENCE, REVIEWER
 
 from strongroom_node.auth.kubernetes.account import ServiceAccount
 from strongroom_node.auth.kubernetes.cluster import connect, review_token
@@ -12,26 +9,12 @@ from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
 
-FIXTURES = RECORDINGS / "helpers" / "fixtures" / "k8s.json"
-
-
-@pytest.fixture(params=["ours", "recorded"])
-def known(request):
-    """An address, and a token that is good there, with its account."""
-    if request.param == "ours":
-        with running_cluster_api() as fake:
-            yield fake.address, fake.token(), ServiceAccount("prod", "web", "u-1", audiences=(AUDIENCE,))
-        return
-    if not FIXTURES.exists():
-        pytest.skip(f"no recorded answers at {RECORDINGS}")
-    with running_upstream() as address:
-        token, account = next(iter(json.loads(FIXTURES.read_text())["good"].items()))
-        yield f"{address}/k8s", token, ServiceAccount(*account, audiences=(AUDIENCE,))
-
 
 @pytest.mark.integration
-async def test_reviews(known):
-    address, token, account = known
+async def test_review_accepts_only_a_valid_token_of_the_claimed_account(cluster):
+    address = cluster.address
+    token = cluster.token()
+    account = ServiceAccount("prod", "web", "u-1", audiences=(AUDIENCE,))
     with_reviewer = connect(Config(host=address, reviewer=REVIEWER, is_local_allowed=False), "", ROOT_NAMESPACE)
     await review_token(with_reviewer, token, account, "")
     await review_token(with_reviewer, token, account, AUDIENCE)

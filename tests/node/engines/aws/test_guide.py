@@ -1,4 +1,4 @@
-"""The commands of a guide that operators follow, unchanged and in one shell, with our command under the name `vault`."""
+"""An operator's session with the AWS engine, in one shell, with our command under the name `vault`."""
 
 import subprocess
 

@@ -1,4 +1,4 @@
-"""The database steps of a guide that operators follow, and a program as it has one, through both nodes of a cluster."""
+"""An operator's session with the database engine, and an application that uses it, through both nodes of a cluster."""
 
 import subprocess
 from contextlib import closing
