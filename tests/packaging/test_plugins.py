@@ -34,7 +34,7 @@ async def log_in(engine, request):
     return api.Response(login=api.Login(alias="guest", token=api.TokenParams(policies=("guest",)), records=()))
 
 LOGIN = api.Path("login", update=log_in, unauthenticated=True, help="Log in.")
-METHOD = api.EngineType(name="guest", summary="Admits guests.", make=api.Engine, paths=(LOGIN,), is_auth=True)
+METHOD = api.EngineType(name="guest", summary="Admits guests.", create=api.Engine, paths=(LOGIN,), is_auth=True)
 
 class Database:
     dialect, server, parse_url, unused_statements = PLAIN_TEXT, ServerInfo(), None, ()

@@ -231,5 +231,5 @@ async def test_the_first_root_token_tells_nothing_of_a_lease(node):
 def test_every_path_is_declared_with_help():
     assert all(path.help for path in token_engine.PATHS)
     with pytest.raises(TypeError):
-        token_engine.ENGINE.make(type("Context", (), {"mount": type("Mount", (), {"path": "auth/token/"})}))
+        token_engine.ENGINE.create(type("Context", (), {"mount": type("Mount", (), {"path": "auth/token/"})}))
     assert {path.pattern for path in token_engine.PATHS if path.sudo} >= {"accessors"}
