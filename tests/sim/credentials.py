@@ -279,15 +279,15 @@ class World:
         await done
 
     async def advance(self, seconds):
-        expiry = self.clock() + seconds
-        while self.events and self.events[0][0] <= expiry:
+        deadline = self.clock() + seconds
+        while self.events and self.events[0][0] <= deadline:
             at, _, effect, done = heapq.heappop(self.events)
             self.clock.at = max(self.clock.at, at)
             effect()
-            if not done.action_counts():
+            if not done.done():
                 done.set_result(None)
             await self.settle()
-        self.clock.at = expiry
+        self.clock.at = deadline
         await self.settle()
 
     # --- a schedule
