@@ -1,4 +1,4 @@
-"""Autopilot's decisions: who is healthy, who gets a vote, who is removed, and when it must not be."""
+"""Autopilot's decisions: node health, learner promotion, dead server cleanup and its safety limits."""
 
 import pytest
 from hypothesis import given
@@ -16,83 +16,96 @@ from strongroom_cluster.autopilot import (
 )
 
 CONFIG = AutopilotConfig()
-CLEANING = AutopilotConfig(cleanup_dead_servers=True, min_quorum=3, dead_server_seconds=60)
+CLEANUP_CONFIG = AutopilotConfig(cleanup_dead_servers=True, min_quorum=3, dead_server_seconds=60)
 
 
-def voter(name: str, silence: float = 0.0, last_index: int = 1000) -> PeerStatus:
+def build_voter(name: str, silence: float = 0.0, last_index: int = 1000) -> PeerStatus:
     return PeerStatus(name, is_voter=True, is_leader=False, silence_seconds=silence, last_index=last_index)
 
 
-def learner(name: str, silence: float = 0.0, last_index: int = 1000, **more: bool) -> PeerStatus:
-    return PeerStatus(name, is_voter=False, is_leader=False, silence_seconds=silence, last_index=last_index, **more)
+def build_learner(name: str, silence: float = 0.0, last_index: int = 1000, **options: bool) -> PeerStatus:
+    return PeerStatus(name, is_voter=False, is_leader=False, silence_seconds=silence, last_index=last_index, **options)
 
 
 LEADER = PeerStatus("n0", is_voter=True, is_leader=True, silence_seconds=0.0, last_index=1000)
 
 
-def healthy(*peers: PeerStatus, since: float = 0.0) -> dict[str, NodeHealth]:
+def build_health(*peers: PeerStatus, since: float = 0.0) -> dict[str, NodeHealth]:
     return {peer.node_id: NodeHealth(peer.silence_seconds <= 10, since) for peer in peers}
 
 
-def test_health_is_contact_and_a_log_that_is_not_far_behind() -> None:
-    peers = [LEADER, voter("a", 10.0), voter("b", 10.1), voter("c", last_index=1), voter("d", last_index=0)]
-    found = assess_health(peers, {}, CONFIG, 1001, 50.0)
-    assert {name: health.is_healthy for name, health in found.items()} == {
+def test_healthy_node_has_recent_contact_and_a_small_log_lag() -> None:
+    peers = [
+        LEADER,
+        build_voter("a", 10.0),
+        build_voter("b", 10.1),
+        build_voter("c", last_index=1),
+        build_voter("d", last_index=0),
+    ]
+    health_by_node = assess_health(peers, {}, CONFIG, 1001, 50.0)
+    assert {name: health.is_healthy for name, health in health_by_node.items()} == {
         "n0": True,
         "a": True,
         "b": False,
         "c": True,
         "d": False,
     }
-    assert all(health.since == 50.0 for health in found.values())
-    later = assess_health([LEADER, voter("a"), voter("b")], found, CONFIG, 1000, 60.0)
+    assert all(health.since == 50.0 for health in health_by_node.values())
+    later = assess_health([LEADER, build_voter("a"), build_voter("b")], health_by_node, CONFIG, 1000, 60.0)
     assert (later["a"].since, later["b"].since) == (50.0, 60.0)
     assert set(later) == {"n0", "a", "b"}
 
 
-def test_a_learner_gets_its_vote_once_it_was_healthy_long_enough() -> None:
-    peers = [LEADER, learner("a"), learner("b", may_vote=False)]
-    assert choose_membership_change(peers, healthy(*peers, since=90.1), CONFIG, 100.0) is None
-    assert choose_membership_change(peers, healthy(*peers, since=90.0), CONFIG, 100.0) == PromoteLearner("a")
-    fresh = [LEADER, learner("a", last_index=0)]
+def test_learner_is_promoted_after_the_stabilization_time() -> None:
+    peers = [LEADER, build_learner("a"), build_learner("b", may_vote=False)]
+    assert choose_membership_change(peers, build_health(*peers, since=90.1), CONFIG, 100.0) is None
+    assert choose_membership_change(peers, build_health(*peers, since=90.0), CONFIG, 100.0) == PromoteLearner("a")
+    fresh = [LEADER, build_learner("a", last_index=0)]
     assert (
         choose_membership_change(
             fresh, assess_health(fresh, {}, AutopilotConfig(stabilization_seconds=0), 5, 0.0), CONFIG, 100.0
         )
         is None
     )
-    ill = {**healthy(*peers), "a": NodeHealth(is_healthy=False, since=0.0)}
-    assert choose_membership_change(peers, ill, CONFIG, 100.0) is None
+    unhealthy = {**build_health(*peers), "a": NodeHealth(is_healthy=False, since=0.0)}
+    assert choose_membership_change(peers, unhealthy, CONFIG, 100.0) is None
 
 
-def test_dead_nodes_stay_unless_it_is_asked_for() -> None:
-    peers = [LEADER, voter("a"), voter("b"), voter("c", 61)]
-    assert choose_membership_change(peers, healthy(*peers), CONFIG, 0.0) is None
-    assert choose_membership_change(peers, healthy(*peers), CLEANING, 0.0) == RemoveDeadNode("c")
-    gone = [LEADER, voter("a"), voter("b"), learner("x", 61)]
-    assert choose_membership_change(gone, healthy(*gone), CLEANING, 0.0) == RemoveDeadNode("x")
+def test_dead_nodes_are_removed_only_with_cleanup_enabled() -> None:
+    peers = [LEADER, build_voter("a"), build_voter("b"), build_voter("c", 61)]
+    assert choose_membership_change(peers, build_health(*peers), CONFIG, 0.0) is None
+    assert choose_membership_change(peers, build_health(*peers), CLEANUP_CONFIG, 0.0) == RemoveDeadNode("c")
+    with_dead_learner = [LEADER, build_voter("a"), build_voter("b"), build_learner("x", 61)]
+    assert choose_membership_change(
+        with_dead_learner, build_health(*with_dead_learner), CLEANUP_CONFIG, 0.0
+    ) == RemoveDeadNode("x")
 
 
 @pytest.mark.parametrize(
     "others",
     [
-        [voter("a"), voter("b", 61)],  # two of three would be left
-        [voter("a", 61), voter("b", 61)],
-        [voter("a"), voter("b", 61), voter("c", 61)],  # half of them
-        [voter("a"), voter("b", 30), voter("c", 30), voter("d", 61)],  # the rest is not well either
-        [voter("a"), voter("b"), voter("c", 60)],  # not dead yet
+        [build_voter("a"), build_voter("b", 61)],  # two of three would be left
+        [build_voter("a", 61), build_voter("b", 61)],
+        [build_voter("a"), build_voter("b", 61), build_voter("c", 61)],  # half of them
+        [
+            build_voter("a"),
+            build_voter("b", 30),
+            build_voter("c", 30),
+            build_voter("d", 61),
+        ],  # the remaining voters are unhealthy too
+        [build_voter("a"), build_voter("b"), build_voter("c", 60)],  # not dead yet
     ],
 )
-def test_what_autopilot_must_not_do(others: list[PeerStatus]) -> None:
+def test_dead_voter_is_not_removed_if_that_is_unsafe_or_too_early(others: list[PeerStatus]) -> None:
     peers = [LEADER, *others]
-    assert choose_membership_change(peers, healthy(*peers), CLEANING, 0.0) is None
+    assert choose_membership_change(peers, build_health(*peers), CLEANUP_CONFIG, 0.0) is None
 
 
-def test_min_quorum_is_never_undercut() -> None:
-    peers = [LEADER, voter("a"), voter("b"), voter("c"), voter("d", 61)]
-    assert choose_membership_change(peers, healthy(*peers), CLEANING, 0.0) == RemoveDeadNode("d")
-    five = AutopilotConfig(cleanup_dead_servers=True, min_quorum=5, dead_server_seconds=60)
-    assert choose_membership_change(peers, healthy(*peers), five, 0.0) is None
+def test_removal_never_goes_below_min_quorum() -> None:
+    peers = [LEADER, build_voter("a"), build_voter("b"), build_voter("c"), build_voter("d", 61)]
+    assert choose_membership_change(peers, build_health(*peers), CLEANUP_CONFIG, 0.0) == RemoveDeadNode("d")
+    strict_config = AutopilotConfig(cleanup_dead_servers=True, min_quorum=5, dead_server_seconds=60)
+    assert choose_membership_change(peers, build_health(*peers), strict_config, 0.0) is None
 
 
 PEERS = st.lists(
@@ -112,7 +125,7 @@ PEERS = st.lists(
 
 @pytest.mark.integration
 @given(PEERS, st.integers(0, 6))
-def test_whatever_is_removed_leaves_a_healthy_majority(others: list[PeerStatus], min_quorum: int) -> None:
+def test_any_removal_leaves_a_healthy_majority(others: list[PeerStatus], min_quorum: int) -> None:
     config = AutopilotConfig(
         cleanup_dead_servers=True, min_quorum=min_quorum, dead_server_seconds=60, stabilization_seconds=1e9
     )
@@ -121,15 +134,15 @@ def test_whatever_is_removed_leaves_a_healthy_majority(others: list[PeerStatus],
     decision = choose_membership_change(peers, health, config, 0.0)
     if isinstance(decision, RemoveDeadNode):
         assert next(peer for peer in peers if peer.node_id == decision.node_id).silence_seconds > 60
-        left = [peer for peer in peers if peer.is_voter and peer.node_id != decision.node_id]
-        was_voter = len(left) < sum(peer.is_voter for peer in peers)
-        assert not was_voter or len(left) >= max(min_quorum, 3)
-        assert not was_voter or sum(health[peer.node_id].is_healthy for peer in left) > len(left) // 2
+        remaining = [peer for peer in peers if peer.is_voter and peer.node_id != decision.node_id]
+        was_voter = len(remaining) < sum(peer.is_voter for peer in peers)
+        assert not was_voter or len(remaining) >= max(min_quorum, 3)
+        assert not was_voter or sum(health[peer.node_id].is_healthy for peer in remaining) > len(remaining) // 2
     assert 0 <= compute_failure_tolerance(peers, health) <= max(len(peers) // 2, 0)
 
 
 @pytest.mark.parametrize(
-    ("changes", "word"),
+    ("changes", "message"),
     [
         ({"cleanup_dead_servers": True}, "min_quorum"),
         ({"cleanup_dead_servers": True, "min_quorum": 2}, "min_quorum"),
@@ -139,15 +152,15 @@ def test_whatever_is_removed_leaves_a_healthy_majority(others: list[PeerStatus],
         ({"cleanup_dead_servers": True, "min_quorum": 3, "dead_server_seconds": 59.0}, "1m"),
     ],
 )
-def test_settings_that_are_refused(changes: dict[str, object], word: str) -> None:
-    assert word in AutopilotConfig(**changes).find_error()
+def test_invalid_config_is_rejected(changes: dict[str, object], message: str) -> None:
+    assert message in AutopilotConfig(**changes).find_error()
     assert not CONFIG.find_error()
-    assert not CLEANING.find_error()
+    assert not CLEANUP_CONFIG.find_error()
 
 
-def test_failure_tolerance() -> None:
+def test_failure_tolerance_counts_healthy_voters_beyond_the_quorum() -> None:
     for count, tolerance in ((1, 0), (2, 0), (3, 1), (4, 1), (5, 2)):
-        peers = [LEADER, *(voter(f"v{number}") for number in range(count - 1))]
-        assert compute_failure_tolerance(peers, healthy(*peers)) == tolerance
-    peers = [LEADER, voter("a"), voter("b", 30)]
-    assert compute_failure_tolerance(peers, healthy(*peers)) == 0
+        peers = [LEADER, *(build_voter(f"v{number}") for number in range(count - 1))]
+        assert compute_failure_tolerance(peers, build_health(*peers)) == tolerance
+    peers = [LEADER, build_voter("a"), build_voter("b", 30)]
+    assert compute_failure_tolerance(peers, build_health(*peers)) == 0

@@ -1,4 +1,4 @@
-"""Checkpoints that fail leave nothing behind and are made later; none takes the place of a newer one."""
+"""A failed checkpoint leaves no files and is retried, and no checkpoint replaces a newer one."""
 
 import asyncio
 import errno
@@ -28,19 +28,19 @@ def store(tmp_path: Path):
     backend.close()
 
 
-def full(_self: LMDBSnapshot, target: Path, _is_stopping: object = None) -> bool:
+def copy_to_full_disk(_self: LMDBSnapshot, target: Path, _is_stopping: object = None) -> bool:
     target.write_bytes(bytes(1000))
     raise OSError(errno.ENOSPC, "No space left on device")
 
 
-async def test_a_full_disk_is_tried_again_after_a_while(tmp_path: Path, store, monkeypatch) -> None:
+async def test_checkpoint_is_retried_after_a_full_disk(tmp_path: Path, store, monkeypatch) -> None:
     backend, machine, journal = store
     monkeypatch.setattr(checkpoint, "_get_loop_time", lambda: clock[0])
     clock = [100.0]
     checkpointer = Checkpointer(tmp_path, backend, journal, machine, bytes_min=0)
     checkpointer._due = 0
     with monkeypatch.context() as patch:
-        patch.setattr(LMDBSnapshot, "copy_to", full)
+        patch.setattr(LMDBSnapshot, "copy_to", copy_to_full_disk)
         checkpointer.after_apply(20)
         while checkpointer._running is not None:
             await asyncio.sleep(0.001)
@@ -57,45 +57,45 @@ async def test_a_full_disk_is_tried_again_after_a_while(tmp_path: Path, store, m
 
 
 @pytest.mark.parametrize("fails", [False, True])
-async def test_meanwhile_no_sync_is_waited_for_on_the_event_loop(tmp_path: Path, store, monkeypatch, fails) -> None:
+async def test_syncs_leave_the_event_loop_during_a_checkpoint(tmp_path: Path, store, monkeypatch, fails) -> None:
     backend, machine, journal = store
-    pace = SyncSpeed()
-    checkpointer = Checkpointer(tmp_path, backend, journal, machine, pace=pace)
+    sync_speed = SyncSpeed()
+    checkpointer = Checkpointer(tmp_path, backend, journal, machine, pace=sync_speed)
     if fails:
-        monkeypatch.setattr(LMDBSnapshot, "copy_to", full)
-    assert not pace.is_slow
+        monkeypatch.setattr(LMDBSnapshot, "copy_to", copy_to_full_disk)
+    assert not sync_speed.is_slow
     checkpointer.start_checkpoint()
-    assert pace.is_slow
+    assert sync_speed.is_slow
     while checkpointer._running is not None:
-        assert pace.is_slow
+        assert sync_speed.is_slow
         await asyncio.sleep(0.001)
-    assert not pace.is_slow
+    assert not sync_speed.is_slow
     await checkpointer.close()
 
 
-def test_a_newer_checkpoint_stays(tmp_path: Path, store) -> None:
-    """A snapshot of another node was installed while the copy was being made."""
+def test_newer_checkpoint_is_not_deleted(tmp_path: Path, store) -> None:
+    """Another node's snapshot was installed while the store was being copied."""
     backend, _, _ = store
     for index in (7, 50):
-        folder = tmp_path / f"{CHECKPOINT_PREFIX}{index:020d}"
-        folder.mkdir()
-        (folder / DATA_FILE).write_bytes(b"x")
+        directory = tmp_path / f"{CHECKPOINT_PREFIX}{index:020d}"
+        directory.mkdir()
+        (directory / DATA_FILE).write_bytes(b"x")
     snapshot = backend.snapshot()
     assert create_checkpoint(tmp_path, snapshot, 20, bool)
     snapshot.release()
     assert sorted(list_checkpoints(tmp_path)) == [20, 50]
 
 
-def test_a_checkpoint_of_the_same_moment_is_never_gone(tmp_path: Path, store, monkeypatch) -> None:
-    """A snapshot brings one along, and the journal may begin behind it: nothing else leads there after a power cut."""
+def test_existing_checkpoint_of_the_same_index_is_never_replaced(tmp_path: Path, store, monkeypatch) -> None:
+    """A snapshot includes a checkpoint, and the journal may start after it, so recovery from a power cut depends on it."""
     backend, _, _ = store
     for _ in range(2):
         snapshot = backend.snapshot()
         assert create_checkpoint(tmp_path, snapshot, 20, bool)
         snapshot.release()
 
-        def interrupted(_self: Path, _target: Path) -> None:
+        def raise_io_error(_self: Path, _target: Path) -> None:
             raise OSError(errno.EIO, "the machine stops here")
 
-        monkeypatch.setattr(Path, "rename", interrupted)
+        monkeypatch.setattr(Path, "rename", raise_io_error)
     assert list(list_checkpoints(tmp_path)) == [20]

@@ -1,4 +1,4 @@
-"""Commands round-trip, and nothing else is taken for one."""
+"""Write commands round-trip, and malformed commands are rejected."""
 
 import msgpack
 import pytest
@@ -15,7 +15,7 @@ OPERATIONS = st.lists(st.tuples(KEYS, st.none() | st.binary(min_size=1, max_size
 
 
 @given(OPERATIONS)
-def test_round_trip(operations: list[tuple[bytes, bytes | None]]) -> None:
+def test_write_command_round_trips(operations: list[tuple[bytes, bytes | None]]) -> None:
     flat = decode_write(encode_write(operations))
     assert list(zip(flat[::2], flat[1::2], strict=True)) == operations
 
@@ -39,19 +39,19 @@ def test_round_trip(operations: list[tuple[bytes, bytes | None]]) -> None:
         ["1", []],
     ],
 )
-def test_other_shapes_are_refused(content: object) -> None:
+def test_malformed_command_is_rejected(content: object) -> None:
     with pytest.raises(CommandInvalid):
         decode_write(msgpack.packb(content))
 
 
 @given(st.binary(max_size=40))
-def test_any_bytes_decode_or_are_refused(command: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_command_invalid(command: bytes) -> None:
     try:
         decode_write(command)
     except CommandInvalid:
         return
 
 
-def test_a_huge_command_is_refused_unread() -> None:
+def test_oversized_command_is_rejected_before_decoding() -> None:
     with pytest.raises(CommandInvalid, match="large"):
         decode_write(bytes(COMMAND_BYTES_MAX + 1))

@@ -1,4 +1,4 @@
-"""What a node sends to one of the first release is what that release can read, whatever has been added since."""
+"""A node sends only messages and fields that a peer of the first release can read."""
 
 import msgpack
 import pytest
@@ -7,37 +7,39 @@ from strongroom_cluster import formats
 from strongroom_cluster.forwarding import frames
 from strongroom_cluster.raft import messages
 
-# As the first release knew them: kinds by their code, and the number of their fields.
+# The message types of the first release: each tag with its number of fields.
 FIRST_MESSAGES = {0: 6, 1: 5, 2: 4, 3: 1, 4: 3, 5: 3, 6: 1, 7: 7, 8: 5, 9: 2, 10: 3, 11: 0, 12: 6, 13: 6, 14: 2}
 FIRST_FRAMES = {0: 1, 1: 4, 2: 3, 3: 2, 4: 2, 5: 1, 6: 1}
 
 
-class Longer(formats.WireMessage, frozen=True, tag=3):
-    """A message that has got a field since."""
+class ExtendedMessage(formats.WireMessage, frozen=True, tag=3):
+    """A message that has gained a field since the first release."""
 
     term: int
     mark: int = 7
 
 
-class Later(formats.WireMessage, frozen=True, tag=77):
-    """A message that came later."""
+class NewMessage(formats.WireMessage, frozen=True, tag=77):
+    """A message type that was added after the first release."""
 
     term: int
 
 
 @pytest.mark.parametrize(
-    ("known", "first"), [(messages._OLDEST, FIRST_MESSAGES), (frames._OLDEST, FIRST_FRAMES)], ids=["raft", "forward"]
+    ("declared", "pinned"),
+    [(messages._OLDEST, FIRST_MESSAGES), (frames._OLDEST, FIRST_FRAMES)],
+    ids=["raft", "forward"],
 )
-def test_the_first_release_is_remembered_as_it_was(known: dict, first: dict) -> None:
-    assert {kind.__struct_config__.tag: count for kind, count in known.items()} == first
+def test_field_counts_of_the_first_release_are_pinned(declared: dict, pinned: dict) -> None:
+    assert {kind.__struct_config__.tag: count for kind, count in declared.items()} == pinned
 
 
-def test_the_first_release_gets_no_field_and_no_message_that_it_refuses() -> None:
-    assert formats.encode_for_oldest_format(Longer(4), {Longer: 1}) == msgpack.packb([3, 4])
-    assert formats.encode_for_oldest_format(Later(4), {Longer: 1}) is None
+def test_oldest_format_omits_newer_fields_and_messages() -> None:
+    assert formats.encode_for_oldest_format(ExtendedMessage(4), {ExtendedMessage: 1}) == msgpack.packb([3, 4])
+    assert formats.encode_for_oldest_format(NewMessage(4), {ExtendedMessage: 1}) is None
 
 
-def test_a_field_that_came_later_is_left_out_and_a_message_is_as_good_as_lost() -> None:
+def test_unknown_field_is_ignored_and_unknown_type_raises_a_distinct_error() -> None:
     assert messages.decode(msgpack.packb([3, 4, "later"])) == messages.Vote(4)
     assert frames.decode(msgpack.packb([5, 1, "later"])) == frames.CancelFrame(1)
     with pytest.raises(messages.MessageTypeUnknown):
@@ -46,7 +48,7 @@ def test_a_field_that_came_later_is_left_out_and_a_message_is_as_good_as_lost() 
         frames.decode(msgpack.packb([77, 4]))
 
 
-def test_what_is_offered_begins_with_the_newest() -> None:
+def test_alpn_protocols_list_the_latest_format_first() -> None:
     offered = formats.build_alpn_protocols("x")
     assert list(offered.values()) == sorted(offered.values(), reverse=True)
     assert offered["x/1"] == formats.OLDEST_FORMAT

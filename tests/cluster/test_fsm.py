@@ -1,4 +1,4 @@
-"""The state machine: deterministic, in order, counting generations."""
+"""The state machine is deterministic, applies entries in order, and counts generations."""
 
 import tempfile
 from pathlib import Path
@@ -18,21 +18,23 @@ KEYS = st.sampled_from([b"a", b"logical/x", *(prefix + b"x" for prefix in GENERA
 COMMANDS = st.lists(st.lists(st.tuples(KEYS, st.none() | st.binary(min_size=1, max_size=9)), max_size=6), max_size=8)
 
 
-def content(backend: Backend) -> dict[bytes, bytes | None]:
-    seek, found, position = backend.create_seeker(), {}, b"\x00"
+def read_records(backend: Backend) -> dict[bytes, bytes | None]:
+    seek, records, position = backend.create_seeker(), {}, b"\x00"
     while (key := seek(position)) is not None:
-        found[key] = backend.get(key)
+        records[key] = backend.get(key)
         position = key + b"\x00"
-    return found
+    return records
 
 
 @pytest.mark.integration
 @settings(max_examples=40)
 @given(COMMANDS, st.integers(0, 8))
-def test_one_log_gives_one_store(commands: list[list[tuple[bytes, bytes | None]]], restart_at: int) -> None:
+def test_same_log_gives_the_same_store_on_every_backend(
+    commands: list[list[tuple[bytes, bytes | None]]], restart_at: int
+) -> None:
     log = [encode_write(operations) for operations in commands]
-    with tempfile.TemporaryDirectory() as folder:
-        memory, disk = StateMachine(InmemBackend()), LMDBBackend(Path(folder))
+    with tempfile.TemporaryDirectory() as directory:
+        memory, disk = StateMachine(InmemBackend()), LMDBBackend(Path(directory))
         for index, command in enumerate(log, 1):
             memory.apply(index, 1, command)
         machine = StateMachine(disk)
@@ -40,10 +42,10 @@ def test_one_log_gives_one_store(commands: list[list[tuple[bytes, bytes | None]]
             machine.apply(index, 1, command)
             if index == restart_at:
                 disk.close()
-                disk = LMDBBackend(Path(folder))
+                disk = LMDBBackend(Path(directory))
                 machine = StateMachine(disk)
                 assert (machine.applied_index, machine.applied_term) == (index, 1)
-        assert content(disk) == content(memory.backend)
+        assert read_records(disk) == read_records(memory.backend)
         disk.close()
 
 
@@ -64,13 +66,13 @@ def test_generations_count_commands_that_touch_their_class() -> None:
     assert counts == {b"mounts": bytes(7) + b"\x02", b"policy": bytes(7) + b"\x01", b"identity": None}
 
 
-def test_gaps_repeats_and_nonsense_are_refused() -> None:
+def test_index_gaps_repeats_and_invalid_commands_are_rejected() -> None:
     machine = StateMachine(InmemBackend())
     machine.apply(1, 1, encode_write([(b"a", b"x")]))
-    before = content(machine.backend)
+    before = read_records(machine.backend)
     for index in (0, 1, 3):
         with pytest.raises(ValueError, match="does not follow"):
             machine.apply(index, 1, encode_write([(b"a", b"y")]))
     with pytest.raises(CommandInvalid):
         machine.apply(2, 1, b"nonsense")
-    assert content(machine.backend) == before
+    assert read_records(machine.backend) == before

@@ -1,4 +1,4 @@
-"""Group commit over a log whose answers the test gives."""
+"""Group commit over a log whose results the test controls."""
 
 import asyncio
 from collections.abc import Callable
@@ -15,7 +15,7 @@ from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull
 
 
 class SlowLog:
-    """Takes proposals and settles them when told to."""
+    """A log whose proposals the test resolves."""
 
     era = 0
 
@@ -35,7 +35,7 @@ class SlowLog:
 
 
 class Clock:
-    """Seconds that pass when the test says so."""
+    """A clock that the test advances."""
 
     now = 1.0
 
@@ -43,141 +43,139 @@ class Clock:
         return self.now
 
 
-def keys(command: bytes) -> list[bytes]:
+def decode_keys(command: bytes) -> list[bytes]:
     return decode_write(command)[::2]
 
 
-async def turn() -> None:
+async def run_pending_callbacks() -> None:
     for _ in range(3):
         await asyncio.sleep(0)
 
 
-async def test_what_another_node_has_sent_is_signed_and_ends_with_the_lead() -> None:
-    """That node finds it in the log; once another one leads, it may have sent the request there."""
+async def test_forwarded_write_is_tagged_and_rejected_after_the_term_ends() -> None:
+    """The forwarding node looks for the tag in the log, and may have resent the request to the new leader."""
     log, has_ended = SlowLog(), False
     commit = GroupCommit(log, Clock())
-    before = CURRENT_WRITES.set(RequestWrites(request="r", is_over=lambda: has_ended))
+    token = CURRENT_WRITES.set(RequestWrites(request="r", is_over=lambda: has_ended))
     try:
         commit.admit()
         commit.submit([(b"k", b"v"), (b"l", None)])
-        await turn()
-        assert keys(log.proposals[0][0]) == [b"k", b"l", b"request/\0r/2"]
+        await run_pending_callbacks()
+        assert decode_keys(log.proposals[0][0]) == [b"k", b"l", b"request/\0r/2"]
         has_ended = True
         with pytest.raises(NotActive):
             commit.admit()
     finally:
-        CURRENT_WRITES.reset(before)
+        CURRENT_WRITES.reset(token)
 
 
-async def test_what_waits_travels_together_in_order() -> None:
+async def test_queued_writes_are_batched_in_order() -> None:
     log = SlowLog()
     commit = GroupCommit(log, Clock())
     first = commit.submit([(b"1", b"v")])
-    await turn()
+    await run_pending_callbacks()
     others = [commit.submit([(b"%d" % n, b"v"), (b"%d-" % n, None)]) for n in range(2, 5)]
-    await turn()
-    assert [keys(command) for command, _ in log.proposals] == [[b"1"]]
+    await run_pending_callbacks()
+    assert [decode_keys(command) for command, _ in log.proposals] == [[b"1"]]
     log.proposals[0][1].set_result(7)
-    await turn()
-    assert keys(log.proposals[1][0]) == [b"2", b"2-", b"3", b"3-", b"4", b"4-"]
+    await run_pending_callbacks()
+    assert decode_keys(log.proposals[1][0]) == [b"2", b"2-", b"3", b"3-", b"4", b"4-"]
     assert first.result() == 7
     assert not any(other.is_settled for other in others)
     log.proposals[1][1].set_result(8)
-    await turn()
+    await run_pending_callbacks()
     assert [other.result() for other in others] == [8, 8, 8]
     await commit.drain()
 
 
-class Timers:
-    """What the event loop was asked to do later, done when the test says so."""
+class FakeTimers:
+    """Captures `call_later` callbacks, and runs them on `fire`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.pauses: list[float] = []
+        self.delays: list[float] = []
         self.due: list[asyncio.TimerHandle] = []
         monkeypatch.setattr(asyncio.get_running_loop(), "call_later", self.call_later)
 
-    def call_later(self, pause: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
-        self.pauses.append(pause)
+    def call_later(self, delay: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
+        self.delays.append(delay)
         self.due.append(asyncio.TimerHandle(0.0, callback, (), asyncio.get_running_loop()))
         return self.due[-1]
 
-    def ring(self) -> None:
+    def fire(self) -> None:
         due, self.due = self.due, []
         for timer in due:
             if not timer.cancelled():
                 timer._run()
 
 
-async def settle(log: SlowLog, clock: Clock, seconds: float) -> None:
+async def complete_proposal(log: SlowLog, clock: Clock, seconds: float) -> None:
     clock.now += seconds
     log.proposals.pop()[1].set_result(1)
-    await turn()
+    await run_pending_callbacks()
 
 
-async def settle_eight(log: SlowLog, commit: GroupCommit, clock: Clock, seconds: float = 0.003) -> None:
-    """Eight writes have travelled together, so as many are expected."""
+async def commit_batch_of_eight(log: SlowLog, commit: GroupCommit, clock: Clock, seconds: float = 0.003) -> None:
+    """Commit a batch of eight writes, so that the next batch is expected to have eight too."""
     for number in range(8):
         commit.submit([(b"%d" % number, b"v")])
-    await turn()
-    await settle(log, clock, seconds)
+    await run_pending_callbacks()
+    await complete_proposal(log, clock, seconds)
 
 
-async def test_writes_that_come_one_by_one_travel_together_as_they_did_before(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, clock, timers = SlowLog(), Clock(), Timers(monkeypatch)
+async def test_staggered_writes_are_gathered_up_to_the_previous_batch_size(monkeypatch: pytest.MonkeyPatch) -> None:
+    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
-    await settle_eight(log, commit, clock)
+    await commit_batch_of_eight(log, commit, clock)
     for number in range(8):
         assert not log.proposals
         commit.submit([(b"%d" % number, b"v")])
-        await turn()
-    assert [len(keys(command)) for command, _ in log.proposals] == [8]
+        await run_pending_callbacks()
+    assert [len(decode_keys(command)) for command, _ in log.proposals] == [8]
     commit.submit([(b"next", b"v")])
-    timers.ring()
-    await turn()
-    assert len(log.proposals) == 1  # what nobody waits for any more does not hurry the next one
+    timers.fire()
+    await run_pending_callbacks()
+    assert len(log.proposals) == 1  # the stale timer does not flush the next batch
 
 
-@pytest.mark.parametrize(("seconds", "pause"), [(0.003, 0.006), (0.08, group_commit.GATHER_SECONDS_MAX)])
-async def test_nobody_waits_long_for_writes_that_do_not_come(
-    monkeypatch: pytest.MonkeyPatch, seconds: float, pause: float
-) -> None:
-    """Some times as long as the last command took; but some milliseconds at most, after a disk that took long for once."""
-    log, clock, timers = SlowLog(), Clock(), Timers(monkeypatch)
+@pytest.mark.parametrize(("seconds", "delay"), [(0.003, 0.006), (0.08, group_commit.GATHER_SECONDS_MAX)])
+async def test_gathering_delay_is_bounded(monkeypatch: pytest.MonkeyPatch, seconds: float, delay: float) -> None:
+    """The delay is a multiple of the last commit latency, capped at a few milliseconds in case of one slow sync."""
+    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
-    await settle_eight(log, commit, clock, seconds)
+    await commit_batch_of_eight(log, commit, clock, seconds)
     commit.submit([(b"alone", b"v")])
     commit.submit([(b"with another", b"v")])
-    await turn()
+    await run_pending_callbacks()
     assert not log.proposals
-    assert timers.pauses == [pytest.approx(pause)]
-    timers.ring()
-    assert [len(keys(command)) for command, _ in log.proposals] == [2]
+    assert timers.delays == [pytest.approx(delay)]
+    timers.fire()
+    assert [len(decode_keys(command)) for command, _ in log.proposals] == [2]
 
 
-async def test_who_writes_alone_never_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, clock, timers = SlowLog(), Clock(), Timers(monkeypatch)
+async def test_single_writer_is_never_delayed(monkeypatch: pytest.MonkeyPatch) -> None:
+    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     for _ in range(3):
         commit.submit([(b"alone", b"v")])
-        await turn()
-        await settle(log, clock, 0.003)
-    assert not timers.pauses
+        await run_pending_callbacks()
+        await complete_proposal(log, clock, 0.003)
+    assert not timers.delays
 
 
 @pytest.mark.parametrize("is_behind_another", [False, True])
-async def test_a_write_of_one_term_does_not_wait_for_the_next(
+async def test_queued_write_is_rejected_when_the_term_ends(
     monkeypatch: pytest.MonkeyPatch, is_behind_another: bool
 ) -> None:
-    """It was computed without what the leader between them may have written."""
-    log, clock, timers = SlowLog(), Clock(), Timers(monkeypatch)
+    """The write was computed without the writes of any leader between the two terms."""
+    log, clock, timers = SlowLog(), Clock(), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     if is_behind_another:
-        under_way = commit.submit([(b"under way", b"v")])
+        in_flight = commit.submit([(b"under way", b"v")])
     else:
-        await settle_eight(log, commit, clock)
-    await turn()
+        await commit_batch_of_eight(log, commit, clock)
+    await run_pending_callbacks()
     late = commit.submit([(b"late", b"v")])
-    await turn()
+    await run_pending_callbacks()
     for state in (LeadershipState.STANDBY, LeadershipState.ACTIVE):
         for listener in log.listeners:
             listener(state)
@@ -185,23 +183,23 @@ async def test_a_write_of_one_term_does_not_wait_for_the_next(
         late.result()
     if is_behind_another:
         log.proposals.pop()[1].set_result(1)
-        await turn()
-        assert under_way.result() == 1
-    timers.ring()
-    await turn()
+        await run_pending_callbacks()
+        assert in_flight.result() == 1
+    timers.fire()
+    await run_pending_callbacks()
     assert not log.proposals
 
 
-async def test_nobody_waits_for_writes_that_were_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_drain_completes_after_queued_writes_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     log, clock = SlowLog(), Clock()
-    Timers(monkeypatch)
+    FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
-    await settle_eight(log, commit, clock)
+    await commit_batch_of_eight(log, commit, clock)
     commit.submit([(b"waits for more", b"v")])
     drained = asyncio.ensure_future(commit.drain())
-    await turn()
+    await run_pending_callbacks()
     commit.reject_queued_writes()
-    await turn()
+    await run_pending_callbacks()
     assert drained.done()
 
 
@@ -215,45 +213,45 @@ async def test_batches_are_bounded() -> None:
     commit.submit([(b"huge", bytes(2 << 20))])
     sizes = []
     for number in range(5):
-        await turn()
+        await run_pending_callbacks()
         assert len(log.proposals) == number + 1
         command, acknowledged = log.proposals[number]
-        sizes.append(len(keys(command)))
+        sizes.append(len(decode_keys(command)))
         acknowledged.set_result(number)
     assert sizes == [256, 45, 1, 1, 1]
     await asyncio.wait_for(commit.drain(), 60)
 
 
 @pytest.mark.parametrize("is_active", [True, False])
-async def test_a_refusal_takes_what_is_queued_with_it(is_active: bool) -> None:
-    """Later transactions may have read what the refused one would have written."""
+async def test_rejected_proposal_also_fails_the_queued_writes(is_active: bool) -> None:
+    """Later transactions may have read the rejected writes."""
     log = SlowLog()
     commit = GroupCommit(log, Clock())
     first = commit.submit([(b"1", b"v")])
-    await turn()
+    await run_pending_callbacks()
     second = commit.submit([(b"2", b"v")])
     log.is_active = is_active
     log.proposals[0][1].set_exception(ProposalRejected("full, or not the leader any more"))
-    await turn()
+    await run_pending_callbacks()
     for waiting in (first, second):
         with pytest.raises(LogBusy if is_active else NotActive):
             waiting.result()
     assert len(log.proposals) == 1
     third = commit.submit([(b"3", b"v")])
-    await turn()
+    await run_pending_callbacks()
     log.proposals[1][1].set_result(1)
-    await turn()
+    await run_pending_callbacks()
     assert third.result() == 1
 
 
-async def test_an_unknown_outcome_is_said_and_final() -> None:
+async def test_unknown_outcome_is_reported_and_fails_the_log() -> None:
     log = SlowLog()
     commit = GroupCommit(log, Clock())
     first = commit.submit([(b"1", b"v")])
-    await turn()
+    await run_pending_callbacks()
     second = commit.submit([(b"2", b"v")])
     log.proposals[0][1].set_exception(ProposalOutcomeUnknown("disk gone"))
-    await turn()
+    await run_pending_callbacks()
     with pytest.raises(CommitUnknown):
         first.result()
     with pytest.raises(NotActive):
@@ -265,7 +263,7 @@ async def test_an_unknown_outcome_is_said_and_final() -> None:
     assert not commit.is_active
 
 
-async def test_admission(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_admission_rejects_a_standby_and_a_full_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     log = SlowLog()
     commit = GroupCommit(log, Clock())
     commit.admit()
@@ -277,29 +275,29 @@ async def test_admission(monkeypatch: pytest.MonkeyPatch) -> None:
     waiting = [commit.submit([(b"k", b"v")]) for _ in range(2)]
     with pytest.raises(LogBusy):
         commit.admit()
-    await turn()
+    await run_pending_callbacks()
     commit.admit()
     log.proposals[0][1].set_result(1)
-    assert [await one for one in waiting]
+    assert [await future for future in waiting]
     monkeypatch.setattr(group_commit, "QUEUE_BYTES_MAX", 10)
     last = commit.submit([(b"k", bytes(20))])
     with pytest.raises(LogBusy):
         commit.admit()
-    await turn()
+    await run_pending_callbacks()
     log.proposals[1][1].set_result(2)
     assert await last == 2
 
 
-async def test_a_log_without_space_takes_nothing_and_nobody_waits_for_it() -> None:
+async def test_full_log_rejects_new_and_queued_writes() -> None:
     log = SlowLog()
     commit = GroupCommit(log, Clock())
     outstanding = commit.submit([(b"1", b"v")])
-    await turn()
+    await run_pending_callbacks()
     waiting = [commit.submit([(b"%d" % number, b"v")]) for number in range(2, 5)]
     commit.reject_queued_writes()
-    for ticket in waiting:
+    for future in waiting:
         with pytest.raises(LogFull):
-            await ticket
+            await future
     log.is_full = True
     with pytest.raises(LogFull):
         commit.admit()
@@ -307,24 +305,24 @@ async def test_a_log_without_space_takes_nothing_and_nobody_waits_for_it() -> No
     assert await outstanding == 7
     log.is_full = False
     commit.admit()
-    refused, after = commit.submit([(b"5", b"v")]), commit.submit([(b"6", b"v")])
-    await turn()
+    rejected, after = commit.submit([(b"5", b"v")]), commit.submit([(b"6", b"v")])
+    await run_pending_callbacks()
     log.proposals[1][1].set_exception(ProposalDiskFull("no space left"))
-    for ticket in (refused, after):
+    for future in (rejected, after):
         with pytest.raises(LogFull):
-            await ticket
+            await future
 
 
-async def test_what_waits_when_everything_is_replaced_is_refused() -> None:
+async def test_queued_writes_are_rejected_when_the_store_is_replaced() -> None:
     log = SlowLog()
     commit = GroupCommit(log, Clock())
     sent = commit.submit([(b"1", b"v")])
-    await turn()
-    waits = [commit.submit([(b"%d" % number, b"v")]) for number in range(2, 5)]
+    await run_pending_callbacks()
+    queued = [commit.submit([(b"%d" % number, b"v")]) for number in range(2, 5)]
     commit.reject_stale_writes()
-    assert [type(ticket.error) for ticket in waits] == [LogBusy] * 3
+    assert [type(future.error) for future in queued] == [LogBusy] * 3
     drained = asyncio.ensure_future(commit.drain())
-    await turn()
+    await run_pending_callbacks()
     assert not drained.done()
     log.proposals[0][1].set_result(7)
     await drained
@@ -333,11 +331,11 @@ async def test_what_waits_when_everything_is_replaced_is_refused() -> None:
     commit.submit([(b"5", b"v")])
     commit.reject_stale_writes()
     await commit.drain()
-    await turn()
+    await run_pending_callbacks()
     assert len(log.proposals) == 1
 
 
-async def test_a_request_of_another_era_opens_no_transaction() -> None:
+async def test_request_from_before_a_restore_opens_no_transaction() -> None:
     log = SlowLog()
     commit = GroupCommit(log, Clock())
     token = CURRENT_WRITES.set(RequestWrites(era=0))

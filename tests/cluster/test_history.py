@@ -88,7 +88,7 @@ async def test_a_reader_gets_every_committed_command_once_and_in_order(running_s
 
 
 @pytest.mark.parametrize("running_store", DURABLE, indirect=True)
-async def test_commands_that_left_the_memory_are_read_from_the_log_also_after_a_restart(running_store, monkeypatch):
+async def test_commands_evicted_from_memory_are_read_from_the_log_even_after_a_restart(running_store, monkeypatch):
     monkeypatch.setattr(history_module, "TAIL_BYTES_MAX", 500)
     async with running_store() as store:
         start = store.applied_index
@@ -100,7 +100,7 @@ async def test_commands_that_left_the_memory_are_read_from_the_log_also_after_a_
 
 
 @pytest.mark.parametrize("running_store", ["inmem"], indirect=True)
-async def test_a_store_without_a_log_reports_what_it_has_dropped(running_store, monkeypatch):
+async def test_store_without_a_log_reports_evicted_commands_as_truncated(running_store, monkeypatch):
     monkeypatch.setattr(history_module, "TAIL_BYTES_MAX", 500)
     async with running_store() as store:
         await propose(store, 12)

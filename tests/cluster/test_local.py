@@ -38,14 +38,14 @@ class GatedJournal(MemoryJournal):
             raise self.error
 
 
-def made(journal: MemoryJournal | FileJournal) -> tuple[LocalLog, list[BaseException]]:
+def create_log(journal: MemoryJournal | FileJournal) -> tuple[LocalLog, list[BaseException]]:
     failures: list[BaseException] = []
     return LocalLog(journal, StateMachine(InmemBackend()), failures.append), failures
 
 
 @pytest.mark.integration
 async def test_proposals_are_applied_in_order(tmp_path: Path) -> None:
-    log, _ = made(FileJournal(tmp_path))
+    log, _ = create_log(FileJournal(tmp_path))
     port: OrderedLog = log
     states: list[LeadershipState] = []
     port.watch(states.append)
@@ -59,16 +59,16 @@ async def test_proposals_are_applied_in_order(tmp_path: Path) -> None:
     await port.close()
     await port.close()
     assert states == [LeadershipState.STANDBY, LeadershipState.ACTIVE, LeadershipState.STANDBY]
-    again, _ = made(FileJournal(tmp_path))
-    await again.start()
-    assert again.applied_index == 5
-    assert await again.propose(put(b"next")) == 6
-    await again.close()
+    reopened, _ = create_log(FileJournal(tmp_path))
+    await reopened.start()
+    assert reopened.applied_index == 5
+    assert await reopened.propose(put(b"next")) == 6
+    await reopened.close()
 
 
 async def test_a_slow_disk_does_not_stop_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     journal = GatedJournal()
-    log, failures = made(journal)
+    log, failures = create_log(journal)
     monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
     await log.start()
     first = log.propose(put(b"1"))
@@ -83,15 +83,15 @@ async def test_a_slow_disk_does_not_stop_the_loop(monkeypatch: pytest.MonkeyPatc
 
 
 async def test_slow_syncs_move_to_a_thread_and_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, _ = made(MemoryJournal())
+    log, _ = create_log(MemoryJournal())
     seconds = [0.2] * 5 + [0.0001] * 300
     threads = []
 
-    def timed(_work: object) -> float:
+    def measure_seconds(_work: object) -> float:
         threads.append(threading.current_thread() is not threading.main_thread())
         return seconds.pop(0)
 
-    monkeypatch.setattr(local, "_measure_seconds", timed)
+    monkeypatch.setattr(local, "_measure_seconds", measure_seconds)
     await log.start()
     for number in range(300):
         await log.propose(put(b"%d" % number))
@@ -103,7 +103,7 @@ async def test_slow_syncs_move_to_a_thread_and_back(monkeypatch: pytest.MonkeyPa
 
 async def test_close_waits_for_what_is_in_flight(monkeypatch: pytest.MonkeyPatch) -> None:
     journal = GatedJournal()
-    log, _ = made(journal)
+    log, _ = create_log(journal)
     monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
     await log.start()
     waiting = log.propose(put(b"1"))
@@ -113,10 +113,10 @@ async def test_close_waits_for_what_is_in_flight(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize("is_threaded", [False, True])
-async def test_a_failed_sync_is_final(monkeypatch: pytest.MonkeyPatch, is_threaded: bool) -> None:
+async def test_failed_sync_stops_the_log_permanently(monkeypatch: pytest.MonkeyPatch, is_threaded: bool) -> None:
     journal = GatedJournal()
     journal.error = OSError(5, "Input/output error")
-    log, failures = made(journal)
+    log, failures = create_log(journal)
     states: list[LeadershipState] = []
     log.watch(states.append)
     if is_threaded:
@@ -140,8 +140,8 @@ async def test_a_failed_sync_is_final(monkeypatch: pytest.MonkeyPatch, is_thread
     await log.close()
 
 
-async def test_a_failed_apply_is_final() -> None:
-    log, failures = made(MemoryJournal())
+async def test_failed_apply_stops_the_log_permanently() -> None:
+    log, failures = create_log(MemoryJournal())
     await log.start()
     assert await log.propose(put(b"1")) == 1
     with pytest.raises(ProposalOutcomeUnknown):
@@ -151,27 +151,29 @@ async def test_a_failed_apply_is_final() -> None:
     assert log.applied_index == 1
 
 
-async def test_listeners_hear_of_applies() -> None:
-    log, _ = made(MemoryJournal())
-    heard: list[int] = []
-    log.after_apply(heard.append)
+async def test_listeners_are_notified_of_applied_entries() -> None:
+    log, _ = create_log(MemoryJournal())
+    applied_indexes: list[int] = []
+    log.after_apply(applied_indexes.append)
     await log.start()
     await log.propose(put(b"1"))
     await log.propose(put(b"2"))
-    assert heard == [1, 2]
+    assert applied_indexes == [1, 2]
 
 
-async def test_a_full_disk_refuses_and_goes_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_full_disk_rejects_a_proposal_without_stopping_the_log(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     journal = FileJournal(tmp_path, segment_bytes=4096)
-    log, failures = made(journal)
+    log, failures = create_log(journal)
     await log.start()
     assert await log.propose(put(b"1", bytes(1000))) == 1
 
-    def full(_file: int, _offset: int, _size: int) -> None:
+    def raise_enospc(_file: int, _offset: int, _size: int) -> None:
         raise OSError(28, "No space left on device")
 
     with monkeypatch.context() as patched:
-        patched.setattr(os, "posix_fallocate", full)
+        patched.setattr(os, "posix_fallocate", raise_enospc)
         with pytest.raises(ProposalRejected, match="no space"):
             await log.propose(put(b"2", bytes(4000)))
         assert await log.propose(put(b"3", bytes(1000))) == 2
@@ -180,17 +182,19 @@ async def test_a_full_disk_refuses_and_goes_on(tmp_path: Path, monkeypatch: pyte
     assert not failures
     await log.close()
     journal.close()
-    again, _ = made(FileJournal(tmp_path))
-    await again.start()
-    assert again.applied_index == 3
+    reopened, _ = create_log(FileJournal(tmp_path))
+    await reopened.start()
+    assert reopened.applied_index == 3
     assert not list(tmp_path.glob("*.new"))
 
 
-async def test_what_a_torn_write_took_back_is_not_acknowledged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A segment that is full is synced before the next one begins, and that sync may have no space either."""
+async def test_entries_rolled_back_after_a_torn_write_are_not_acknowledged(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A full segment is synced before the next one is created, and that sync can run out of space too."""
     disk = FullDisk(monkeypatch)
     journal = FileJournal(tmp_path, segment_bytes=4096, create=True)
-    log, failures = made(journal)
+    log, failures = create_log(journal)
     await log.start()
     assert await log.propose(put(b"1")) == 1
     disk.folders, disk.tears = [tmp_path], 50
@@ -198,12 +202,12 @@ async def test_what_a_torn_write_took_back_is_not_acknowledged(tmp_path: Path, m
         local._Proposal(index, put(b"%d" % index, b"\x00" + bytes(2000)), asyncio.get_running_loop().create_future())
         for index in (2, 3, 4)
     ]
-    refused = [proposal.acknowledged for proposal in log._waiting]
+    rejected = [proposal.acknowledged for proposal in log._waiting]
     log._next_index = 5
     log._run_sync_round()
-    for one in refused:
+    for future in rejected:
         with pytest.raises(ProposalDiskFull):
-            await one
+            await future
     disk.folders = []
     assert await log.propose(put(b"5")) == 2
     assert not failures
@@ -214,22 +218,22 @@ async def test_what_a_torn_write_took_back_is_not_acknowledged(tmp_path: Path, m
 
 @pytest.mark.integration
 @pytest.mark.parametrize("is_threaded", [False, True])
-async def test_a_disk_that_gets_full_while_it_writes_refuses_and_goes_on(
+async def test_disk_that_fills_during_a_write_rejects_proposals_without_stopping_the_log(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_threaded: bool
 ) -> None:
-    """As file systems do that copy on write: space that was taken before is none."""
+    """On a copy-on-write file system, preallocated space is not guaranteed."""
     if is_threaded:
         monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
     disk = FullDisk(monkeypatch)
     journal = FileJournal(tmp_path, create=True)
-    log, failures = made(journal)
+    log, failures = create_log(journal)
     await log.start()
     assert await log.propose(put(b"1")) == 1
     disk.folders, disk.tears = [tmp_path], 50
-    refused = [log.propose(put(b"%d" % number, bytes(1000))) for number in (2, 3, 4)]
-    for one in refused:
+    rejected = [log.propose(put(b"%d" % number, bytes(1000))) for number in (2, 3, 4)]
+    for future in rejected:
         with pytest.raises(ProposalDiskFull):
-            await one
+            await future
     disk.folders = []
     assert await log.propose(put(b"5")) == 2
     assert (log.is_active, failures) == (True, [])

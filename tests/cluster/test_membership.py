@@ -1,4 +1,4 @@
-"""Configurations: their log form, and which changes are allowed."""
+"""Cluster membership: its encoding in the log, and the allowed changes."""
 
 import pytest
 
@@ -15,13 +15,19 @@ from strongroom_storage import codec
 THREE = Members({"a": "h:1", "b": "h:2", "c": "h:3"}, {"d": "h:4"})
 
 
-def test_the_log_form() -> None:
+def test_membership_encoding_is_canonical_and_validated() -> None:
     assert decode_members(encode_members(THREE)) == THREE
-    turned = Members(dict(reversed(THREE.voters.items())), THREE.learners)
-    assert encode_members(turned) == encode_members(THREE)
-    for wrong in (b"", b"\xc1", codec.pack([2, [], []]), codec.pack([1, [["a"]], []]), codec.pack([1, [["a", 1]], []])):
+    reordered = Members(dict(reversed(THREE.voters.items())), THREE.learners)
+    assert encode_members(reordered) == encode_members(THREE)
+    for malformed in (
+        b"",
+        b"\xc1",
+        codec.pack([2, [], []]),
+        codec.pack([1, [["a"]], []]),
+        codec.pack([1, [["a", 1]], []]),
+    ):
         with pytest.raises(MembersInvalid):
-            decode_members(wrong)
+            decode_members(malformed)
     with pytest.raises(MembersInvalid):
         decode_members(codec.pack([1, [["a", "h"]], [["a", "h"]]]))
     with pytest.raises(MembersInvalid):
@@ -30,22 +36,22 @@ def test_the_log_form() -> None:
         Members({f"n{number}": "h" for number in range(65)})
 
 
-def test_changes() -> None:
+def test_members_can_be_promoted_readdressed_and_removed() -> None:
     assert "d" in THREE
     assert THREE.with_voter("d").voters["d"] == "h:4"
     assert not THREE.with_voter("d").learners
     assert THREE.with_learner("a", "h:9").voters["a"] == "h:9"
     assert "b" not in THREE.without("b")
-    for refused in (
+    for invalid_change in (
         lambda: THREE.with_voter("a"),
         lambda: THREE.without("x"),
         lambda: Members({"a": "h"}).without("a"),
     ):
         with pytest.raises(MembershipChangeRejected):
-            refused()
+            invalid_change()
 
 
-def test_majorities_overlap() -> None:
+def test_only_single_voter_changes_are_allowed() -> None:
     require_single_change(THREE, THREE.without("a"))
     require_single_change(THREE, THREE.with_voter("d"))
     require_single_change(THREE, Members(THREE.voters))

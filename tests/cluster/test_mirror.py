@@ -1,4 +1,4 @@
-"""A store that another process writes, as this one sees it."""
+"""`MirrorStore`: a read-only view of a store that another process writes."""
 
 import subprocess
 import sys
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.integration
 
 ROOT = bytes(range(32))
 
-# Applies the commands of its lines, one by one, and says so. Only a process of its own may have the same file open.
+# Applies one command per input line and confirms it. LMDB allows each process to open a file only once.
 WRITER = """
 import asyncio, sys
 from pathlib import Path
@@ -46,13 +46,13 @@ for line in sys.stdin:
 
 
 class Writer:
-    """The process that orders writes, and its word."""
+    """The writing process, with the era that it reports to the mirror."""
 
     def __init__(self, folder: Path) -> None:
         self._process = subprocess.Popen(
             [sys.executable, "-c", WRITER, folder], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
-        self.era, self.standing, self.asked = 0, -1, 0
+        self.era, self.standing, self.request_count = 0, -1, 0
         assert self._process.stdout is not None
         assert self._process.stdout.readline() == "ready\n"
 
@@ -63,7 +63,7 @@ class Writer:
         assert self._process.stdout.readline() == "done\n"
 
     async def request(self) -> int:
-        self.asked += 1
+        self.request_count += 1
         if self.era < 0:
             raise ProposalRejected("nobody knows")
         return self.era
@@ -75,39 +75,39 @@ class Writer:
 
 @pytest.fixture
 def writer(tmp_path: Path) -> Iterator[Writer]:
-    made = Writer(tmp_path)
-    yield made
-    made.close()
+    process = Writer(tmp_path)
+    yield process
+    process.close()
 
 
-async def test_reads_are_fresh_by_the_writer_s_word(tmp_path: Path, writer: Writer) -> None:
+async def test_read_index_queries_the_writer_unless_it_is_the_only_node(tmp_path: Path, writer: Writer) -> None:
     writer.do("put 1")
     mirror = MirrorStore(tmp_path, writer.request, lambda: writer.standing)
     await mirror.start()
-    assert (mirror.applied_index, mirror.backend.get(b"k"), writer.asked) == (1, b"\0" * 7 + b"\x01\x001", 2)
+    assert (mirror.applied_index, mirror.backend.get(b"k"), writer.request_count) == (1, b"\0" * 7 + b"\x01\x001", 2)
     writer.do("put 2")
     assert await mirror.log.read_index() == 2
-    assert writer.asked == 3
-    writer.standing = 0  # nobody else could have acknowledged anything
+    assert writer.request_count == 3
+    writer.standing = 0  # no other node can have acknowledged a write
     writer.do("put 3")
     assert await mirror.log.read_index() == 3
-    assert writer.asked == 3
+    assert writer.request_count == 3
     writer.standing, writer.era = -1, -1
     with pytest.raises(ProposalRejected):
         await mirror.log.read_index()
     await mirror.close()
 
 
-async def test_a_store_that_was_replaced_is_opened_anew(tmp_path: Path, writer: Writer) -> None:
-    writer.do("grow")  # beyond the map with which this process has begun
+async def test_replaced_store_is_reopened(tmp_path: Path, writer: Writer) -> None:
+    writer.do("grow")  # beyond this process's initial map size
     writer.do("put 1")
     mirror = MirrorStore(tmp_path, writer.request, lambda: writer.standing)
     await mirror.start()
-    seen, epoch = [], mirror.backend.epoch
-    mirror.log.on_replaced.append(lambda: seen.append(mirror.applied_index))
+    replaced_indexes, epoch = [], mirror.backend.epoch
+    mirror.log.on_replaced.append(lambda: replaced_indexes.append(mirror.applied_index))
     writer.do("adopt")
     writer.standing = writer.era = 1
-    assert (await mirror.log.read_index(), seen, mirror.log.era) == (1, [1], 1)
+    assert (await mirror.log.read_index(), replaced_indexes, mirror.log.era) == (1, [1], 1)
     assert mirror.backend.get(b"k")[9:] == b"restored"
     assert mirror.backend.epoch > epoch
     writer.do("put 2")
@@ -115,7 +115,7 @@ async def test_a_store_that_was_replaced_is_opened_anew(tmp_path: Path, writer: 
     await mirror.close()
 
 
-async def test_it_never_writes(tmp_path: Path, writer: Writer) -> None:
+async def test_mirror_rejects_writes(tmp_path: Path, writer: Writer) -> None:
     mirror = MirrorStore(tmp_path, writer.request, lambda: 0)
     with pytest.raises(ProposalRejected):
         await mirror.log.propose(b"")

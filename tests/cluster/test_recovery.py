@@ -1,4 +1,4 @@
-"""What is trusted when a store is opened."""
+"""Choosing the source to recover from when a store is opened."""
 
 import itertools
 from pathlib import Path
@@ -36,7 +36,7 @@ CLEAN_BEFORE, POWER_LOST = StateMarker("another boot", is_clean=True), StateMark
         (None, None, True, 1, StoreSource.JOURNAL),
     ],
 )
-def test_choices(
+def test_store_source_depends_on_marker_checkpoint_and_journal(
     marker: StateMarker | None, checkpoint: int | None, has_live: bool, journal_first: int | None, expected: object
 ) -> None:
     if expected is StoreCorrupt:
@@ -46,7 +46,7 @@ def test_choices(
         assert choose_store_source(marker, BOOT, checkpoint, has_live=has_live, journal_first=journal_first) is expected
 
 
-def test_a_store_is_never_trusted_without_a_reason() -> None:
+def test_live_store_is_trusted_only_after_a_clean_shutdown_or_in_the_same_boot() -> None:
     markers = (None, KILLED, CLEAN, CLEAN_BEFORE, POWER_LOST, StateMarker("", is_clean=False))
     for marker, checkpoint, first, boot in itertools.product(markers, (None, 5), (None, 1, 9), (BOOT, "")):
         try:
@@ -56,10 +56,10 @@ def test_a_store_is_never_trusted_without_a_reason() -> None:
         if source is StoreSource.LIVE:
             assert marker is not None
             assert marker.is_clean or marker.boot == boot == BOOT
-        assert source is not StoreSource.FRESH  # which would throw away what is there
+        assert source is not StoreSource.FRESH  # that would discard the existing data
 
 
-def test_one_process_at_a_time(tmp_path: Path) -> None:
+def test_store_directory_is_locked_exclusively(tmp_path: Path) -> None:
     first = StoreDirectory(tmp_path / "store")
     with pytest.raises(StoreLocked, match="another process"):
         StoreDirectory(tmp_path / "store")
@@ -68,15 +68,15 @@ def test_one_process_at_a_time(tmp_path: Path) -> None:
     StoreDirectory(tmp_path / "store").unlock()
 
 
-def test_markers(tmp_path: Path) -> None:
-    folder = StoreDirectory(tmp_path)
-    assert folder.read_marker() is None
-    folder.write_marker(is_clean=True)
-    assert folder.read_marker() == StateMarker(read_boot_id(), is_clean=True)
-    for nonsense in (b"", b"{}", b"[]", b"\xff", b'{"boot": 1'):
-        (tmp_path / "state").write_bytes(nonsense)
-        assert folder.read_marker() == StateMarker("", is_clean=False)
+def test_state_marker_round_trips_and_a_corrupt_one_counts_as_unclean(tmp_path: Path) -> None:
+    directory = StoreDirectory(tmp_path)
+    assert directory.read_marker() is None
+    directory.write_marker(is_clean=True)
+    assert directory.read_marker() == StateMarker(read_boot_id(), is_clean=True)
+    for corrupt in (b"", b"{}", b"[]", b"\xff", b'{"boot": 1'):
+        (tmp_path / "state").write_bytes(corrupt)
+        assert directory.read_marker() == StateMarker("", is_clean=False)
     (tmp_path / "state").write_text('{"boot": "x", "is_clean": true, "format": 2}')
     with pytest.raises(StoreCorrupt, match="newer"):
-        folder.read_marker()
-    folder.unlock()
+        directory.read_marker()
+    directory.unlock()

@@ -1,4 +1,4 @@
-"""Rings remember the newest, and cost next to nothing."""
+"""`ObservationRing` keeps the latest observations at a negligible cost."""
 
 import timeit
 
@@ -7,7 +7,7 @@ import pytest
 from strongroom_cluster.stats import RING_SIZE, ObservationRing
 
 
-def test_a_ring_counts_all_and_keeps_the_newest() -> None:
+def test_ring_counts_all_observations_and_keeps_the_latest() -> None:
     ring = ObservationRing()
     assert ring.get_latest(5) == []
     for number in range(3 * RING_SIZE):
@@ -21,4 +21,4 @@ def test_a_ring_counts_all_and_keeps_the_newest() -> None:
 def test_an_observation_is_cheap() -> None:
     ring = ObservationRing()
     best = min(timeit.repeat(lambda: ring.observe(0.5), number=20_000, repeat=5)) / 20_000
-    assert best == pytest.approx(0, abs=5e-6)  # 0.15 us on a free machine
+    assert best == pytest.approx(0, abs=5e-6)  # 0.15 us on an idle machine

@@ -1,31 +1,31 @@
-"""When syncs leave the event loop, and come back."""
+"""`SyncSpeed` decides whether syncs run on the event loop or on a thread."""
 
 from strongroom_cluster.sync_speed import MEAN_SECONDS_MAX, SYNCS_REMEMBERED, SyncSpeed
 
 
-def noted(*seconds: float) -> SyncSpeed:
-    pace = SyncSpeed()
-    for each in seconds:
-        pace.record_sync(each)
-    return pace
+def record_syncs(*seconds: float) -> SyncSpeed:
+    speed = SyncSpeed()
+    for duration in seconds:
+        speed.record_sync(duration)
+    return speed
 
 
-def test_a_new_disk_is_tried() -> None:
+def test_new_disk_is_assumed_fast() -> None:
     assert not SyncSpeed().is_slow
 
 
-def test_a_disk_that_is_always_a_little_too_slow() -> None:
-    assert noted(*[MEAN_SECONDS_MAX * 1.1] * SYNCS_REMEMBERED).is_slow
-    assert not noted(*[MEAN_SECONDS_MAX * 0.9] * SYNCS_REMEMBERED).is_slow
+def test_disk_is_slow_when_the_mean_sync_time_exceeds_the_limit() -> None:
+    assert record_syncs(*[MEAN_SECONDS_MAX * 1.1] * SYNCS_REMEMBERED).is_slow
+    assert not record_syncs(*[MEAN_SECONDS_MAX * 0.9] * SYNCS_REMEMBERED).is_slow
 
 
-def test_a_fast_disk_on_a_busy_machine() -> None:
-    assert not noted(*[0.0003, 0.0003, 0.0003, 0.005] * SYNCS_REMEMBERED).is_slow
+def test_occasional_slow_sync_does_not_make_a_disk_slow() -> None:
+    assert not record_syncs(*[0.0003, 0.0003, 0.0003, 0.005] * SYNCS_REMEMBERED).is_slow
 
 
-def test_a_disk_that_stalls() -> None:
-    pace = noted(*[0.0003] * SYNCS_REMEMBERED, 0.3, 0.3)
-    assert pace.is_slow
+def test_stalled_disk_is_slow_until_it_recovers() -> None:
+    speed = record_syncs(*[0.0003] * SYNCS_REMEMBERED, 0.3, 0.3)
+    assert speed.is_slow
     for _ in range(SYNCS_REMEMBERED):
-        pace.record_sync(0.0003)
-    assert not pace.is_slow
+        speed.record_sync(0.0003)
+    assert not speed.is_slow

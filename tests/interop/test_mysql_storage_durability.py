@@ -38,7 +38,7 @@ async def test_no_node_applies_an_entry_that_is_visible_but_not_durable(tmp_path
         try:
             await nodes.start("a")
             leader = await nodes.leader()
-            standby = await nodes.start("b", enters=False)
+            standby = await nodes.start("b", campaigns=False)
             # A renewal would be held first, so this write makes sure that the next one needs none.
             before = await leader.log.propose(write("before", b"v"))
             monkeypatch.setattr("strongroom_cluster.mysql.session.RENEW_INTERVAL_SECONDS", 3600)
@@ -89,7 +89,7 @@ async def test_a_semisynchronous_primary_without_its_replica_serves_nothing(tmp_
             assert f"{prefix}_timeout = 10000" in warning
             primary.sql(f"SET GLOBAL {prefix}_timeout = 4294967295")
             leader = await nodes.leader()
-            standby = await nodes.start("b", enters=False)
+            standby = await nodes.start("b", campaigns=False)
             index = await leader.log.propose(write("k", b"acknowledged"))
             assert await standby.log.read_index() >= index
             await until(lambda: replica.sql(nodes.translate_for_mysql("SELECT max(index) FROM {log}")) == [(index,)])
@@ -117,7 +117,7 @@ async def test_an_idle_semisynchronous_primary_proves_every_read(tmp_path, kind,
         nodes = DatabaseHarness(tmp_path, primary.url)
         primary.sql(f"SET GLOBAL {prefix}_enabled = OFF, {prefix}_timeout = 4294967295")
         try:
-            standby = await nodes.start("a", enters=False)
+            standby = await nodes.start("a", campaigns=False)
             replica.sql("STOP REPLICA")
             await standby.log.read_index()
             primary.sql(f"SET GLOBAL {prefix}_enabled = ON")  # sessions that are open must notice

@@ -15,8 +15,8 @@ from cluster.database.test_snapshots import *  # noqa: F403
 from cluster.database.test_store import *  # noqa: F403
 from cluster.postgresql.conftest import database_server
 from cluster.postgresql.test_database import (
-    test_an_answer_with_a_warning_counts_as_none,
     test_no_function_or_operator_of_another_user_is_called,
+    test_response_with_a_warning_is_treated_as_unreachable,
 )
 from node.storages.test_database import test_three_nodes_over_one_database
 from support.servers.databases.pgbouncer import PgBouncer, running_pgbouncer

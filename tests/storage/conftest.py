@@ -1,4 +1,4 @@
-"""A barrier whose log can be held back, so that tests decide when writes are applied."""
+"""A barrier with a pausable log, so that tests decide when writes are applied."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -16,7 +16,7 @@ ROOT_KEY = bytes(range(32))
 
 
 class HeldLog:
-    """A WriteLog that applies when told to, or at once while `is_held` is false."""
+    """A `WriteLog` that applies writes on `release`, or immediately while `is_held` is false."""
 
     def __init__(self, machine: StateMachine) -> None:
         self.machine = machine
@@ -54,7 +54,7 @@ class HeldLog:
 
 
 class Vault:
-    """A barrier with everything below it at hand."""
+    """A barrier together with its backend, log and clock."""
 
     def __init__(self) -> None:
         self.backend = InmemBackend()
@@ -64,25 +64,25 @@ class Vault:
         self.barrier = Barrier(self.backend, self.log, lambda: self.now, lambda _format: not self.has_older_nodes)
 
     async def put(self, path: str, value: bytes) -> int:
-        """Write one value; the index of the change."""
+        """Write one value and return the index of the change."""
         with self.barrier.whole.transaction() as tx:
             tx.put(path, value)
         return await tx.commit()
 
     def records(self) -> dict[bytes, bytes]:
-        """Everything stored."""
+        """Return all stored records."""
         return dict(self.backend.open_read_view().items())
 
-    def put_back(self, records: dict[bytes, bytes]) -> None:
-        """Another store takes the place of this one, behind the barrier's back."""
+    def replace_records(self, records: dict[bytes, bytes]) -> None:
+        """Replace the store's content without notifying the barrier."""
         self.backend.apply([*((key, None) for key in self.records()), *records.items()])
 
 
-async def unsealed() -> Vault:
-    made = Vault()
-    await made.barrier.keyring.initialize(ROOT_KEY)
-    made.barrier.unseal(ROOT_KEY)
-    return made
+async def create_unsealed_vault() -> Vault:
+    vault = Vault()
+    await vault.barrier.keyring.initialize(ROOT_KEY)
+    vault.barrier.unseal(ROOT_KEY)
+    return vault
 
 
 @pytest.fixture
@@ -92,10 +92,10 @@ def sealed() -> Vault:
 
 @pytest.fixture
 async def vault() -> Vault:
-    return await unsealed()
+    return await create_unsealed_vault()
 
 
 @pytest.fixture(scope="session")
-def make_vault() -> Callable[[], Awaitable[Vault]]:
-    """For tests that need a fresh one for each example."""
-    return unsealed
+def create_vault() -> Callable[[], Awaitable[Vault]]:
+    """Return a factory for property tests that need a fresh vault for each example."""
+    return create_unsealed_vault

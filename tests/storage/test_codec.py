@@ -1,4 +1,4 @@
-"""Packing round-trips, and refuses what is too large or too deep."""
+"""The codec round-trips values, and rejects those that are too large or too deeply nested."""
 
 import contextlib
 from typing import Any
@@ -20,38 +20,38 @@ VALUES = st.recursive(
 
 @pytest.mark.integration
 @given(VALUES)
-def test_round_trip(value: Any) -> None:
+def test_values_round_trip(value: Any) -> None:
     assert codec.unpack(codec.pack(value)) == value
 
 
 @given(st.binary(max_size=64))
-def test_any_bytes_unpack_or_are_refused(packed: bytes) -> None:
+def test_arbitrary_bytes_unpack_or_raise_codec_invalid(packed: bytes) -> None:
     with contextlib.suppress(CodecInvalid):
         codec.unpack(packed)
 
 
-def nested(levels: int) -> Any:
+def build_nested_value(levels: int) -> Any:
     value: Any = 1
     for level in range(levels):
         value = [value] if level % 2 else {"a": value}
     return value
 
 
-def test_depth() -> None:
-    codec.unpack(codec.pack(nested(codec.DEPTH_MAX)))
+def test_nesting_beyond_the_depth_limit_is_rejected() -> None:
+    codec.unpack(codec.pack(build_nested_value(codec.DEPTH_MAX)))
     for levels in (codec.DEPTH_MAX + 1, 300, 5000):
         with pytest.raises(ValueTooLarge):
-            codec.pack(nested(levels))
+            codec.pack(build_nested_value(levels))
 
 
-def test_a_cycle_is_refused() -> None:
+def test_cyclic_value_is_rejected() -> None:
     cycle: list[Any] = []
     cycle.append(cycle)
     with pytest.raises(ValueTooLarge):
         codec.pack(cycle)
 
 
-def test_size() -> None:
+def test_oversized_value_is_rejected() -> None:
     with pytest.raises(ValueTooLarge):
         codec.pack(b"x" * (1 << 20))
     with pytest.raises(ValueTooLarge):
@@ -63,6 +63,6 @@ def test_size() -> None:
 @pytest.mark.parametrize(
     "packed", [b"", b"\xc1", b"\x91" * 2000 + b"\xc0", b"\xdf\xff\xff\xff\xff", b"\xc0\xc0", b"\x81\x80\x01"]
 )
-def test_hostile_bytes(packed: bytes) -> None:
+def test_malformed_msgpack_is_rejected(packed: bytes) -> None:
     with pytest.raises(CodecInvalid):
         codec.unpack(packed)

@@ -86,12 +86,12 @@ def test_hosts_are_paired_with_ports(text, hosts):
     assert list(resolve(text).hosts) == hosts
 
 
-def test_only_settings_are_left_for_the_server():
+def test_only_server_settings_are_passed_to_the_server():
     info = resolve("postgres://u:p@h?default_query_exec_mode=exec&sslsni=0&channel_binding=prefer&sslcert=f&work_mem=1")
     assert (info.settings, info.options, info.unsupported) == ({"work_mem": "1"}, {"sslcert": "f"}, "")
 
 
-def test_the_cas_of_the_system_are_never_trusted_without_the_host_name():
+def test_system_cas_imply_host_name_verification():
     assert resolve("sslrootcert=system sslmode=require").sslmode == "verify-full"
 
 
@@ -101,7 +101,7 @@ def test_the_cas_of_the_system_are_never_trusted_without_the_host_name():
      "postgres://u:secret%00@h", "postgres://u:secret%ff@h", "postgres://[secret", "sslmode=secret", "port=secret",
      pytest.param("password=" + "secret" * 3000, id="long")],
 )  # fmt: skip
-def test_a_malformed_string_is_rejected_and_not_repeated(text):
-    with pytest.raises(ConninfoInvalid) as rejected:
+def test_malformed_string_is_rejected_without_quoting_it(text):
+    with pytest.raises(ConninfoInvalid) as raised:
         resolve(text)
-    assert "secret" not in str(rejected.value)
+    assert "secret" not in str(raised.value)

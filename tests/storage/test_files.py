@@ -1,4 +1,4 @@
-"""Small files are replaced whole."""
+"""Atomic replacement of small files, and detection of a full disk."""
 
 import errno
 import os
@@ -11,7 +11,7 @@ from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import free_bytes, has_space_for, is_disk_full_error, replace_file
 
 
-def test_replaces_whole_and_private(tmp_path: Path) -> None:
+def test_replace_file_is_atomic_and_sets_mode_0600(tmp_path: Path) -> None:
     path = tmp_path / "state"
     replace_file(path, b"old, and longer")
     (tmp_path / "state.new").write_bytes(b"left by a crash")
@@ -21,12 +21,14 @@ def test_replaces_whole_and_private(tmp_path: Path) -> None:
     assert [entry.name for entry in tmp_path.iterdir()] == ["state"]
 
 
-def test_a_disk_that_takes_only_a_part_leaves_the_old_content(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_partial_write_to_a_full_disk_preserves_the_old_content(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path = tmp_path / "state"
     replace_file(path, b"old")
     disk = FullDisk(monkeypatch)
-    real = os.pwrite
-    monkeypatch.setattr(os, "pwrite", lambda handle, data, at: real(handle, data[:2], at))
+    real_pwrite = os.pwrite
+    monkeypatch.setattr(os, "pwrite", lambda handle, data, offset: real_pwrite(handle, data[:2], offset))
     replace_file(path, b"written in pieces")
     assert path.read_bytes() == b"written in pieces"
     disk.folders, disk.tears = [tmp_path], 3
@@ -38,7 +40,7 @@ def test_a_disk_that_takes_only_a_part_leaves_the_old_content(tmp_path: Path, mo
     assert path.read_bytes() == b"written in pieces"
 
 
-def test_want_of_space_is_told_from_other_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_full_errors_are_distinguished_from_other_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for code, expected in ((errno.ENOSPC, True), (errno.EDQUOT, True), (errno.EIO, False), (errno.EROFS, False)):
         assert is_disk_full_error(OSError(code, "")) is expected
     assert is_disk_full_error(StoreFull())

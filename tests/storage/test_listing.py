@@ -1,4 +1,4 @@
-"""Listing equals what sorting everything would give."""
+"""Listing returns the same result as sorting all keys."""
 
 from bisect import bisect_left
 from collections.abc import Callable
@@ -18,86 +18,86 @@ PREFIXES = st.sampled_from([b"", b"a/", b"b/a/"])
 LIMITS = st.integers(-1, 5)
 
 
-def seek_in(keys: list[bytes]) -> Seek:
-    return lambda key: keys[at] if (at := bisect_left(keys, key)) < len(keys) else None
+def create_seeker(keys: list[bytes]) -> Seek:
+    return lambda key: keys[position] if (position := bisect_left(keys, key)) < len(keys) else None
 
 
-def run_in(keys: list[bytes]) -> KeyScanner:
-    def run(key: bytes) -> Callable[[int], list[bytes]]:
-        following = iter(keys[bisect_left(keys, key) :])
-        return lambda count: list(islice(following, count))
+def create_scanner(keys: list[bytes]) -> KeyScanner:
+    def scan(key: bytes) -> Callable[[int], list[bytes]]:
+        remaining = iter(keys[bisect_left(keys, key) :])
+        return lambda count: list(islice(remaining, count))
 
-    return run
+    return scan
 
 
 @pytest.mark.integration
 @given(KEYS, PREFIXES, st.one_of(st.just(""), SEGMENTS, SEGMENTS.map("{}/".format)), LIMITS)
-def test_list_page_equals_a_model(keys: set[bytes], prefix: bytes, after: str, limit: int) -> None:
-    below = [key[len(prefix) :] for key in keys if key.startswith(prefix)]
-    names = sorted({name[: name.index(b"/") + 1] if b"/" in name else name for name in below})
+def test_list_page_matches_a_model(keys: set[bytes], prefix: bytes, after: str, limit: int) -> None:
+    relative_keys = [key[len(prefix) :] for key in keys if key.startswith(prefix)]
+    names = sorted({name[: name.index(b"/") + 1] if b"/" in name else name for name in relative_keys})
     expected = [name.decode() for name in names if name > after.encode()]
-    order = sorted(keys)
-    for run in (None, run_in(order)):
-        found = listing.list_page(seek_in(order), prefix, after.encode(), limit, run)
-        assert found == (expected if limit < 0 else expected[:limit])
+    sorted_keys = sorted(keys)
+    for scan in (None, create_scanner(sorted_keys)):
+        page = listing.list_page(create_seeker(sorted_keys), prefix, after.encode(), limit, scan)
+        assert page == (expected if limit < 0 else expected[:limit])
 
 
 @pytest.mark.integration
 @given(
     KEYS, PREFIXES, st.one_of(st.just(""), SEGMENTS, SEGMENTS.map("{}/".format), SEGMENTS.map("a/{}".format)), LIMITS
 )
-def test_walk_equals_a_model(keys: set[bytes], prefix: bytes, after: str, limit: int) -> None:
+def test_walk_matches_a_model(keys: set[bytes], prefix: bytes, after: str, limit: int) -> None:
     expected = sorted(
         key[len(prefix) :] for key in keys if key.startswith(prefix) and key[len(prefix) :] > after.encode()
     )
-    unlimited = listing.walk(seek_in(sorted(keys)), prefix, after.encode())
-    assert listing.walk_all(run_in(sorted(keys)), prefix, after.encode()) == unlimited
-    found = [name.encode() for name in listing.walk(seek_in(sorted(keys)), prefix, after.encode(), limit)]
-    assert found == (expected if limit < 0 else expected[:limit])
+    unlimited = listing.walk(create_seeker(sorted(keys)), prefix, after.encode())
+    assert listing.walk_all(create_scanner(sorted(keys)), prefix, after.encode()) == unlimited
+    walked = [name.encode() for name in listing.walk(create_seeker(sorted(keys)), prefix, after.encode(), limit)]
+    assert walked == (expected if limit < 0 else expected[:limit])
 
 
-def test_a_page_never_loads_a_folder() -> None:
+def test_list_page_skips_a_subdirectory_with_one_seek() -> None:
     keys = sorted([b"big/%06d" % n for n in range(100_000)] + [b"a", b"zoo"])
     seeks = []
 
     def seek(key: bytes) -> bytes | None:
         seeks.append(key)
-        return seek_in(keys)(key)
+        return create_seeker(keys)(key)
 
     assert listing.list_page(seek, b"") == ["a", "big/", "zoo"]
     assert len(seeks) == 4
 
 
-def test_names_come_in_runs_between_folders() -> None:
+def test_list_page_scans_keys_in_batches_between_subdirectories() -> None:
     keys = sorted([b"p/%04d" % n for n in range(2000)] + [b"p/1000/%04d" % n for n in range(900)] + [b"q/other"])
-    read = []
+    batch_sizes = []
 
-    def run(key: bytes) -> Callable[[int], list[bytes]]:
-        following = run_in(keys)(key)
+    def scan(key: bytes) -> Callable[[int], list[bytes]]:
+        next_keys = create_scanner(keys)(key)
 
-        def counted(count: int) -> list[bytes]:
-            found = following(count)
-            read.append(len(found))
-            return found
+        def count_keys(count: int) -> list[bytes]:
+            names = next_keys(count)
+            batch_sizes.append(len(names))
+            return names
 
-        return counted
+        return count_keys
 
-    found = listing.list_page(seek_in(keys), b"p/", run=run)
-    assert found == sorted([f"{n:04}" for n in range(2000)] + ["1000/"])
-    assert len(read) < 50
-    assert sum(read) < 2200  # one run for the folder and one past the end are read in vain
-    assert listing.list_page(seek_in(keys), b"p/", limit=700, run=run) == found[:700]
+    names = listing.list_page(create_seeker(keys), b"p/", run=scan)
+    assert names == sorted([f"{n:04}" for n in range(2000)] + ["1000/"])
+    assert len(batch_sizes) < 50
+    assert sum(batch_sizes) < 2200  # one batch in the subdirectory and one past the end are wasted
+    assert listing.list_page(create_seeker(keys), b"p/", limit=700, run=scan) == names[:700]
 
 
-def test_keys_of_the_store_are_never_listed() -> None:
-    seek = seek_in([b"\x00applied", b"\x00generation/policy", b"a"])
+def test_reserved_keys_are_never_listed() -> None:
+    seek = create_seeker([b"\x00applied", b"\x00generation/policy", b"a"])
     assert listing.list_page(seek, b"") == ["a"]
     assert listing.walk(seek, b"") == ["a"]
 
 
-def test_positions_fit_what_a_store_can_seek() -> None:
+def test_page_start_is_limited_to_the_maximum_key_length() -> None:
     assert listing.encode_page_start("p/", "a", "b") == (b"p/a/", b"b")
     assert listing.encode_page_start("", "", "") == (b"", b"")
     with pytest.raises(KeyTooLong):
         listing.encode_page_start("p/", "a" * 400, "b" * 200)
-    listing.encode_page_start("p/", "a", "\ud800")  # what no key can hold may still be asked for
+    listing.encode_page_start("p/", "a", "\ud800")  # `after` need not be a valid key

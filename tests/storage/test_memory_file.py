@@ -25,7 +25,7 @@ def test_child_processes_do_not_inherit_the_file():
     os.close(descriptor)
 
 
-def test_a_c_library_without_the_call_is_named(monkeypatch):
+def test_missing_memfd_create_in_libc_is_reported(monkeypatch):
     monkeypatch.setattr(ctypes, "CDLL", lambda *_arguments, **_options: object())
     with pytest.raises(OSError, match="the C library has no memfd_create"):
         check_memory_files()

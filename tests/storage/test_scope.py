@@ -35,10 +35,10 @@ async def test_each_scope_has_its_own_keys_and_generations(barrier):
     assert first.generation("policy") not in generations
 
 
-async def test_the_hook_sees_the_size_changes_of_tenant_writes_including_those_in_flight(barrier):
-    seen = []
-    barrier.on_tenant_write = lambda tx: seen.append(tx.list_size_changes())
-    for key, value, waits in (
+async def test_hook_sees_size_changes_of_tenant_writes_including_those_in_flight(barrier):
+    size_changes = []
+    barrier.on_tenant_write = lambda tx: size_changes.append(tx.list_size_changes())
+    for key, value, should_commit in (
         ("x", b"1", True),
         ("ns/a/x", b"12", True),
         ("ns/a/x", b"123", False),
@@ -46,9 +46,9 @@ async def test_the_hook_sees_the_size_changes_of_tenant_writes_including_those_i
     ):
         with barrier.whole.transaction() as tx:
             tx.delete(key) if value is None else tx.put(key, value)
-        if waits:
+        if should_commit:
             await tx.commit()
-    assert seen == [[("ns/a/x", -1, 2)], [("ns/a/x", 2, 3)], [("ns/a/x", 3, -1)]]
+    assert size_changes == [[("ns/a/x", -1, 2)], [("ns/a/x", 2, 3)], [("ns/a/x", 3, -1)]]
 
 
 async def test_a_hook_that_raises_discards_the_whole_transaction(barrier):

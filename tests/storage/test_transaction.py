@@ -1,4 +1,4 @@
-"""Transactions see applied state, what is in flight and their own writes; nothing else, and all of it."""
+"""A transaction sees exactly the applied state, the writes in flight and its own writes."""
 
 import asyncio
 from typing import Any
@@ -16,27 +16,27 @@ WRITES = st.lists(st.tuples(KEYS, st.none() | st.binary(max_size=5)), max_size=5
 STEPS = st.lists(st.one_of(WRITES, st.sampled_from(["release one", "release all", "abandon"])), max_size=10)
 
 
-def names_of(model: dict[str, bytes], folder: str) -> list[str]:
-    below = [key[len(folder) :] for key in model if key.startswith(folder)]
-    return sorted({name[: name.index("/") + 1] if "/" in name else name for name in below})
+def list_model(model: dict[str, bytes], prefix: str) -> list[str]:
+    relative_keys = [key[len(prefix) :] for key in model if key.startswith(prefix)]
+    return sorted({name[: name.index("/") + 1] if "/" in name else name for name in relative_keys})
 
 
-def walk_of(model: dict[str, bytes], folder: str) -> list[str]:
-    return sorted(key[len(folder) :] for key in model if key.startswith(folder))
+def walk_model(model: dict[str, bytes], prefix: str) -> list[str]:
+    return sorted(key[len(prefix) :] for key in model if key.startswith(prefix))
 
 
-def check(reader: Any, model: dict[str, bytes]) -> None:
+def assert_matches_model(reader: Any, model: dict[str, bytes]) -> None:
     for key in ("a", "a/x", "a/b/z", "b", "c/d/f", "absent"):
         assert reader.get(key) == model.get(key)
         assert reader.get_checked(key, bytes) == model.get(key)
-    for folder in ("", "a/", "c/", "c/d/"):
-        assert reader.list_page(folder) == names_of(model, folder)
-        assert reader.walk(folder) == walk_of(model, folder)
-        page = names_of(model, folder)
-        assert reader.list_page(folder, after=page[0] if page else "", limit=2) == page[1:3]
+    for prefix in ("", "a/", "c/", "c/d/"):
+        assert reader.list_page(prefix) == list_model(model, prefix)
+        assert reader.walk(prefix) == walk_model(model, prefix)
+        page = list_model(model, prefix)
+        assert reader.list_page(prefix, after=page[0] if page else "", limit=2) == page[1:3]
 
 
-def change(model: dict[str, bytes], key: str, value: bytes | None) -> None:
+def apply_to_model(model: dict[str, bytes], key: str, value: bytes | None) -> None:
     model.pop(key, None)
     if value is not None:
         model[key] = value
@@ -45,9 +45,9 @@ def change(model: dict[str, bytes], key: str, value: bytes | None) -> None:
 @pytest.mark.integration
 @settings(max_examples=60)
 @given(STEPS)
-def test_equals_a_model(make_vault: Any, steps: list[Any]) -> None:
+def test_transactions_match_a_model(create_vault: Any, steps: list[Any]) -> None:
     async def run() -> None:
-        vault = await make_vault()
+        vault = await create_vault()
         vault.log.is_held = True
         view = vault.barrier.view("m/")
         applied: dict[str, bytes] = {}
@@ -59,7 +59,7 @@ def test_equals_a_model(make_vault: Any, steps: list[Any]) -> None:
                 vault.log.release(count)
                 for writes in pending[:count]:
                     for key, value in writes:
-                        change(applied, key, value)
+                        apply_to_model(applied, key, value)
                 del pending[:count]
                 await asyncio.sleep(0)
             elif step == "abandon":
@@ -69,19 +69,19 @@ def test_equals_a_model(make_vault: Any, steps: list[Any]) -> None:
             else:
                 with view.transaction() as tx:
                     for key, value in step:
-                        change(latest, key, value)
+                        apply_to_model(latest, key, value)
                         if value is None:
                             tx.delete(key)
                         elif len(value) % 2:
                             tx.put(key, value)
                         else:
                             tx.put_checked(key, value, bytes, value)
-                        check(tx, latest)
+                        assert_matches_model(tx, latest)
                 if step:
                     pending.append(step)
-            check(view, applied)
+            assert_matches_model(view, applied)
             with view.transaction() as tx:
-                check(tx, latest)
+                assert_matches_model(tx, latest)
         vault.log.release()
 
     asyncio.run(run())
@@ -89,24 +89,24 @@ def test_equals_a_model(make_vault: Any, steps: list[Any]) -> None:
 
 @pytest.mark.integration
 @given(st.lists(st.tuples(st.binary(min_size=1, max_size=2), st.booleans(), st.integers(0, 2)), max_size=30))
-def test_an_overlay_settles_only_what_its_writer_laid(steps: list[tuple[bytes, bool, int]]) -> None:
+def test_overlay_removes_only_the_entries_of_the_given_writer(steps: list[tuple[bytes, bool, int]]) -> None:
     overlay, model = Overlay(), {}
-    for number, (key, is_deletion, settles) in enumerate(steps):
+    for number, (key, is_deletion, action) in enumerate(steps):
         value = None if is_deletion else bytes([number])
         overlay.set(key, value, number)
         model[key] = (number, value)
-        if settles == 2:
-            overlay.seek(b"")  # begins to keep an order
-        if settles == 1:
+        if action == 2:
+            overlay.seek(b"")  # builds the sorted index
+        if action == 1:
             overlay.remove_writer([key for key, *_ in steps], number // 2)
-            model = {k: kept for k, kept in model.items() if kept[0] != number // 2}
-        assert overlay.values == {k: kept[1] for k, kept in model.items()}
+            model = {k: entry for k, entry in model.items() if entry[0] != number // 2}
+        assert overlay.values == {k: entry[1] for k, entry in model.items()}
         assert overlay.seek(b"\x00") == min(overlay.values, default=None)
     seek = merge_seekers(lambda _key: None, overlay)
     assert seek(b"") == min((key for key, value in overlay.values.items() if value is not None), default=None)
 
 
-async def test_reads_its_own_writes_and_what_is_in_flight(vault: Any) -> None:
+async def test_transaction_reads_its_own_writes_and_writes_in_flight(vault: Any) -> None:
     vault.log.is_held = True
     view = vault.barrier.view("m/")
     with view.transaction() as first:
@@ -120,7 +120,7 @@ async def test_reads_its_own_writes_and_what_is_in_flight(vault: Any) -> None:
     assert view.get_checked("counter", codec.unpack) == 2
 
 
-async def test_spans_views_in_one_commit(vault: Any) -> None:
+async def test_transaction_spans_views_in_one_commit(vault: Any) -> None:
     with vault.barrier.view("core/mounts/").transaction() as tx:
         tx.put("u", b"1")
         other = tx.at(vault.barrier.view("logical/u/"))
@@ -133,7 +133,7 @@ async def test_spans_views_in_one_commit(vault: Any) -> None:
     assert vault.barrier.generation("mounts") == 1
 
 
-async def test_an_exception_drops_everything(vault: Any) -> None:
+async def test_exception_discards_all_writes(vault: Any) -> None:
     view = vault.barrier.view("m/")
     with pytest.raises(ZeroDivisionError), view.transaction() as tx:  # noqa: PT012  -- the block is what is tested
         tx.put("k", b"v")
@@ -143,7 +143,7 @@ async def test_an_exception_drops_everything(vault: Any) -> None:
     assert not vault.barrier.in_flight.values
 
 
-async def test_nothing_to_write_commits_at_once(vault: Any) -> None:
+async def test_read_only_transaction_commits_immediately(vault: Any) -> None:
     vault.log.is_held = True
     with vault.barrier.view("m/").transaction() as tx:
         assert tx.get("k") is None
@@ -151,7 +151,7 @@ async def test_nothing_to_write_commits_at_once(vault: Any) -> None:
     assert not vault.log.queue
 
 
-async def test_use_outside_of_the_block(vault: Any) -> None:
+async def test_transaction_cannot_be_used_outside_its_block(vault: Any) -> None:
     view = vault.barrier.view("m/")
     tx = view.transaction()
     for attempt in (lambda: tx.get("k"), lambda: tx.put("k", b""), tx.walk, lambda: tx.at(view)):
@@ -185,7 +185,7 @@ async def test_delete_tree_is_bounded(vault: Any) -> None:
     assert view.walk() == ["d-other"]
 
 
-async def test_limits(vault: Any) -> None:
+async def test_invalid_keys_and_oversized_writes_are_rejected(vault: Any) -> None:
     view = vault.barrier.view("m/")
     with view.transaction() as tx:
         with pytest.raises(ValueTooLarge):
@@ -199,7 +199,7 @@ async def test_limits(vault: Any) -> None:
             tx.put("last", bytes(1 << 20))
 
 
-async def test_a_failed_log(vault: Any) -> None:
+async def test_log_failure_fails_the_commit_and_later_transactions(vault: Any) -> None:
     vault.log.is_held = True
     view = vault.barrier.view("m/")
     with view.transaction() as tx:
@@ -211,21 +211,21 @@ async def test_a_failed_log(vault: Any) -> None:
     assert not vault.barrier.in_flight.values
     with pytest.raises(LogFailed):
         view.transaction()
-    assert view.get("k") is None  # what is applied can still be read
+    assert view.get("k") is None  # applied state is still readable
 
 
-async def test_a_cancelled_wait_takes_nothing_back(vault: Any) -> None:
+async def test_cancelled_commit_does_not_roll_back(vault: Any) -> None:
     vault.log.is_held = True
     view = vault.barrier.view("m/")
     with view.transaction() as tx:
         tx.put("k", b"v")
-    waiting = asyncio.ensure_future(tx.commit())
+    commit_task = asyncio.ensure_future(tx.commit())
     await asyncio.sleep(0)
-    waiting.cancel()
+    commit_task.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await waiting
-    with view.transaction() as later:
-        assert later.get("k") == b"v"
+        await commit_task
+    with view.transaction() as later_tx:
+        assert later_tx.get("k") == b"v"
     vault.log.release()
     assert await tx.commit() > 0
     assert view.get("k") == b"v"

@@ -1,4 +1,4 @@
-"""Views are cut to their prefix, and their checked objects are never stale."""
+"""A view is confined to its prefix, and its cached decoded objects are never stale."""
 
 import asyncio
 from typing import Any
@@ -20,18 +20,18 @@ async def put(view: StorageView, path: str, value: bytes | None) -> int:
     return await tx.commit()
 
 
-async def test_a_view_ends_at_its_prefix(vault: Any) -> None:
-    inside, beside = vault.barrier.view("logical/a/"), vault.barrier.view("logical/a-/")
-    await put(beside, "k", b"v")
+async def test_view_is_confined_to_its_prefix(vault: Any) -> None:
+    view, sibling = vault.barrier.view("logical/a/"), vault.barrier.view("logical/a-/")
+    await put(sibling, "k", b"v")
     await put(vault.barrier.view("logical/"), "b", b"v")
-    assert inside.walk() == inside.list_page() == []
+    assert view.walk() == view.list_page() == []
     for path in ("../a-/k", "..", "../b", "x/../../b"):
         with pytest.raises(InputRefused):
-            inside.get(path)
-    assert repr(inside) == "<StorageView logical/a/>"
+            view.get(path)
+    assert repr(view) == "<StorageView logical/a/>"
 
 
-async def test_prefixes_end_with_a_slash(vault: Any) -> None:
+async def test_prefix_must_end_with_a_slash(vault: Any) -> None:
     with pytest.raises(ValueError, match="slash"):
         vault.barrier.view("logical")
     with pytest.raises(ValueError, match="slash"):
@@ -39,7 +39,7 @@ async def test_prefixes_end_with_a_slash(vault: Any) -> None:
     assert vault.barrier.view("logical/").within("a/").prefix == "logical/a/"
 
 
-async def test_the_stores_own_keys_cannot_be_reached(vault: Any) -> None:
+async def test_reserved_keys_are_inaccessible(vault: Any) -> None:
     view = vault.barrier.view("")
     for path in ("\x00applied", "\x00generation/policy"):
         with pytest.raises(InputRefused):
@@ -47,7 +47,7 @@ async def test_the_stores_own_keys_cannot_be_reached(vault: Any) -> None:
     assert view.walk() == ["core/keyring"]
 
 
-async def test_long_paths(vault: Any) -> None:
+async def test_overlong_path_is_rejected(vault: Any) -> None:
     view = vault.barrier.view("m/")
     for attempt in (
         view.get,
@@ -82,7 +82,7 @@ async def test_checked_objects_are_decoded_once_for_each_change(vault: Any) -> N
     assert view.get_checked("k", codec.unpack) is None
 
 
-async def test_what_was_written_decoded_is_not_decoded_again(vault: Any) -> None:
+async def test_put_checked_updates_the_cache_without_decoding(vault: Any) -> None:
     view = vault.barrier.view("m/")
 
     def decode(packed: bytes) -> Any:
@@ -96,7 +96,7 @@ async def test_what_was_written_decoded_is_not_decoded_again(vault: Any) -> None
         tx.put_checked("new", b"2", decode, 2)
     await tx.commit()
     assert view.get_checked("k", decode) == 2
-    assert "m/new" not in vault.barrier.checked.entries  # others are not pushed out by what nobody reads
+    assert "m/new" not in vault.barrier.checked.entries  # objects that were never read must not evict others
     vault.log.is_held = True
     with view.transaction() as tx:
         tx.put_checked("k", b"3", decode, 3)
@@ -105,8 +105,8 @@ async def test_what_was_written_decoded_is_not_decoded_again(vault: Any) -> None
     assert not vault.barrier.checked.entries
 
 
-async def test_of_two_writes_with_one_index_the_later_one_counts(vault: Any) -> None:
-    """Transactions that travel in one command have the same index."""
+async def test_later_of_two_writes_with_the_same_index_wins(vault: Any) -> None:
+    """Transactions that are batched in one command have the same index."""
     view, log = vault.barrier.view("m/"), vault.log
     await put(view, "k", b"1")
     assert view.get_checked("k", int) == 1
@@ -132,7 +132,7 @@ async def test_decoders_do_not_share_objects(vault: Any) -> None:
 
 
 @pytest.mark.integration
-async def test_what_does_not_decode_is_not_kept(vault: Any) -> None:
+async def test_decode_failure_is_not_cached(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "k", b"\xc1")
     for _ in range(2):
@@ -141,7 +141,7 @@ async def test_what_does_not_decode_is_not_kept(vault: Any) -> None:
     assert view.get_checked("k", bytes) == b"\xc1"
 
 
-async def test_sealing_forgets_objects(vault: Any) -> None:
+async def test_sealing_clears_the_object_cache(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "k", b"v")
     view.get_checked("k", bytes)
@@ -152,9 +152,9 @@ async def test_sealing_forgets_objects(vault: Any) -> None:
 @pytest.mark.integration
 @settings(max_examples=30)
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.none() | st.binary(max_size=2)), max_size=20))
-def test_checked_equals_get(make_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
+def test_get_checked_matches_get(create_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
     async def run() -> None:
-        vault = await make_vault()
+        vault = await create_vault()
         vault.barrier.checked._budget.bytes_max = 4096
         view = vault.barrier.view("m/")
         for path, value in steps:
@@ -165,14 +165,14 @@ def test_checked_equals_get(make_vault: Any, steps: list[tuple[str, bytes | None
     asyncio.run(run())
 
 
-def test_the_oldest_object_goes() -> None:
+def test_record_cache_evicts_the_oldest_entry() -> None:
     cache = RecordCache(bytes_max=2100)
     for path in "abc":
         cache.store(path, 1, 1, bytes, path, 1)
     assert list(cache.entries) == ["b", "c"]
 
 
-async def test_a_table_decodes_what_changed(vault: Any) -> None:
+async def test_table_decodes_only_changed_records(vault: Any) -> None:
     view, decoded = vault.barrier.view("m/"), []
 
     def decode(value: bytes) -> str:
@@ -192,11 +192,11 @@ async def test_a_table_decodes_what_changed(vault: Any) -> None:
     assert decoded == [b"w"]
     assert {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)} == {"007", "008"}
     assert after["007"] == (0, view.index_of("t/007"), "w")
-    vault.barrier.on_store_replaced()  # what has the same index may be another record now
+    vault.barrier.on_store_replaced()  # the same index may now belong to a different record
     assert len(view.table("t/", decode, after)) == len(decoded) - 1 == 299
 
 
-async def test_what_is_not_applied_yet(vault: Any) -> None:
+async def test_unapplied_lists_the_keys_of_writes_in_flight(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "t/a", b"v")
     vault.log.is_held = True
@@ -212,7 +212,7 @@ async def test_what_is_not_applied_yet(vault: Any) -> None:
         assert third.unapplied("t/") == []
 
 
-async def test_says_how_long_a_value_is_without_opening_it(vault: Any) -> None:
+async def test_size_of_returns_the_plaintext_length(vault: Any) -> None:
     view = vault.barrier.view("a/")
     with view.transaction() as tx:
         tx.put("none", b"")
@@ -221,7 +221,7 @@ async def test_says_how_long_a_value_is_without_opening_it(vault: Any) -> None:
     assert [view.size_of(path) for path in ("none", "some", "absent")] == [0, 5, -1]
 
 
-async def test_forgets_a_decoded_value(vault: Any) -> None:
+async def test_forget_evicts_a_decoded_value(vault: Any) -> None:
     view, decoded = vault.barrier.view("a/"), []
     with view.transaction() as tx:
         tx.put("some", b"1")

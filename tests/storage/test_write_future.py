@@ -1,4 +1,4 @@
-"""Tickets settle once, call back at once, and survive who stops waiting."""
+"""`WriteFuture` resolves once, runs callbacks synchronously, and is unaffected by cancelled waiters."""
 
 import asyncio
 
@@ -7,42 +7,42 @@ import pytest
 from strongroom_storage.write_future import WriteFuture
 
 
-async def test_settling_calls_back_in_order_and_wakes() -> None:
-    ticket = WriteFuture()
-    heard: list[int] = []
-    ticket.add_done_callback(lambda: heard.append(1))
-    ticket.add_done_callback(lambda: heard.append(2))
+async def test_resolve_runs_callbacks_in_order_and_wakes_waiters() -> None:
+    future = WriteFuture()
+    calls: list[int] = []
+    future.add_done_callback(lambda: calls.append(1))
+    future.add_done_callback(lambda: calls.append(2))
     with pytest.raises(asyncio.InvalidStateError):
-        ticket.result()
-    asyncio.get_running_loop().call_soon(ticket.resolve, 7)
-    assert await ticket == 7
-    assert heard == [1, 2]
-    assert await ticket == ticket.result() == 7
-    ticket.add_done_callback(lambda: heard.append(3))
-    assert heard == [1, 2, 3]
+        future.result()
+    asyncio.get_running_loop().call_soon(future.resolve, 7)
+    assert await future == 7
+    assert calls == [1, 2]
+    assert await future == future.result() == 7
+    future.add_done_callback(lambda: calls.append(3))
+    assert calls == [1, 2, 3]
 
 
-async def test_failing_raises_for_all_and_warns_nobody() -> None:
-    ticket = WriteFuture()
-    waits = [asyncio.ensure_future(_wait(ticket)) for _ in range(2)]
+async def test_failure_raises_in_every_waiter_and_never_warns() -> None:
+    future = WriteFuture()
+    waiters = [asyncio.ensure_future(_wait(future)) for _ in range(2)]
     await asyncio.sleep(0)
-    ticket.fail(KeyError("why"))
-    for wait in waits:
+    future.fail(KeyError("why"))
+    for waiter in waiters:
         with pytest.raises(KeyError):
-            await wait
+            await waiter
     WriteFuture().fail(KeyError("nobody waits for this one"))
 
 
-async def test_a_cancelled_wait_leaves_the_others() -> None:
-    ticket = WriteFuture()
-    first, second = (asyncio.ensure_future(_wait(ticket)) for _ in range(2))
+async def test_cancelling_one_waiter_does_not_affect_others() -> None:
+    future = WriteFuture()
+    first, second = (asyncio.ensure_future(_wait(future)) for _ in range(2))
     await asyncio.sleep(0)
     first.cancel()
     with pytest.raises(asyncio.CancelledError):
         await first
-    ticket.resolve(3)
+    future.resolve(3)
     assert await second == 3
 
 
-async def _wait(ticket: WriteFuture) -> int:
-    return await ticket
+async def _wait(future: WriteFuture) -> int:
+    return await future

@@ -1,4 +1,4 @@
-"""Archives: what was written is read, and nothing else is taken for it."""
+"""Snapshot archives round-trip, and modified or malformed archives are rejected."""
 
 import gzip
 import hashlib
@@ -22,107 +22,113 @@ from strongroom_cluster.snapshots.stream import SnapshotParser, StreamSizeCounte
 from strongroom_storage.backends.inmem import InmemBackend
 
 ROOT_KEY = bytes(range(32))
-FACTS = ArchiveOrigin("1.15.2", "2026-01-02T03:04:05Z", 1_767_323_045, "cluster-id", "name", {"type": "shamir"}, 3)
+ORIGIN = ArchiveOrigin("1.15.2", "2026-01-02T03:04:05Z", 1_767_323_045, "cluster-id", "name", {"type": "shamir"}, 3)
 MEMBERS = Members({"n1": "a:1", "n0": "b:1"}, {"n2": "c:1"})
 RECORDS = {b"logical/%04d" % number: bytes([number % 256]) * (number % 40 + 10) for number in range(400)}
 RESERVED = {b"\x00applied": b"a" * 16, b"\x00members": b"m", b"\x00generation/policy": b"\x00" * 7 + b"\x05"}
-BIG = 1 << 30
+LARGE_LIMIT_BYTES = 1 << 30
 
 
-def backend(records=RECORDS):
-    made = InmemBackend()
-    made.apply(list({**records, **RESERVED}.items()))
-    return made
+def create_backend(records=RECORDS):
+    store = InmemBackend()
+    store.apply(list({**records, **RESERVED}.items()))
+    return store
 
 
-def write(records=RECORDS, root_key=ROOT_KEY):
-    archive = ArchiveWriter(backend(records).open_read_view(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(root_key))
+def write_archive(records=RECORDS, root_key=ROOT_KEY):
+    archive = ArchiveWriter(
+        create_backend(records).open_read_view(), (77, 5), MEMBERS, ORIGIN, layout.SumsSealer(root_key)
+    )
     return b"".join(archive.iter_chunks())
 
 
-WHOLE = write()
+ARCHIVE = write_archive()
 
 
-def read(data, step=1000, limit=BIG):
+def read_archive(data, step=1000, limit=LARGE_LIMIT_BYTES):
     state = bytearray()
-    taking = ArchiveReader(state.extend, limit)
-    for at in range(0, len(data), step):
-        taking.feed(data[at : at + step])
-    return taking.finish(), bytes(state)
+    archive_reader = ArchiveReader(state.extend, limit)
+    for offset in range(0, len(data), step):
+        archive_reader.feed(data[offset : offset + step])
+    return archive_reader.finish(), bytes(state)
 
 
-def files(data=WHOLE):
-    with tarfile.open(fileobj=io.BytesIO(data)) as opened:
-        return {member.name: opened.extractfile(member).read() for member in opened}
+def extract_files(data=ARCHIVE):
+    with tarfile.open(fileobj=io.BytesIO(data)) as tar_file:
+        return {create_member.name: tar_file.extractfile(create_member).read() for create_member in tar_file}
 
 
-def packed(*members, compress=gzip.compress, end=True):
-    """A tar of (TarInfo or name, content)."""
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w", format=tarfile.GNU_FORMAT) as opened:
+def build_tar(*members, compress=gzip.compress, end=True):
+    """Build a compressed tar from pairs of a name or `TarInfo` and the content."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as tar_file:
         for name, content in members:
             info = tarfile.TarInfo(name) if isinstance(name, str) else name
             info.size = len(content) if info.isreg() else info.size
-            opened.addfile(info, io.BytesIO(content))
-    plain = made.getvalue()
+            tar_file.addfile(info, io.BytesIO(content))
+    plain = buffer.getvalue()
     return compress(plain if end else plain[:-10240])
 
 
 @pytest.mark.parametrize("step", [1, 511, 100_000])
-def test_what_was_written_is_read(step):
-    contents, state = read(WHOLE, step)
+def test_archive_round_trips(step):
+    contents, state = read_archive(ARCHIVE, step)
     parser = SnapshotParser()
-    found = dict(parser.feed(state))
+    records = dict(parser.feed(state))
     assert parser.is_complete
     assert (parser.index, parser.term) == (contents.index, contents.term) == (77, 5)
-    assert found == {**RECORDS, b"\x00generation/policy": RESERVED[b"\x00generation/policy"]}
+    assert records == {**RECORDS, b"\x00generation/policy": RESERVED[b"\x00generation/policy"]}
     assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed)
 
 
-def test_other_tools_read_it_too():
-    found = files()
-    assert list(found) == ["meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed"]
-    sums = "".join(f"{hashlib.sha256(found[name]).hexdigest()}  {name}\n" for name in ("meta.json", "state.bin"))
-    assert found["SHA256SUMS"].decode() == sums
-    meta = json.loads(found["meta.json"])
+def test_archive_is_a_standard_tar_with_sha256sums():
+    files = extract_files()
+    assert list(files) == ["meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed"]
+    sums = "".join(f"{hashlib.sha256(files[name]).hexdigest()}  {name}\n" for name in ("meta.json", "state.bin"))
+    assert files["SHA256SUMS"].decode() == sums
+    meta = json.loads(files["meta.json"])
     assert meta["configuration"]["servers"][2] == {"node_id": "n2", "address": "c:1", "voter": False}
     assert meta["keys"]["logical"]["records"] == meta["records"] == 400
     assert meta["keyring"] == {"term": 3}
     assert meta["seal"] == {"type": "shamir"}
-    with tarfile.open(fileobj=io.BytesIO(WHOLE)) as opened:
-        assert {(member.mode, member.mtime, member.isreg()) for member in opened} == {(0o600, 1_767_323_045, True)}
+    with tarfile.open(fileobj=io.BytesIO(ARCHIVE)) as tar_file:
+        assert {(create_member.mode, create_member.mtime, create_member.isreg()) for create_member in tar_file} == {
+            (0o600, 1_767_323_045, True)
+        }
 
 
-def test_repacked_by_other_tools_it_is_still_the_same():
-    found = files()
-    for order in (sorted(found), sorted(found, reverse=True)):
-        contents, state = read(packed(*((name, found[name]) for name in order)))
-        assert state == found["state.bin"]
+def test_archive_repacked_in_any_order_is_accepted():
+    files = extract_files()
+    for order in (sorted(files), sorted(files, reverse=True)):
+        contents, state = read_archive(build_tar(*((name, files[name]) for name in order)))
+        assert state == files["state.bin"]
         assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed)
 
 
-def test_an_empty_store_is_an_archive():
-    contents, state = read(write({}))
+def test_empty_store_can_be_archived():
+    contents, state = read_archive(write_archive({}))
     assert contents.meta["records"] == 0
     assert len(state) == contents.meta["size"]
 
 
-def test_a_long_measure_gives_signs_of_life(monkeypatch):
+def test_writer_yields_empty_chunks_while_it_measures_the_state(monkeypatch):
     from strongroom_cluster.archive import writer
 
     monkeypatch.setattr(writer, "_MEASURED_BYTES", 100)
     monkeypatch.setattr(snapshot, "BLOCK_BYTES", 200)
-    pieces = list(
-        ArchiveWriter(backend().open_read_view(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(ROOT_KEY)).iter_chunks()
+    chunks = list(
+        ArchiveWriter(
+            create_backend().open_read_view(), (77, 5), MEMBERS, ORIGIN, layout.SumsSealer(ROOT_KEY)
+        ).iter_chunks()
     )
-    assert sum(piece == writer._NOTHING for piece in pieces) > 50
-    assert sorted(SnapshotParser().feed(files(b"".join(pieces))["state.bin"]))[1:] == sorted(RECORDS.items())
-    assert read(b"".join(pieces))[0].index == 77
+    assert sum(chunk == writer._NOTHING for chunk in chunks) > 50
+    assert sorted(SnapshotParser().feed(extract_files(b"".join(chunks))["state.bin"]))[1:] == sorted(RECORDS.items())
+    assert read_archive(b"".join(chunks))[0].index == 77
 
 
-def test_prefixes_are_bounded():
-    many = {b"p%03d/x" % number: b"0123456789" for number in range(200)}
-    meta = read(write(many))[0].meta
+def test_number_of_prefixes_in_metadata_is_bounded():
+    records = {b"p%03d/x" % number: b"0123456789" for number in range(200)}
+    meta = read_archive(write_archive(records))[0].meta
     assert len(meta["keys"]) == 65
     assert meta["keys"]["other"]["records"] == 200 - 64
 
@@ -133,112 +139,114 @@ SIZES = st.sampled_from([1, 2, 255, 256, 65_535, 65_536, 300_000])
 @pytest.mark.integration
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.tuples(SIZES, SIZES), max_size=12), st.sampled_from([300, 70_000, 256 << 10]))
-def test_the_length_of_a_stream_is_known_before(sizes, block):
+def test_size_counter_predicts_the_stream_length(sizes, block):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(snapshot, "BLOCK_BYTES", block)
         items = [(b"k" * key, b"r" * record) for key, record in sizes]
-        meter = StreamSizeCounter()
+        counter = StreamSizeCounter()
         for key, record in items:
-            meter.add(key, record)
-        assert meter.total() == len(b"".join(stream_snapshot(iter(items), 7, 3)))
+            counter.add(key, record)
+        assert counter.total() == len(b"".join(stream_snapshot(iter(items), 7, 3)))
 
 
-def test_the_length_of_a_stream_of_many_small_records():
+def test_size_counter_predicts_the_length_for_many_small_records():
     items = [(b"%06d" % number, b"x") for number in range(40_000)]
-    meter = StreamSizeCounter()
+    counter = StreamSizeCounter()
     for key, record in items:
-        meter.add(key, record)
-    assert meter.total() == len(b"".join(stream_snapshot(iter(items), 7, 3)))
+        counter.add(key, record)
+    assert counter.total() == len(b"".join(stream_snapshot(iter(items), 7, 3)))
 
 
-# What somebody may have done to it
+# Modified and malformed archives
 
 
-def test_cut_anywhere_it_is_refused():
+def test_archive_truncated_at_any_offset_is_rejected():
     for part in range(50):
-        end = len(WHOLE) * part // 50
+        end = len(ARCHIVE) * part // 50
         with pytest.raises(ArchiveInvalid):
-            read(WHOLE[:end])
-    for lost in range(1, 9):
+            read_archive(ARCHIVE[:end])
+    for missing_bytes in range(1, 9):
         with pytest.raises(ArchiveInvalid):
-            read(WHOLE[:-lost])
+            read_archive(ARCHIVE[:-missing_bytes])
 
 
-def test_edited_anywhere_it_is_refused_or_the_same():
-    good = files()
+def test_flipped_bit_in_the_gzip_stream_is_rejected_or_harmless():
+    original_files = extract_files()
     for part in range(50):
-        at = len(WHOLE) * part // 50 + part % 7
-        data = bytearray(WHOLE)
-        data[at] ^= 1 << part % 8
+        offset = len(ARCHIVE) * part // 50 + part % 7
+        data = bytearray(ARCHIVE)
+        data[offset] ^= 1 << part % 8
         try:
-            contents, state = read(bytes(data))
+            contents, state = read_archive(bytes(data))
         except ArchiveInvalid:
             continue
-        # The compressed form has bits that mean nothing.
+        # Some bits of the gzip format are insignificant.
         assert (state, contents.sums, contents.sealed) == (
-            good["state.bin"],
-            good["SHA256SUMS"],
-            good["SHA256SUMS.sealed"],
+            original_files["state.bin"],
+            original_files["SHA256SUMS"],
+            original_files["SHA256SUMS.sealed"],
         )
 
 
 @pytest.mark.integration
-def test_edited_inside_it_is_refused():
-    plain = gzip.decompress(WHOLE)
-    end = plain.index(b"SHA256SUMS.sealed") + 500  # what comes then is checked with the root key
+def test_flipped_bit_in_the_tar_is_rejected():
+    plain = gzip.decompress(ARCHIVE)
+    end = plain.index(b"SHA256SUMS.sealed") + 500  # the remainder is authenticated with the root key
     for part in range(100):
-        at = end * part // 100 + part % 11
+        offset = end * part // 100 + part % 11
         data = bytearray(plain)
-        data[at] ^= 1 << part % 8
+        data[offset] ^= 1 << part % 8
         with pytest.raises(ArchiveInvalid):
-            read(gzip.compress(bytes(data)))
+            read_archive(gzip.compress(bytes(data)))
 
 
-def test_wrong_sums_are_refused():
-    good = files()
-    meta, state, sums, sealed = good.values()
+def test_wrong_checksums_are_rejected():
+    original_files = extract_files()
+    meta, state, sums, sealed = original_files.values()
     other = hashlib.sha256(b"other").hexdigest()
-    for wrong in (
+    for wrong_sums in (
         b"", sums[:-1] + b"x", sums.replace(b"meta.json", b"meta.jsom"), sums + sums, sums + f"{other}  more\n".encode(),
         sums.splitlines(keepends=True)[0], sums.upper(), sums.replace(b"  ", b" "), sums + b"\xff",
     ):  # fmt: skip
         with pytest.raises(ArchiveInvalid, match="SHA256SUMS"):
-            read(
-                packed(
+            read_archive(
+                build_tar(
                     (layout.META_FILE, meta),
                     (layout.STATE_FILE, state),
-                    (layout.SUMS_FILE, wrong),
+                    (layout.SUMS_FILE, wrong_sums),
                     (layout.SEALED_SUMS_FILE, sealed),
                 )
             )
 
 
-def test_a_seal_is_of_one_key_and_of_these_sums():
+def test_sealed_checksums_authenticate_only_with_the_same_key_and_checksums():
     sums, sealed = b"sums", layout.SumsSealer(ROOT_KEY).seal(b"sums")
     assert layout.is_authenticated_by(ROOT_KEY, sums, sealed)
     assert layout.SumsSealer(ROOT_KEY).seal(sums) != sealed
     assert not layout.is_authenticated_by(ROOT_KEY[::-1], sums, sealed)
     assert not layout.is_authenticated_by(ROOT_KEY, b"Sums", sealed)
-    for at in range(len(sealed)):
-        assert not layout.is_authenticated_by(ROOT_KEY, sums, sealed[:at] + bytes([sealed[at] ^ 1]) + sealed[at + 1 :])
-        assert not layout.is_authenticated_by(ROOT_KEY, sums, sealed[:at])
+    for offset in range(len(sealed)):
+        assert not layout.is_authenticated_by(
+            ROOT_KEY, sums, sealed[:offset] + bytes([sealed[offset] ^ 1]) + sealed[offset + 1 :]
+        )
+        assert not layout.is_authenticated_by(ROOT_KEY, sums, sealed[:offset])
     assert not layout.is_authenticated_by(ROOT_KEY, sums, sealed + b"x")
 
 
-@pytest.mark.parametrize("told", [
+@pytest.mark.parametrize("meta", [
     b"", b"[]", b"{", b'{"version": 99, "index": 1, "term": 1, "size": 1}', b'{"version": 1}', b"[" * 100_000,
     b'{"version": 1, "index": -1, "term": 1, "size": 1}', b'{"version": 1, "index": true, "term": 1, "size": 1}',
     b'{"version": 1, "index": 1.5, "term": 1, "size": 1}', b'{"version": 1, "index": 1, "term": 1, "size": 9999}',
 ])  # fmt: skip
-def test_what_tells_nothing_sensible_is_refused(told):
-    state = files()["state.bin"]
+def test_invalid_metadata_is_rejected(meta):
+    state = extract_files()["state.bin"]
     sums = layout.encode_sums({
-        layout.META_FILE: hashlib.sha256(told).hexdigest(), layout.STATE_FILE: hashlib.sha256(state).hexdigest()
+        layout.META_FILE: hashlib.sha256(meta).hexdigest(), layout.STATE_FILE: hashlib.sha256(state).hexdigest()
     })  # fmt: skip
     with pytest.raises(ArchiveInvalid):
-        read(
-            packed(
-                (layout.META_FILE, told),
+        read_archive(
+            build_tar(
+                (layout.META_FILE, meta),
                 (layout.STATE_FILE, state),
                 (layout.SUMS_FILE, sums),
                 (layout.SEALED_SUMS_FILE, b""),
@@ -246,126 +254,126 @@ def test_what_tells_nothing_sensible_is_refused(told):
         )
 
 
-def member(kind, name="meta.json", **more):
+def create_member(kind, name="meta.json", **attributes):
     info = tarfile.TarInfo(name)
     info.type = kind
-    for key, value in more.items():
+    for key, value in attributes.items():
         setattr(info, key, value)
     return info
 
 
-@pytest.mark.parametrize("first", [
-    member(tarfile.SYMTYPE, linkname="/etc/passwd"), member(tarfile.LNKTYPE, linkname="state.bin"),
-    member(tarfile.DIRTYPE, "meta.json/"), member(tarfile.CHRTYPE), member(tarfile.BLKTYPE), member(tarfile.FIFOTYPE),
-    member(tarfile.CONTTYPE), member(tarfile.GNUTYPE_SPARSE), member(tarfile.XHDTYPE), member(tarfile.XGLTYPE),
-    member(tarfile.GNUTYPE_LONGNAME), "../meta.json", "/meta.json", "./meta.json", "meta.json ", "etc/passwd",
-    "other", "META.JSON", "m" * 200, member(tarfile.REGTYPE, linkname="state.bin"),
-], ids=lambda first: first if isinstance(first, str) else f"{first.name}-{first.type.decode()}")  # fmt: skip
-def test_only_known_regular_files_may_be_there(first):
-    found = files()
-    rest = [(name, content) for name, content in found.items() if name != "meta.json"]
+@pytest.mark.parametrize("first_member", [
+    create_member(tarfile.SYMTYPE, linkname="/etc/passwd"), create_member(tarfile.LNKTYPE, linkname="state.bin"),
+    create_member(tarfile.DIRTYPE, "meta.json/"), create_member(tarfile.CHRTYPE), create_member(tarfile.BLKTYPE), create_member(tarfile.FIFOTYPE),
+    create_member(tarfile.CONTTYPE), create_member(tarfile.GNUTYPE_SPARSE), create_member(tarfile.XHDTYPE), create_member(tarfile.XGLTYPE),
+    create_member(tarfile.GNUTYPE_LONGNAME), "../meta.json", "/meta.json", "./meta.json", "meta.json ", "etc/passwd",
+    "other", "META.JSON", "m" * 200, create_member(tarfile.REGTYPE, linkname="state.bin"),
+], ids=lambda info: info if isinstance(info, str) else f"{info.name}-{info.type.decode()}")  # fmt: skip
+def test_only_expected_regular_files_are_accepted(first_member):
+    files = extract_files()
+    rest = [(name, content) for name, content in files.items() if name != "meta.json"]
     with pytest.raises(ArchiveInvalid):
-        read(packed((first, found["meta.json"]), *rest))
+        read_archive(build_tar((first_member, files["meta.json"]), *rest))
     with pytest.raises(ArchiveInvalid):
-        read(packed(*found.items(), (first, b"")))
+        read_archive(build_tar(*files.items(), (first_member, b"")))
 
 
-def test_each_file_is_there_once():
-    found = files()
+def test_duplicate_or_missing_file_is_rejected():
+    files = extract_files()
     with pytest.raises(ArchiveInvalid):
-        read(packed(*found.items(), ("meta.json", found["meta.json"])))
-    for name in found:
+        read_archive(build_tar(*files.items(), ("meta.json", files["meta.json"])))
+    for name in files:
         with pytest.raises(ArchiveInvalid, match="truncated"):
-            read(packed(*((key, content) for key, content in found.items() if key != name)))
+            read_archive(build_tar(*((key, content) for key, content in files.items() if key != name)))
 
 
-def test_sizes_are_bounded_before_anything_is_taken():
-    taken = bytearray()
-    reading = ArchiveReader(taken.extend, 1000)
+def test_oversized_file_is_rejected_before_it_is_read():
+    state = bytearray()
+    archive_reader = ArchiveReader(state.extend, 1000)
     with pytest.raises(ArchiveInvalid, match=r"state\.bin is larger than the 1000 bytes"):
-        reading.feed(WHOLE)
-    assert not taken
+        archive_reader.feed(ARCHIVE)
+    assert not state
     for name, limit in (
         (layout.META_FILE, layout.META_BYTES_MAX),
         (layout.SUMS_FILE, layout.SUMS_BYTES_MAX),
         (layout.SEALED_SUMS_FILE, 4096),
     ):
         with pytest.raises(ArchiveInvalid, match="larger"):
-            read(packed((name, bytes(limit + 1))))
+            read_archive(build_tar((name, bytes(limit + 1))))
 
 
-def test_a_size_of_any_form_is_read_or_refused():
-    whole = bytearray(tar.build_header("state.bin", 5, 0))
-    for field, wanted in (
+def test_tar_size_field_is_parsed_or_rejected():
+    header = bytearray(tar.build_header("state.bin", 5, 0))
+    for field, expected_size in (
         (b"00000000005\x00", 5), (b"5          \x00", 5), (b"\x80" + bytes(10) + b"\x05", 5), (b"\xff" * 12, None),
         (b"-0000000005\x00", None), (b"0000000008\x00\x00", None), (b"            ", None), (b"\x80" + b"\xff" * 11, None),
     ):  # fmt: skip
-        block = whole[:124] + field + whole[136:]
+        block = header[:124] + field + header[136:]
         total = sum(block[:148]) + sum(block[156:]) + 256
         block[148:156] = b"%06o\x00 " % total
-        taken = TarReader({"state.bin": BIG})
-        if wanted is None:
+        tar_reader = TarReader({"state.bin": LARGE_LIMIT_BYTES})
+        if expected_size is None:
             with pytest.raises(ArchiveInvalid):
-                list(taken.feed(bytes(block)))
+                list(tar_reader.feed(bytes(block)))
         else:
-            assert list(taken.feed(bytes(block) + b"x" * wanted + bytes(512 - wanted))) == [
-                ("state.bin", b"x" * wanted)
+            assert list(tar_reader.feed(bytes(block) + b"x" * expected_size + bytes(512 - expected_size))) == [
+                ("state.bin", b"x" * expected_size)
             ]
 
 
-def test_a_state_beyond_eight_gigabytes_has_a_header():
-    taken = TarReader({"state.bin": 1 << 50})
-    assert list(taken.feed(tar.build_header("state.bin", 1 << 40, 0) + b"a")) == [("state.bin", b"a")]
+def test_tar_header_supports_a_state_above_eight_gigabytes():
+    tar_reader = TarReader({"state.bin": 1 << 50})
+    assert list(tar_reader.feed(tar.build_header("state.bin", 1 << 40, 0) + b"a")) == [("state.bin", b"a")]
 
 
 @pytest.mark.integration
-def test_a_gzip_bomb_is_bounded():
+def test_gzip_bomb_is_bounded():
     bomb = gzip.compress(bytes(200 << 20), 9)
     assert len(bomb) < 1 << 20
-    began = time.process_time()
+    start_time = time.process_time()
     with pytest.raises(ArchiveInvalid, match="after the end"):
-        read(bomb)
-    assert time.process_time() - began < 1
+        read_archive(bomb)
+    assert time.process_time() - start_time < 1
     largest = 0
 
-    class Watching(TarReader):
+    class RecordingTarReader(TarReader):
         def feed(self, data):
             nonlocal largest
             largest = max(largest, len(data))
             return super().feed(data)
 
-    found = files()
-    flat = {**found, "state.bin": bytes(50 << 20)}
+    files = extract_files()
+    zeroed_files = {**files, "state.bin": bytes(50 << 20)}
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(reader, "TarReader", Watching)
+        patch.setattr(reader, "TarReader", RecordingTarReader)
         with pytest.raises(ArchiveInvalid, match="does not match"):
-            read(packed(*flat.items()), step=1 << 20)
+            read_archive(build_tar(*zeroed_files.items()), step=1 << 20)
     assert largest <= 256 << 10
 
 
-def test_what_follows_the_end_is_refused():
-    plain = gzip.decompress(WHOLE)
-    assert read(gzip.compress(plain + bytes(9000)))[0].index == 77
-    for more in (b"x", bytes(5000) + b"x", bytes(2 << 20)):
+def test_trailing_data_is_rejected():
+    plain = gzip.decompress(ARCHIVE)
+    assert read_archive(gzip.compress(plain + bytes(9000)))[0].index == 77
+    for trailer in (b"x", bytes(5000) + b"x", bytes(2 << 20)):
         with pytest.raises(ArchiveInvalid, match="after the end"):
-            read(gzip.compress(plain + more))
-    for more in (b"x", WHOLE, b"\x00"):
+            read_archive(gzip.compress(plain + trailer))
+    for trailer in (b"x", ARCHIVE, b"\x00"):
         for step in (100, 1 << 30):
             with pytest.raises(ArchiveInvalid, match="after the end"):
-                read(WHOLE + more, step)
+                read_archive(ARCHIVE + trailer, step)
 
 
 @pytest.mark.integration
 @given(st.binary(max_size=2000))
 @settings(max_examples=100)
-def test_garbage_is_refused(data):
+def test_arbitrary_bytes_are_rejected(data):
     with pytest.raises(ArchiveInvalid):
-        read(data)
+        read_archive(data)
     with pytest.raises(ArchiveInvalid):
-        read(gzip.compress(data))
+        read_archive(gzip.compress(data))
 
 
-def test_which_records_belong_into_an_archive():
+def test_node_local_records_are_not_archived():
     assert layout.is_archived(b"core/keyring")
     assert layout.is_archived(b"\x00generation/keys")
     assert not layout.is_archived(b"\x00applied")

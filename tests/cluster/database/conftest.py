@@ -1,4 +1,4 @@
-"""Stores over one real database, all in one process."""
+"""Several database stores in one process, on one real database."""
 
 import asyncio
 import re
@@ -33,7 +33,7 @@ def write(key: str, value: bytes) -> bytes:
 
 
 class DatabaseHarness:
-    """Nodes a, b, ... with tables of their own."""
+    """Starts and stops named nodes that share a fresh set of tables."""
 
     def __init__(self, folder: Path, url: str, table: str = "") -> None:
         self.folder = folder
@@ -51,7 +51,7 @@ class DatabaseHarness:
         kind, settings = build_storage_settings(self.url, self.table)
         return find_storage(kind).build_dialect(settings)
 
-    async def start(self, name: str, *, enters: bool = True) -> DatabaseStore:
+    async def start(self, name: str, *, campaigns: bool = True) -> DatabaseStore:
         settings = DatabaseSettings(name, "127.0.0.1", 0, "127.0.0.1:1", self.build_dialect(), **self.settings)
         store = open_database_store(self.folder / name, settings, on_failure=self.failures.append)
         self.stores[name] = store
@@ -60,7 +60,7 @@ class DatabaseHarness:
         except BaseException:
             await self.stop(name)
             raise
-        if enters:
+        if campaigns:
             store.log.start_campaigning()
         return store
 
@@ -72,7 +72,7 @@ class DatabaseHarness:
         return next(store for store in self.stores.values() if store.log.is_active)
 
     async def sql(self, text: str) -> list[Any]:
-        """Run a statement as the administrator. `{log}`, `{lead}` and the others stand for the tables."""
+        """Run a statement as the administrator. `{log}`, `{lead}` and the like are placeholders for the tables."""
         if self.is_mysql:
             return await asyncio.to_thread(run_sql, urlsplit(self.url).port, self.translate_for_mysql(text))
         connection = await asyncpg.connect(self.url)
@@ -113,6 +113,6 @@ class DatabaseHarness:
 
 @pytest.fixture
 async def harness(tmp_path: Path, database_server: Postgres | MySQLServer) -> AsyncIterator[DatabaseHarness]:
-    made = DatabaseHarness(tmp_path, database_server.url)
-    yield made
-    await made.close()
+    database_harness = DatabaseHarness(tmp_path, database_server.url)
+    yield database_harness
+    await database_harness.close()

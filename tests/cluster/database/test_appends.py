@@ -10,24 +10,26 @@ from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_storage.errors import StoreFull
 
 
-async def test_a_command_that_cannot_be_applied_here_is_never_called_refused(harness: DatabaseHarness, monkeypatch):
+async def test_committed_command_that_fails_to_apply_is_never_reported_as_rejected(
+    harness: DatabaseHarness, monkeypatch
+):
     await harness.start("a")
     leader = await harness.leader()
 
-    def full(_changes):
+    def raise_disk_full(_changes):
         raise OSError("no space")
 
-    monkeypatch.setattr(leader.backend, "apply", full)
-    under_way = leader.log.propose(write("k", b"v"))
+    monkeypatch.setattr(leader.backend, "apply", raise_disk_full)
+    proposal = leader.log.propose(write("k", b"v"))
     with pytest.raises(ProposalTimedOut):
-        await under_way
+        await proposal
     with pytest.raises(ProposalRejected):
         await leader.log.propose(write("k", b"w"))
     monkeypatch.undo()
     assert len(await harness.sql("SELECT 1 FROM {log}")) == 2
 
 
-async def test_what_waits_travels_together(harness: DatabaseHarness):
+async def test_concurrent_proposals_get_consecutive_indexes(harness: DatabaseHarness):
     await harness.start("a")
     leader = await harness.leader()
     futures = [leader.log.propose(write("k", b"%d" % number)) for number in range(50)]
@@ -36,31 +38,31 @@ async def test_what_waits_travels_together(harness: DatabaseHarness):
     assert leader.backend.get(b"k")[9:] == b"49"
 
 
-async def test_a_node_without_space_lets_others_lead_and_goes_on_when_there_is_some(
+async def test_leader_with_a_full_disk_steps_down_and_catches_up_once_space_is_free(
     harness: DatabaseHarness, monkeypatch
 ):
     await harness.start("a")
-    full = await harness.leader()
+    full_node = await harness.leader()
     other = await harness.start("b")
-    apply = full.backend.apply
+    apply = full_node.backend.apply
 
-    def refuse(_changes):
+    def raise_store_full(_changes):
         raise StoreFull("no space left")
 
-    monkeypatch.setattr(full.backend, "apply", refuse)
+    monkeypatch.setattr(full_node.backend, "apply", raise_store_full)
     with pytest.raises(ProposalTimedOut):
-        await full.log.propose(write("k", b"v"))
-    await until(lambda: other.log.is_active and full.log.is_blocked_by_full_disk)
+        await full_node.log.propose(write("k", b"v"))
+    await until(lambda: other.log.is_active and full_node.log.is_blocked_by_full_disk)
     index = await other.log.propose(write("l", b"w"))
     with pytest.raises(ProposalRejected):
-        await full.log.read_index()
-    monkeypatch.setattr(full.backend, "apply", apply)
-    await until(lambda: full.applied_index >= index and not full.log.is_blocked_by_full_disk)
-    assert full.backend.get(b"k")[9:] == b"v"
+        await full_node.log.read_index()
+    monkeypatch.setattr(full_node.backend, "apply", apply)
+    await until(lambda: full_node.applied_index >= index and not full_node.log.is_blocked_by_full_disk)
+    assert full_node.backend.get(b"k")[9:] == b"v"
     assert not harness.failures
 
 
-async def test_a_lead_that_is_given_up_before_its_first_step_ends():
+async def test_append_queue_stopped_before_it_runs_exits():
     appends = AppendQueue(SimpleNamespace(term=1), None, None, None, None)
     appends.clear_stop()
     appends.stop()
@@ -69,14 +71,14 @@ async def test_a_lead_that_is_given_up_before_its_first_step_ends():
 
 
 @pytest.mark.parametrize("failure", [DatabaseUnreachable, DatabaseRejected])
-async def test_an_append_that_keeps_failing_is_rejected_with_those_behind_it(harness, monkeypatch, failure):
+async def test_append_that_keeps_failing_is_rejected_with_the_queued_ones(harness, monkeypatch, failure):
     await harness.start("a")
     leader = await harness.leader()
-    behind = []
+    queued = []
 
     async def fail(session, _append):
-        if not behind:
-            behind.append(leader.log.propose(write("dependent", b"v")))
+        if not queued:
+            queued.append(leader.log.propose(write("dependent", b"v")))
         if failure is DatabaseUnreachable:
             session.terminate()  # as a proxy does with a statement above its size limit
         else:
@@ -89,5 +91,5 @@ async def test_an_append_that_keeps_failing_is_rejected_with_those_behind_it(har
             with pytest.raises(ProposalRejected):
                 await asyncio.shield(leader.log.propose(write("large", b"v")))
             with pytest.raises(ProposalRejected):
-                await behind[0]
+                await queued[0]
     assert await leader.log.propose(write("small", b"v")) == 2

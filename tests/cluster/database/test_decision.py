@@ -14,26 +14,26 @@ from strongroom_cluster.database.decision import (
     is_leadership_free,
 )
 
-LED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=0.5, is_connected=True, last_index=9)
+HELD_ROW = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=0.5, is_connected=True, last_index=9)
 
 
-def test_a_leader_that_renews_keeps_the_lead():
-    assert not is_leadership_free(LED, 0.0)
+def test_leadership_is_not_free_while_the_lease_is_renewed():
+    assert not is_leadership_free(HELD_ROW, 0.0)
 
 
 @pytest.mark.parametrize("silence", [LEASE_SECONDS + 0.1, -LEASE_SECONDS - 0.1])
-def test_a_silent_leader_loses_it_whichever_way_the_clock_was_set(silence):
-    assert is_leadership_free(dataclasses.replace(LED, silence_seconds=silence), 0.0)
+def test_lease_expires_whichever_way_the_clock_jumped(silence):
+    assert is_leadership_free(dataclasses.replace(HELD_ROW, silence_seconds=silence), 0.0)
 
 
-def test_a_leader_without_a_session_has_a_moment_to_come_back():
-    gone = dataclasses.replace(LED, is_connected=False)
-    assert not is_leadership_free(gone, RECONNECT_GRACE_SECONDS / 2)
-    assert is_leadership_free(gone, RECONNECT_GRACE_SECONDS)
+def test_disconnected_leader_has_a_grace_period_to_reconnect():
+    disconnected = dataclasses.replace(HELD_ROW, is_connected=False)
+    assert not is_leadership_free(disconnected, RECONNECT_GRACE_SECONDS / 2)
+    assert is_leadership_free(disconnected, RECONNECT_GRACE_SECONDS)
 
 
-def test_a_lead_that_was_given_up_is_free():
-    assert is_leadership_free(dataclasses.replace(LED, holder="", is_connected=False), 0.0)
+def test_released_leadership_is_free():
+    assert is_leadership_free(dataclasses.replace(HELD_ROW, holder="", is_connected=False), 0.0)
 
 
 entries = st.lists(st.integers(1, 3), min_size=1, max_size=8).map(sorted)  # the term of each entry
@@ -41,21 +41,23 @@ entries = st.lists(st.integers(1, 3), min_size=1, max_size=8).map(sorted)  # the
 
 @pytest.mark.integration
 @given(entries, entries, st.integers(0, 8), st.integers(0, 8))
-def test_a_copy_fits_exactly_if_its_last_entry_is_the_databases(ours, theirs, applied, first):
-    """Logs with one term at an index are the same up to there: terms are unique to one leader."""
-    applied = min(applied, len(ours))
-    place = CopyPosition(applied, ours[applied - 1] if applied else 0, "h")
-    is_there = first < applied <= len(theirs)
-    extent = LogExtent("h", len(theirs), theirs[applied - 1] if is_there else None)
-    reason = describe_divergence(place, extent, "/vault/data")
-    fits = applied <= len(theirs) and (not is_there or ours[applied - 1] == theirs[applied - 1] or not applied)
-    assert (not reason) == fits
+def test_local_copy_matches_only_if_its_last_entry_is_in_the_database(local_terms, database_terms, applied, first):
+    """Logs with the same term at an index are identical up to that index, because each term has one leader."""
+    applied = min(applied, len(local_terms))
+    position = CopyPosition(applied, local_terms[applied - 1] if applied else 0, "h")
+    is_in_log = first < applied <= len(database_terms)
+    extent = LogExtent("h", len(database_terms), database_terms[applied - 1] if is_in_log else None)
+    reason = describe_divergence(position, extent, "/vault/data")
+    matches = applied <= len(database_terms) and (
+        not is_in_log or local_terms[applied - 1] == database_terms[applied - 1] or not applied
+    )
+    assert (not reason) == matches
     if reason:
         assert str(applied) in reason
-        assert str(len(theirs)) in reason
+        assert str(len(database_terms)) in reason
         assert "empty /vault/data" in reason
 
 
-def test_a_copy_of_another_database_never_fits():
+def test_copy_of_another_database_is_reported_as_diverged():
     assert "different database" in describe_divergence(CopyPosition(3, 1, "h"), LogExtent("g", 9, 1), "/d")
     assert not describe_divergence(CopyPosition(0, 0, ""), LogExtent("g", 9, None), "/d")

@@ -1,4 +1,4 @@
-"""The format that all nodes read."""
+"""Upgrades of the format that all nodes can read."""
 
 import asyncio
 
@@ -12,8 +12,8 @@ from strongroom_storage.errors import StoreCorrupt
 
 
 @pytest.fixture
-async def own_harness(harness: DatabaseHarness, database_server) -> DatabaseHarness:
-    """A cluster alone in its database: in PostgreSQL, sessions of another cluster's older nodes would block a new format."""
+async def isolated_harness(harness: DatabaseHarness, database_server) -> DatabaseHarness:
+    """Isolate the cluster in its own database: on PostgreSQL, older nodes of another cluster would block a new format."""
     if not harness.is_mysql:
         harness.url = harness.url.replace("/app?", f"/{await create_database(database_server)}?")
     return harness
@@ -27,9 +27,9 @@ async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
             await leader.log.upgrade_format(node_ids)
 
 
-async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: DatabaseHarness, monkeypatch):
-    harness = own_harness
-    old = await harness.start("old", enters=False)
+async def test_format_is_raised_once_every_node_supports_it(isolated_harness: DatabaseHarness, monkeypatch):
+    harness = isolated_harness
+    old = await harness.start("old", campaigns=False)
     assert old.barrier.all_read(LATEST_FORMAT)
     assert old.log.members.format == LATEST_FORMAT
     monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
@@ -40,7 +40,7 @@ async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: Databa
     await harness.stop("old")
     await new.log.upgrade_format(["new", "old"])
     assert not new.barrier.all_read(LATEST_FORMAT + 1), "a stopped node may return as the older version"
-    upgraded = await harness.start("old", enters=False)
+    upgraded = await harness.start("old", campaigns=False)
     await upgrade_format(harness, ["new", "old"])
     await until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
     await harness.close()

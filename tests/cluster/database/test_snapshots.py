@@ -14,20 +14,20 @@ from strongroom_storage.errors import StoreCorrupt
 
 @pytest.mark.integration
 @given(st.lists(st.integers(0, 3 * PART_BYTES), max_size=4))
-def test_parts_are_the_same_bytes(sizes):
-    pieces = [bytes([number]) * size for number, size in enumerate(sizes)]
-    parts = list(_split_into_parts(iter(pieces)))
-    assert b"".join(parts) == b"".join(pieces)
+def test_splitting_into_parts_preserves_the_bytes(sizes):
+    chunks = [bytes([number]) * size for number, size in enumerate(sizes)]
+    parts = list(_split_into_parts(iter(chunks)))
+    assert b"".join(parts) == b"".join(chunks)
     assert all(len(part) == PART_BYTES for part in parts[:-1])
 
 
-def test_a_state_is_due_when_the_log_is_half_of_it():
+def test_snapshot_is_due_when_the_log_is_half_the_state_size():
     assert not is_snapshot_due(99, 0, 100)
     assert is_snapshot_due(100, 200, 100)
     assert not is_snapshot_due(100, 202, 100)
 
 
-async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: DatabaseHarness, monkeypatch):
+async def test_log_is_compacted_and_a_new_node_loads_a_snapshot(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(compaction, "_LOOK_SECONDS", 0.02)
     harness.settings = {"log_bytes_min": 3 << 20, "trailing_entries": 5}
     await harness.start("a")
@@ -35,8 +35,8 @@ async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: Database
     for number in range(12):
         index = await leader.log.propose(write(f"k{number % 3}", b"%d" % number * (1 << 19)))
 
-    async def count(what: str) -> int:
-        return (await harness.sql(f"SELECT count(*) FROM {{{what}}}"))[0][0]
+    async def count_rows(table: str) -> int:
+        return (await harness.sql(f"SELECT count(*) FROM {{{table}}}"))[0][0]
 
     async def write_more() -> int:
         """Wait for a snapshot that is due, so that the writes cannot outrun compaction on a slow database."""
@@ -44,49 +44,51 @@ async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: Database
         await asyncio.sleep(0.02)
         return await leader.log.propose(write("more", b"x" * (1 << 18)))
 
-    while await count("log") > 9 or await count("states") != 1:
+    while await count_rows("log") > 9 or await count_rows("states") != 1:
         index = await write_more()
-    new = await harness.start("b", enters=False)
+    new = await harness.start("b", campaigns=False)
     assert new.applied_index >= index
-    own = {key: record for key, record in leader.backend.scan_records(b"")(99) if not key.startswith(RESERVED)}
-    assert own
-    assert {key: new.backend.get(key) for key in own} == own
-    # One that was away for long has a copy that the log does not continue.
+    leader_records = {
+        key: record for key, record in leader.backend.scan_records(b"")(99) if not key.startswith(RESERVED)
+    }
+    assert leader_records
+    assert {key: new.backend.get(key) for key in leader_records} == leader_records
+    # After a long downtime, the log no longer has the entries that follow the node's copy.
     await harness.stop("b")
     for number in range(30):
         index = await leader.log.propose(write("k9", b"%d" % number * (1 << 18)))
     while (await harness.sql("SELECT min(index) FROM {log}"))[0][0] < index - 15:
         index = await write_more()
-    new = await harness.start("b", enters=False)
+    new = await harness.start("b", campaigns=False)
     await until(lambda: new.applied_index >= index)
     assert new.backend.get(b"k9") == leader.backend.get(b"k9")
     assert not harness.failures
 
 
-async def test_a_copy_whose_last_entry_nobody_knows_is_replaced(harness: DatabaseHarness):
+async def test_copy_whose_last_entry_cannot_be_verified_is_replaced(harness: DatabaseHarness):
     await harness.start("a")
     leader = await harness.leader()
-    other = await harness.start("b", enters=False)
+    other = await harness.start("b", campaigns=False)
     index = await leader.log.propose(write("k", b"lost"))
     await until(lambda: other.applied_index == index)
     await harness.stop("b")
-    # As after a failover that lost this entry, when the log was cut since: it goes on just behind the copy.
+    # Simulate a failover that lost this entry, followed by compaction: the log starts right after the copy.
     await leader.log.propose(write("k", b"kept"))
-    moment, at, term = leader.open_read_view()
+    read_view, snapshot_index, term = leader.open_read_view()
     session = await leader._database.open()
     try:
-        state = await leader._states.upload(session, moment.items(), at, term)
+        state = await leader._states.upload(session, read_view.items(), snapshot_index, term)
         await leader._states.commit(session, state)
     finally:
-        moment.close()
+        read_view.close()
         session.terminate()
     await harness.sql(f"DELETE FROM {{log}} WHERE index <= {index}")
-    other = await harness.start("b", enters=False)
+    other = await harness.start("b", campaigns=False)
     assert other.log.era == 1
     assert other.backend.get(b"k")[9:] == b"kept"
 
 
-async def test_a_log_without_a_beginning_is_refused(harness: DatabaseHarness):
+async def test_log_without_its_first_entries_is_rejected(harness: DatabaseHarness):
     await harness.start("a")
     leader = await harness.leader()
     await leader.log.propose(write("k", b"v"))
@@ -96,7 +98,7 @@ async def test_a_log_without_a_beginning_is_refused(harness: DatabaseHarness):
         await harness.start("b")
 
 
-async def test_a_state_without_all_its_parts_is_refused(harness: DatabaseHarness):
+async def test_snapshot_with_missing_parts_is_rejected(harness: DatabaseHarness):
     await harness.start("a")
     index = await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
@@ -106,22 +108,22 @@ async def test_a_state_without_all_its_parts_is_refused(harness: DatabaseHarness
             await harness.start("b")
 
 
-async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: DatabaseHarness, monkeypatch):
+async def test_snapshot_interrupted_by_a_restore_is_retried(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(compaction, "_LOOK_SECONDS", 0.02)
     monkeypatch.setattr(compaction, "_RETRY_SECONDS", 0.02)
     harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
     await harness.start("a")
     leader = await harness.leader()
-    put, broken_off = DatabaseSnapshots.upload, []
+    upload, interrupted = DatabaseSnapshots.upload, []
 
-    async def replaced(states, session, records, at, term):
-        if not broken_off:
-            broken_off.append(at)
-            leader.backend._close_read_views()  # as another state does that takes the store's place
-        return await put(states, session, records, at, term)
+    async def upload_during_restore(states, session, records, index, term):
+        if not interrupted:
+            interrupted.append(index)
+            leader.backend._close_read_views()  # as a store replacement does
+        return await upload(states, session, records, index, term)
 
-    monkeypatch.setattr(DatabaseSnapshots, "upload", replaced)
+    monkeypatch.setattr(DatabaseSnapshots, "upload", upload_during_restore)
     async with asyncio.timeout(60):
         while not await harness.sql("SELECT 1 FROM {states}"):
             await leader.log.propose(write("k", bytes(1 << 17)))
-    assert broken_off
+    assert interrupted

@@ -12,7 +12,7 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
 
-async def test_what_one_node_writes_is_read_through_the_others_at_once(harness: DatabaseHarness):
+async def test_write_is_immediately_readable_on_every_node(harness: DatabaseHarness):
     for name in "abc":
         await harness.start(name)
     leader = await harness.leader()
@@ -27,43 +27,47 @@ async def test_what_one_node_writes_is_read_through_the_others_at_once(harness: 
         await others[0].log.propose(write("k", b"x"))
 
 
-async def test_every_verdict_is_right_when_sessions_are_cut_under_load(harness: DatabaseHarness, database_server):
+async def test_proposal_results_are_correct_when_sessions_are_terminated_under_load(
+    harness: DatabaseHarness, database_server
+):
     for name in "ab":
         await harness.start(name)
-    acknowledged, refused = {}, set()
+    acknowledged, rejected = {}, set()
 
-    async def client(number: int) -> None:
-        for turn in range(12):
-            key = f"{number}/{turn}"
+    async def run_client(number: int) -> None:
+        for attempt in range(12):
+            key = f"{number}/{attempt}"
             try:
                 acknowledged[key] = await (await harness.leader()).log.propose(write(key, b"v"))
             except ProposalRejected:
-                refused.add(key)
+                rejected.add(key)
 
-    clients = asyncio.gather(*(client(number) for number in range(6)))
+    clients = asyncio.gather(*(run_client(number) for number in range(6)))
     while not clients.done():
         await harness.cut_leader_session(database_server)
         await asyncio.sleep(0.15)
     await clients
     rows = await harness.sql("SELECT index, data FROM {log} ORDER BY index")
     assert [index for index, _ in rows] == list(range(1, len(rows) + 1))
-    found = {key: index for index, data in rows for key in [*acknowledged, *refused] if key.encode() + b"\xc4" in data}
-    assert {key: found.get(key) for key in acknowledged} == acknowledged
-    assert not refused & found.keys()
+    logged_indexes = {
+        key: index for index, data in rows for key in [*acknowledged, *rejected] if key.encode() + b"\xc4" in data
+    }
+    assert {key: logged_indexes.get(key) for key in acknowledged} == acknowledged
+    assert not rejected & logged_indexes.keys()
     assert not harness.failures
     assert len(acknowledged) > 50
 
 
-async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: DatabaseHarness):
+async def test_deposed_leader_cannot_append_after_a_pause(harness: DatabaseHarness):
     old = await harness.start("a")
     await harness.leader()
-    since = old.log.active_term
+    term = old.log.active_term
     new = await harness.start("b")
-    # Another node takes over as it would after three silent seconds. The old one may renew its lease first.
+    # Another node takes over, as after three seconds without renewal. The old leader may renew its lease first.
     async with asyncio.timeout(20):
         while not new.log.is_active:
             await harness.sql("UPDATE {lead} SET renewed = renewed - interval '1' minute WHERE holder = 'a'")
-    confirmed = old.log.confirm_leadership(since)
+    confirmed = old.log.confirm_leadership(term)
     with pytest.raises(ProposalRejected):
         await old.log.propose(write("late", b"v"))
     assert await confirmed is None
@@ -71,63 +75,65 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: Data
     assert new.backend.get(b"late") is None
 
 
-async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later(harness: DatabaseHarness, monkeypatch):
+async def test_leadership_confirmation_fails_if_the_term_changes_during_the_query(
+    harness: DatabaseHarness, monkeypatch
+):
     node = await harness.start("a")
     await harness.leader()
-    since = node.log.active_term
-    has_asked, is_over = asyncio.Event(), asyncio.Event()
+    term = node.log.active_term
+    query_started, may_finish = asyncio.Event(), asyncio.Event()
 
-    async def late(_session, operation):
-        has_asked.set()
-        await is_over.wait()
+    async def delay_query(_session, operation):
+        query_started.set()
+        await may_finish.wait()
         return await operation()
 
-    harness.wrap_operation(monkeypatch, "read_leader_row", late)
-    first = node.log.confirm_leadership(since)
-    await has_asked.wait()
-    second = node.log.confirm_leadership(since)
+    harness.wrap_operation(monkeypatch, "read_leader_row", delay_query)
+    first = node.log.confirm_leadership(term)
+    await query_started.wait()
+    second = node.log.confirm_leadership(term)
     await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
     with pytest.raises(ProposalRejected):
         await node.log.propose(write("k", b"v"))
-    is_over.set()
+    may_finish.set()
     assert [await first, await second] == [None, None]
 
 
-async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(harness: DatabaseHarness, monkeypatch):
+async def test_append_outcome_is_unknown_if_the_log_was_compacted(harness: DatabaseHarness, monkeypatch):
     leader = await harness.start("a")
     await harness.leader()
 
-    async def cut(session, operation):
+    async def disconnect_after_commit(session, operation):
         await operation()
         monkeypatch.undo()
-        # Another node takes over, writes a state and deletes what it covers, all before this one is back.
+        # Before this node reconnects, another node takes over, writes a snapshot and compacts the log.
         await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
         await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
         await harness.sql("DELETE FROM {log}")
         session.terminate()
         raise DatabaseUnreachable("the connection was cut")
 
-    harness.wrap_operation(monkeypatch, "append", cut)
+    harness.wrap_operation(monkeypatch, "append", disconnect_after_commit)
     with pytest.raises(ProposalTimedOut):
         await leader.log.propose(write("k", b"v"))
 
 
-async def test_a_reader_does_not_wait_for_what_is_written_after_it_asked(harness: DatabaseHarness, monkeypatch):
+async def test_read_index_does_not_wait_for_later_writes(harness: DatabaseHarness, monkeypatch):
     await harness.start("a")
     leader = await harness.leader()
-    standby = await harness.start("b", enters=False)
+    standby = await harness.start("b", campaigns=False)
 
-    async def busy(_session, operation):
-        await leader.log.propose(write("k", b"v"))  # there is something new whenever the standby looks
+    async def write_before_fetch(_session, operation):
+        await leader.log.propose(write("k", b"v"))  # every poll of the standby finds a new entry
         return await operation()
 
-    harness.wrap_operation(monkeypatch, "fetch_entries", busy)
+    harness.wrap_operation(monkeypatch, "fetch_entries", write_before_fetch)
     before = leader.applied_index
     async with asyncio.timeout(5):
         assert await standby.log.read_index() >= before
 
 
-async def test_a_lead_that_is_given_up_is_taken_at_once(harness: DatabaseHarness):
+async def test_leadership_transfer_activates_the_standby(harness: DatabaseHarness):
     first = await harness.start("a")
     await harness.leader()
     second = await harness.start("b")
@@ -136,8 +142,8 @@ async def test_a_lead_that_is_given_up_is_taken_at_once(harness: DatabaseHarness
     assert not first.log.is_active
 
 
-async def test_a_sealed_node_follows_and_never_leads(harness: DatabaseHarness):
-    sealed = await harness.start("a", enters=False)
+async def test_sealed_node_follows_but_never_leads(harness: DatabaseHarness):
+    sealed = await harness.start("a", campaigns=False)
     await asyncio.sleep(0.3)
     assert not sealed.log.is_active
     leader = await harness.start("b")
@@ -146,7 +152,7 @@ async def test_a_sealed_node_follows_and_never_leads(harness: DatabaseHarness):
     assert await sealed.log.wait_until_applied(index, 10)
 
 
-async def test_a_copy_that_is_gone_is_made_again(harness: DatabaseHarness, tmp_path):
+async def test_deleted_local_copy_is_rebuilt(harness: DatabaseHarness, tmp_path):
     store = await harness.start("a")
     await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.stop("a")
@@ -156,7 +162,7 @@ async def test_a_copy_that_is_gone_is_made_again(harness: DatabaseHarness, tmp_p
     assert store.backend.get(b"k")[9:] == b"v"
 
 
-async def test_a_database_that_lost_entries_is_refused_with_words(harness: DatabaseHarness, tmp_path):
+async def test_database_that_lost_entries_is_rejected_with_advice(harness: DatabaseHarness, tmp_path):
     await harness.start("a")
     index = await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.stop("a")
@@ -167,34 +173,34 @@ async def test_a_database_that_lost_entries_is_refused_with_words(harness: Datab
         await harness.start("a")
 
 
-async def test_a_database_that_is_away_is_named_without_its_password(harness: DatabaseHarness, tmp_path):
+async def test_missing_database_is_reported_without_the_password(harness: DatabaseHarness, tmp_path):
     harness.url = harness.url.replace("/app?", "/nowhere?").replace("/vault?", "/nowhere?")
-    with pytest.raises(StorageError, match=r'database "nowhere" does not exist|denied to user .vault') as refused:
+    with pytest.raises(StorageError, match=r'database "nowhere" does not exist|denied to user .vault') as raised:
         await harness.start("a")
-    assert urlsplit(harness.url).password not in str(refused.value)
+    assert urlsplit(harness.url).password not in str(raised.value)
 
 
-async def test_a_node_whose_id_another_one_has_does_not_start(harness: DatabaseHarness, tmp_path, monkeypatch):
+async def test_node_with_a_duplicate_node_id_does_not_start(harness: DatabaseHarness, tmp_path, monkeypatch):
     monkeypatch.setattr(connector, "DUPLICATE_NODE_WAIT_SECONDS", 0.2)
     for name in "ab":
         await harness.start(name)
     leader = await harness.leader()
-    twins = DatabaseHarness(tmp_path / "other", harness.url, harness.table)
-    twins.folder.mkdir()
+    duplicates = DatabaseHarness(tmp_path / "other", harness.url, harness.table)
+    duplicates.folder.mkdir()
     for name in "ab":
         with pytest.raises(
             StorageError, match=f'node_id "{name}" is taken: a node at 127.0.0.1 runs .* is 127.0.0.1:1'
         ):
-            await twins.start(name)
+            await duplicates.start(name)
     assert leader.log.is_active
-    elsewhere = DatabaseHarness(twins.folder, harness.url)
-    await elsewhere.start("a")  # of another cluster
-    await elsewhere.close()
+    other_cluster = DatabaseHarness(duplicates.folder, harness.url)
+    await other_cluster.start("a")  # the same ID in another cluster is allowed
+    await other_cluster.close()
     await harness.stop("a")
     await harness.start("a")
 
 
-async def test_the_size_of_the_log_is_known(harness: DatabaseHarness):
+async def test_leader_tracks_the_log_size(harness: DatabaseHarness):
     for name in "ab":
         await harness.start(name)
     leader = await harness.leader()
@@ -205,8 +211,8 @@ async def test_the_size_of_the_log_is_known(harness: DatabaseHarness):
     assert other.log.log_bytes == 0
 
 
-async def test_a_copy_of_which_nothing_is_known_is_loaded_anew(harness: DatabaseHarness):
-    """As when somebody has copied a part of the folder."""
+async def test_copy_without_its_state_file_is_reloaded(harness: DatabaseHarness):
+    """This happens when an operator copies only a part of the data directory."""
     store = await harness.start("a")
     index = await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.stop("a")
@@ -214,12 +220,12 @@ async def test_a_copy_of_which_nothing_is_known_is_loaded_anew(harness: Database
     copy = LMDBBackend(store.folder / "store")
     copy.apply([(b"k", None)])
     copy.close()
-    store = await harness.start("a", enters=False)
+    store = await harness.start("a", campaigns=False)
     assert store.applied_index >= index
     assert store.backend.get(b"k")[9:] == b"v"
 
 
-async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(harness: DatabaseHarness):
+async def test_partitioned_leader_loses_its_lease_and_becomes_a_follower(harness: DatabaseHarness):
     old = await harness.start("a")
     await harness.leader()
     new = await harness.start("b")
@@ -237,7 +243,7 @@ async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(harness: D
     assert old.backend.get(b"delayed") is None
 
 
-async def test_tables_are_made_once_by_nodes_that_start_together(harness: DatabaseHarness):
+async def test_nodes_that_start_concurrently_create_the_tables_once(harness: DatabaseHarness):
     harness.table = "o'dd \"na`me\\ {x}%s"
     await asyncio.gather(*(harness.start(name) for name in "abc"))
     leader = await harness.leader()
@@ -245,7 +251,7 @@ async def test_tables_are_made_once_by_nodes_that_start_together(harness: Databa
 
 
 async def test_an_outage_is_logged_once_for_each_cause(harness: DatabaseHarness, monkeypatch):
-    standby = await harness.start("a", enters=False)
+    standby = await harness.start("a", campaigns=False)
     causes = ["connection lost", "access denied", "access denied", "connection lost"]
 
     async def fail(_session, read):
@@ -265,7 +271,7 @@ async def test_an_outage_is_logged_once_for_each_cause(harness: DatabaseHarness,
     ]
 
 
-async def test_a_missing_leader_row_is_named(harness: DatabaseHarness):
+async def test_missing_leader_row_is_reported(harness: DatabaseHarness):
     await harness.start("a")
     await harness.leader()
     await harness.stop("a")

@@ -1,4 +1,4 @@
-"""Forwarding over real TLS: each request once, each outcome told apart, strangers refused."""
+"""Forwarding over real TLS: at-most-once delivery, distinct outcomes, and rejection of unauthorized peers."""
 
 import asyncio
 import ssl
@@ -26,15 +26,15 @@ from strongroom_cluster.tls.certificates import generate_ca, issue_node_certific
 from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
-AUTHORITY = generate_ca(time.time())
+CA = generate_ca(time.time())
 HOST = "127.0.0.1"
 
 
-class Active:
-    """An active node that answers on command."""
+class ActiveNode:
+    """An active node whose response is selected by the request's `do` header."""
 
     def __init__(self, name: str = "n1") -> None:
-        self.seen: list[ForwardedRequest] = []
+        self.requests: list[ForwardedRequest] = []
         self.members = {"n2", "n3"}
         self.changed = asyncio.Event()
         self.gate = asyncio.Event()
@@ -44,7 +44,7 @@ class Active:
             HOST,
             0,
             dict.fromkeys(PROTOCOLS, self.receiver.create_link),
-            issue_node_certificate(AUTHORITY, name, time.time()),
+            issue_node_certificate(CA, name, time.time()),
             self.receiver.refusals,
             handshake_seconds_max=0.5,
         )
@@ -55,7 +55,7 @@ class Active:
         return f"{HOST}:{self.listener.port}"
 
     async def handle(self, request: ForwardedRequest) -> ForwardedResponse:
-        self.seen.append(request)
+        self.requests.append(request)
         self.changed.set()
         match request.header.get("do"):
             case "wait":
@@ -85,130 +85,138 @@ class Active:
 
 
 @pytest.fixture
-async def active() -> AsyncIterator[Active]:
-    node = Active()
+async def active() -> AsyncIterator[ActiveNode]:
+    node = ActiveNode()
     yield node
     await node.close()
 
 
 @pytest.fixture
 async def standby() -> AsyncIterator[ForwardSender]:
-    made = ForwardSender(issue_node_certificate(AUTHORITY, "n2", time.time()))
-    yield made
-    await made.close()
+    forward_sender = ForwardSender(issue_node_certificate(CA, "n2", time.time()))
+    yield forward_sender
+    await forward_sender.close()
 
 
-async def start(active: Active, standby: ForwardSender, **header: str) -> asyncio.Task[ForwardedResponse]:
-    count = len(active.seen)
+async def start_request(active: ActiveNode, standby: ForwardSender, **header: str) -> asyncio.Task[ForwardedResponse]:
+    count = len(active.requests)
     task = asyncio.ensure_future(standby.forward("n1", active.address, header, b"abc", 5))
-    await active.until(lambda: len(active.seen) > count)
+    await active.until(lambda: len(active.requests) > count)
     return task
 
 
-async def settle(condition) -> None:
+async def wait_until(condition) -> None:
     async with asyncio.timeout(60):
         while not condition():
             await asyncio.sleep(0.005)
 
 
-async def test_an_answer_comes_back(active: Active, standby: ForwardSender) -> None:
-    answer = await standby.forward("n1", active.address, {"kind": "x"}, b"abc", 5)
-    assert answer == ForwardedResponse({"from": "n1"}, b"cba")
-    assert active.seen[0].peer == "n2"
-    assert active.seen[0].header == {"kind": "x"}
-    assert 4 < active.seen[0].patience_seconds <= 5
+async def test_forwarded_request_returns_the_response(active: ActiveNode, standby: ForwardSender) -> None:
+    response = await standby.forward("n1", active.address, {"kind": "x"}, b"abc", 5)
+    assert response == ForwardedResponse({"from": "n1"}, b"cba")
+    assert active.requests[0].peer == "n2"
+    assert active.requests[0].header == {"kind": "x"}
+    assert 4 < active.requests[0].patience_seconds <= 5
 
 
 @pytest.mark.integration
 async def test_requests_share_a_connection_and_do_not_wait_for_each_other(
-    active: Active, standby: ForwardSender
+    active: ActiveNode, standby: ForwardSender
 ) -> None:
-    slow = await start(active, standby, do="wait")
+    slow = await start_request(active, standby, do="wait")
     payloads = [str(number).encode() for number in range(300)]
-    answers = await asyncio.gather(*(standby.forward("n1", active.address, {}, data, 5) for data in payloads))
-    assert [answer.payload for answer in answers] == [data[::-1] for data in payloads]
+    responses = await asyncio.gather(*(standby.forward("n1", active.address, {}, data, 5) for data in payloads))
+    assert [response.payload for response in responses] == [data[::-1] for data in payloads]
     assert len(active.receiver._links) == 1
-    assert len(active.seen) == 301  # each once
+    assert len(active.requests) == 301  # each once
     active.gate.set()
     assert (await slow).payload == b"cba"
     assert standby.in_flight_count == active.receiver.running == active.receiver.running_bytes == 0
 
 
 @pytest.mark.integration
-async def test_a_large_payload_passes(active: Active, standby: ForwardSender) -> None:
+async def test_large_payload_is_forwarded(active: ActiveNode, standby: ForwardSender) -> None:
     data = bytes(range(256)) * (1 << 15)
     assert (await standby.forward("n1", active.address, {}, data, 10)).payload == data[::-1]
 
 
-async def test_the_active_node_may_refuse(active: Active, standby: ForwardSender) -> None:
+async def test_rejection_by_the_active_node_is_propagated(active: ActiveNode, standby: ForwardSender) -> None:
     with pytest.raises(ForwardRejected, match="not active"):
         await standby.forward("n1", active.address, {"do": "refuse"}, b"", 5)
 
 
-async def test_a_fault_of_the_active_node_is_unknown_and_tells_nothing(active: Active, standby: ForwardSender) -> None:
-    with capture_logs() as logs, pytest.raises(ForwardOutcomeUnknown) as caught:
+async def test_handler_error_is_an_unknown_outcome_and_leaks_no_detail(
+    active: ActiveNode, standby: ForwardSender
+) -> None:
+    with capture_logs() as logs, pytest.raises(ForwardOutcomeUnknown) as raised:
         await standby.forward("n1", active.address, {"do": "break"}, b"", 5)
-    assert "secret" not in str(caught.value)
+    assert "secret" not in str(raised.value)
     assert "secret" not in str(logs)
     with pytest.raises(ForwardOutcomeUnknown, match="too large"):
         await standby.forward("n1", active.address, {"do": "large"}, b"", 5)
 
 
-async def test_what_cannot_be_sent_is_refused(active: Active, standby: ForwardSender, monkeypatch) -> None:
+async def test_oversized_request_is_rejected_before_sending(
+    active: ActiveNode, standby: ForwardSender, monkeypatch
+) -> None:
     await standby.forward("n1", active.address, {}, b"", 5)
     monkeypatch.setattr(frames, "PAYLOAD_BYTES_MAX", 10)
     with pytest.raises(ForwardRejected, match="10 bytes"):
         await standby.forward("n1", active.address, {}, bytes(11), 5)
-    assert len(active.seen) == 1
+    assert len(active.requests) == 1
 
 
-async def test_nobody_there_is_refused(active: Active, standby: ForwardSender) -> None:
+async def test_request_to_an_unreachable_node_is_rejected(active: ActiveNode, standby: ForwardSender) -> None:
     address = active.address
     await active.close()
     with pytest.raises(ForwardRejected, match="reached"):
         await standby.forward("n1", address, {}, b"", 5)
 
 
-async def test_a_silent_server_is_refused_in_time() -> None:
-    async def silent(reader, writer) -> None:
+async def test_request_to_a_silent_server_is_rejected_after_the_connect_timeout() -> None:
+    async def never_respond(reader, writer) -> None:
         await reader.read()
 
-    standby = ForwardSender(issue_node_certificate(AUTHORITY, "n2", time.time()), connect_seconds_max=0.05)
-    async with LoopbackServer(silent) as server:
+    standby = ForwardSender(issue_node_certificate(CA, "n2", time.time()), connect_seconds_max=0.05)
+    async with LoopbackServer(never_respond) as server:
         with pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
         await standby.close()
 
 
-async def test_a_lost_connection_is_unknown(active: Active, standby: ForwardSender) -> None:
-    task = await start(active, standby, do="wait")
+async def test_lost_connection_is_an_unknown_outcome(active: ActiveNode, standby: ForwardSender) -> None:
+    task = await start_request(active, standby, do="wait")
     next(iter(active.receiver._links)).abort()
     with pytest.raises(ForwardOutcomeUnknown, match="lost"):
         await task
     await active.until(lambda: active.cancelled == 1)
     assert (await standby.forward("n1", active.address, {}, b"ab", 5)).payload == b"ba"
-    assert len(active.seen) == 2  # nothing was sent again
+    assert len(active.requests) == 2  # the request was not retried
 
 
-async def test_a_time_out_is_unknown_and_cancels(active: Active, standby: ForwardSender) -> None:
+async def test_timeout_is_an_unknown_outcome_and_cancels_the_handler(
+    active: ActiveNode, standby: ForwardSender
+) -> None:
     with pytest.raises(ForwardOutcomeUnknown, match="in time"):
         await standby.forward("n1", active.address, {"do": "wait"}, b"", 0.1)
-    await settle(lambda: active.receiver.running == 0)
-    assert len(active.seen) == 1
+    await wait_until(lambda: active.receiver.running == 0)
+    assert len(active.requests) == 1
 
 
-async def test_a_caller_that_goes_cancels_the_request(active: Active, standby: ForwardSender) -> None:
-    task = await start(active, standby, do="wait")
+async def test_cancelled_caller_cancels_the_handler(active: ActiveNode, standby: ForwardSender) -> None:
+    task = await start_request(active, standby, do="wait")
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
     await active.until(lambda: active.cancelled == 1)
-    await settle(lambda: active.receiver.running == 0)
+    await wait_until(lambda: active.receiver.running == 0)
     assert standby.in_flight_count == 0
     assert (await standby.forward("n1", active.address, {}, b"ab", 5)).payload == b"ba"
 
 
-async def test_a_cancelled_first_caller_does_not_end_the_dial_of_others(active: Active, standby: ForwardSender) -> None:
+async def test_cancelled_caller_does_not_abort_a_shared_connection_attempt(
+    active: ActiveNode, standby: ForwardSender
+) -> None:
     first = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"1", 5))
     second = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"2", 5))
     await asyncio.sleep(0)
@@ -216,66 +224,72 @@ async def test_a_cancelled_first_caller_does_not_end_the_dial_of_others(active: 
     assert (await second).payload == b"2"
 
 
-async def test_leaving_refuses_what_was_not_begun_and_finishes_the_rest(active: Active, standby: ForwardSender) -> None:
-    begun = await start(active, standby, do="wait")
-    closing = asyncio.ensure_future(active.close(5))
-    await settle(lambda: active.receiver.is_leaving)
-    # Sent before the notice has been read: what counts is where it arrives.
+async def test_shutdown_rejects_new_requests_and_finishes_running_ones(
+    active: ActiveNode, standby: ForwardSender
+) -> None:
+    in_flight = await start_request(active, standby, do="wait")
+    close_task = asyncio.ensure_future(active.close(5))
+    await wait_until(lambda: active.receiver.is_leaving)
+    # The sender has not read the shutdown frame yet, so the receiver must reject this request.
     with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.gate.set()
-    assert (await begun).payload == b"cba"
-    await closing
-    assert len(active.seen) == 1
+    assert (await in_flight).payload == b"cba"
+    await close_task
+    assert len(active.requests) == 1
 
 
-async def test_a_grace_that_ends_is_unknown(active: Active, standby: ForwardSender) -> None:
-    begun = await start(active, standby, do="wait")
+async def test_expired_shutdown_grace_period_is_an_unknown_outcome(active: ActiveNode, standby: ForwardSender) -> None:
+    in_flight = await start_request(active, standby, do="wait")
     await active.close(0.01)
     with pytest.raises(ForwardOutcomeUnknown):
-        await begun
+        await in_flight
 
 
-async def test_closing_the_sender_ends_everything(active: Active, standby: ForwardSender) -> None:
-    begun = await start(active, standby, do="wait")
+async def test_closing_the_sender_fails_running_and_new_requests(active: ActiveNode, standby: ForwardSender) -> None:
+    in_flight = await start_request(active, standby, do="wait")
     await standby.close()
     with pytest.raises(ForwardOutcomeUnknown):
-        await begun
+        await in_flight
     with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
 
 
-async def test_a_closing_sender_waits_for_answers_for_a_while(active: Active, standby: ForwardSender) -> None:
-    begun = await start(active, standby, do="wait")
-    closing = asyncio.ensure_future(standby.close(5))
+async def test_closing_sender_waits_for_responses_during_its_grace_period(
+    active: ActiveNode, standby: ForwardSender
+) -> None:
+    in_flight = await start_request(active, standby, do="wait")
+    close_task = asyncio.ensure_future(standby.close(5))
     await asyncio.sleep(0.01)
     with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.gate.set()
-    assert (await begun).payload == b"cba"
-    await closing
-    await settle(lambda: not standby._open)
+    assert (await in_flight).payload == b"cba"
+    await close_task
+    await wait_until(lambda: not standby._open)
 
 
-async def test_another_active_node_gets_another_connection(active: Active, standby: ForwardSender) -> None:
-    other = Active("n3")
-    begun = await start(active, standby, do="wait")
+async def test_new_active_node_gets_a_new_connection(active: ActiveNode, standby: ForwardSender) -> None:
+    other = ActiveNode("n3")
+    in_flight = await start_request(active, standby, do="wait")
     standby.preconnect("n3", other.address)
     assert (await standby.forward("n3", other.address, {}, b"ab", 5)).payload == b"ba"
     active.gate.set()
-    assert (await begun).payload == b"cba"  # the old connection lived as long as it was needed
-    await settle(lambda: not active.receiver._links)
+    assert (await in_flight).payload == b"cba"  # the old connection stayed open until its request finished
+    await wait_until(lambda: not active.receiver._links)
     await standby.close()
     await other.close()
 
 
-async def test_concurrent_requests_reach_different_nodes(active: Active, standby: ForwardSender, monkeypatch) -> None:
-    other, open_link, all_connected = Active("n3"), standby._open_link, asyncio.Barrier(2)
+async def test_concurrent_requests_reach_different_nodes(
+    active: ActiveNode, standby: ForwardSender, monkeypatch
+) -> None:
+    other, open_link, all_connected = ActiveNode("n3"), standby._open_link, asyncio.Barrier(2)
 
     async def open_together(target):
-        opened = await open_link(target)
+        new_link = await open_link(target)
         await all_connected.wait()
-        return opened
+        return new_link
 
     monkeypatch.setattr(standby, "_open_link", open_together)
     requests = [standby.forward(name, node.address, {}, b"ab", 60) for name, node in (("n1", active), ("n3", other))]
@@ -285,10 +299,12 @@ async def test_concurrent_requests_reach_different_nodes(active: Active, standby
     assert responses == [ForwardedResponse({"from": "n1"}, b"ba")] * 2
 
 
-async def test_flight_is_bounded_and_in_order(active: Active, standby: ForwardSender, monkeypatch) -> None:
+async def test_requests_in_flight_and_waiting_are_bounded(
+    active: ActiveNode, standby: ForwardSender, monkeypatch
+) -> None:
     monkeypatch.setattr(sender, "IN_FLIGHT_MAX", 2)
     monkeypatch.setattr(sender, "WAITING_MAX", 2)
-    held = [await start(active, standby, do="wait") for _ in range(2)]
+    held = [await start_request(active, standby, do="wait") for _ in range(2)]
     waiting = [asyncio.ensure_future(standby.forward("n1", active.address, {}, b"%d" % n, 5)) for n in range(2)]
     await asyncio.sleep(0)
     with pytest.raises(ForwardRejected, match="too many"):
@@ -298,7 +314,7 @@ async def test_flight_is_bounded_and_in_order(active: Active, standby: ForwardSe
     await asyncio.sleep(0)
     with pytest.raises(ForwardRejected, match="in time"):  # never sent
         await late
-    assert len(active.seen) == 2
+    assert len(active.requests) == 2
     active.gate.set()
     assert (await waiting[1]).payload == b"1"
     await asyncio.gather(*held)
@@ -306,66 +322,67 @@ async def test_flight_is_bounded_and_in_order(active: Active, standby: ForwardSe
     assert standby._flight._bytes == 0
 
 
-async def test_bytes_in_flight_are_bounded(active: Active, standby: ForwardSender, monkeypatch) -> None:
+async def test_bytes_in_flight_are_bounded(active: ActiveNode, standby: ForwardSender, monkeypatch) -> None:
     monkeypatch.setattr(sender, "IN_FLIGHT_BYTES_MAX", 10)
-    assert (await standby.forward("n1", active.address, {}, bytes(50), 5)).payload == bytes(50)  # alone it may
-    held = await start(active, standby, do="wait")
+    # an oversized request is allowed if it is the only one
+    assert (await standby.forward("n1", active.address, {}, bytes(50), 5)).payload == bytes(50)
+    held = await start_request(active, standby, do="wait")
     late = asyncio.ensure_future(standby.forward("n1", active.address, {}, bytes(9), 5))
     small = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"x", 5))
     await asyncio.sleep(0.02)
-    assert len(active.seen) == 2
+    assert len(active.requests) == 2
     active.gate.set()
     await asyncio.gather(held, late, small)
 
 
-async def test_a_busy_active_node_refuses(active: Active, standby: ForwardSender, monkeypatch) -> None:
+async def test_busy_active_node_rejects_requests(active: ActiveNode, standby: ForwardSender, monkeypatch) -> None:
     monkeypatch.setattr(receiver, "RUNNING_MAX", 1)
-    held = await start(active, standby, do="wait")
+    held = await start_request(active, standby, do="wait")
     with pytest.raises(ForwardRejected, match="busy"):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.gate.set()
     await held
 
 
-async def test_a_removed_member_is_refused_at_once(active: Active, standby: ForwardSender) -> None:
+async def test_removed_member_is_rejected_immediately(active: ActiveNode, standby: ForwardSender) -> None:
     await standby.forward("n1", active.address, {}, b"", 5)
     active.members.remove("n2")
     with pytest.raises(ForwardRejected, match="no member"):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.receiver.disconnect_non_members()
-    await settle(lambda: not standby._open)
+    await wait_until(lambda: not standby._open)
     with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
-    assert len(active.seen) == 1
+    assert len(active.requests) == 1
 
 
-async def test_a_node_of_another_name_is_not_sent_anything(active: Active, standby: ForwardSender) -> None:
+async def test_request_is_not_sent_to_a_node_with_another_id(active: ActiveNode, standby: ForwardSender) -> None:
     with capture_logs() as logs, pytest.raises(ForwardRejected):
         await standby.forward("n9", active.address, {}, b"", 5)
     assert logs[0]["reason"] == "a different node responds at this address"
-    assert not active.seen
+    assert not active.requests
 
 
-# Strangers
+# Unauthorized and misbehaving peers
 
 
-def context(
-    name: str = "n2", authority=AUTHORITY, now: float | None = None, alpn: str = next(iter(PROTOCOLS))
+def create_client_context(
+    name: str = "n2", ca=CA, now: float | None = None, alpn: str = next(iter(PROTOCOLS))
 ) -> ssl.SSLContext:
-    credentials = issue_node_certificate(authority, name, now or time.time(), also_trusted=AUTHORITY.certificate)
+    credentials = issue_node_certificate(ca, name, now or time.time(), also_trusted=CA.certificate)
     return create_tls_context(credentials, is_server=False, protocols=[alpn] if alpn else [])
 
 
-def nameless(version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3) -> ssl.SSLContext:
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    made.check_hostname = False
-    made.verify_mode = ssl.CERT_NONE
-    made.maximum_version = version
-    return made
+def create_anonymous_context(version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3) -> ssl.SSLContext:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname = False
+    tls.verify_mode = ssl.CERT_NONE
+    tls.maximum_version = version
+    return tls
 
 
-async def call(active: Active, tls: ssl.SSLContext, data: bytes) -> bytes:
-    """Connect as a stranger would, send, and read until the end."""
+async def send_raw(active: ActiveNode, tls: ssl.SSLContext, data: bytes) -> bytes:
+    """Connect without a `ForwardSender`, send `data`, and read until the connection closes."""
     try:
         reader, writer = await asyncio.open_connection(HOST, active.listener.port, ssl=tls, server_hostname="x")
     except (ssl.SSLError, ConnectionError):
@@ -380,97 +397,95 @@ async def call(active: Active, tls: ssl.SSLContext, data: bytes) -> bytes:
         writer.transport.abort()
 
 
-ASK = encode(RequestFrame(1, 1000, {}, b"x"))
+REQUEST_FRAME = encode(RequestFrame(1, 1000, {}, b"x"))
 
 
 @pytest.mark.parametrize(
     ("tls", "data", "reason"),
     [
-        (nameless, ASK, "no handshake"),
-        (lambda: nameless(ssl.TLSVersion.TLSv1_2), ASK, "no handshake"),
-        (lambda: context(authority=generate_ca(time.time())), ASK, "no handshake"),
-        (lambda: context(now=time.time() - 40 * 86400), ASK, "no handshake"),
-        (lambda: context("n9"), ASK, "no member"),
-        (lambda: context(alpn=""), ASK, "another protocol"),
-        (context, (1 << 30).to_bytes(4, "big"), "too large"),
-        (context, b"GET / HTTP/1.1\r\n\r\n", "too large"),
-        (context, bytes(8), "not msgpack"),
-        (context, ASK + ASK, "came twice"),
-        (context, encode(ResponseFrame(1, {}, b"")), "received a response frame"),
-        (context, encode(WelcomeFrame(1)), "received a response frame"),
+        (create_anonymous_context, REQUEST_FRAME, "no handshake"),
+        (lambda: create_anonymous_context(ssl.TLSVersion.TLSv1_2), REQUEST_FRAME, "no handshake"),
+        (lambda: create_client_context(ca=generate_ca(time.time())), REQUEST_FRAME, "no handshake"),
+        (lambda: create_client_context(now=time.time() - 40 * 86400), REQUEST_FRAME, "no handshake"),
+        (lambda: create_client_context("n9"), REQUEST_FRAME, "no member"),
+        (lambda: create_client_context(alpn=""), REQUEST_FRAME, "another protocol"),
+        (create_client_context, (1 << 30).to_bytes(4, "big"), "too large"),
+        (create_client_context, b"GET / HTTP/1.1\r\n\r\n", "too large"),
+        (create_client_context, bytes(8), "not msgpack"),
+        (create_client_context, REQUEST_FRAME + REQUEST_FRAME, "came twice"),
+        (create_client_context, encode(ResponseFrame(1, {}, b"")), "received a response frame"),
+        (create_client_context, encode(WelcomeFrame(1)), "received a response frame"),
     ],
 )
-async def test_strangers_are_refused_and_logged(active: Active, tls, data: bytes, reason: str) -> None:
+async def test_invalid_connection_is_rejected_and_logged(active: ActiveNode, tls, data: bytes, reason: str) -> None:
     with capture_logs() as logs:
-        await call(active, tls(), data)
-        await settle(lambda: active.receiver.refusals.count)
-    said = [entry["reason"] for entry in logs if entry["event"] == "cluster connection rejected"]
-    assert len(said) == 1
-    assert reason in said[0]
-    assert not [request for request in active.seen if data != ASK + ASK]
-    await settle(lambda: not active.receiver._links and active.receiver.running == 0)
+        await send_raw(active, tls(), data)
+        await wait_until(lambda: active.receiver.refusals.count)
+    reasons = [entry["reason"] for entry in logs if entry["event"] == "cluster connection rejected"]
+    assert len(reasons) == 1
+    assert reason in reasons[0]
+    assert not [request for request in active.requests if data != REQUEST_FRAME + REQUEST_FRAME]
+    await wait_until(lambda: not active.receiver._links and active.receiver.running == 0)
 
 
-async def test_plain_text_is_refused(active: Active) -> None:
+async def test_plaintext_connection_is_rejected(active: ActiveNode) -> None:
     _, writer = await asyncio.open_connection(HOST, active.listener.port)
     writer.write(b"GET / HTTP/1.1\r\n\r\n")
-    await settle(lambda: active.receiver.refusals.count)
+    await wait_until(lambda: active.receiver.refusals.count)
     writer.close()
 
 
 @pytest.mark.integration
-async def test_calls_without_a_word_are_bounded(active: Active, monkeypatch) -> None:
+async def test_pending_handshakes_are_bounded(active: ActiveNode, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_MAX", 2)
     writers = [(await asyncio.open_connection(HOST, active.listener.port))[1] for _ in range(5)]
-    await settle(lambda: active.receiver.refusals.count == 5)
+    await wait_until(lambda: active.receiver.refusals.count == 5)
     for writer in writers:
         writer.close()
-    await settle(lambda: not active.listener._handshakes)
+    await wait_until(lambda: not active.listener._handshakes)
 
 
 @pytest.mark.integration
-async def test_one_node_may_not_take_all_connections(active: Active) -> None:
-    senders = [ForwardSender(issue_node_certificate(AUTHORITY, "n2", time.time())) for _ in range(5)]
-    for made in senders[:4]:
-        await made.forward("n1", active.address, {}, b"", 5)
+async def test_connections_per_node_are_bounded(active: ActiveNode) -> None:
+    senders = [ForwardSender(issue_node_certificate(CA, "n2", time.time())) for _ in range(5)]
+    for forward_sender in senders[:4]:
+        await forward_sender.forward("n1", active.address, {}, b"", 5)
     with pytest.raises(ForwardRejected):
         await senders[4].forward("n1", active.address, {}, b"", 5)
-    for made in senders:
-        await made.close()
+    for forward_sender in senders:
+        await forward_sender.close()
 
 
 @pytest.mark.integration
-async def test_who_does_not_read_answers_is_not_read_from(active: Active, monkeypatch) -> None:
+async def test_receiver_pauses_reading_from_a_peer_that_reads_no_responses(active: ActiveNode, monkeypatch) -> None:
     monkeypatch.setattr(link, "UNSENT_BYTES_MAX", 1 << 16)
-    raw = context()
-    reader, writer = await asyncio.open_connection(HOST, active.listener.port, ssl=raw, server_hostname="x", limit=1024)
+    tls = create_client_context()
+    reader, writer = await asyncio.open_connection(HOST, active.listener.port, ssl=tls, server_hostname="x", limit=1024)
     for number in range(1, 200):
         writer.write(encode(RequestFrame(number, 60_000, {}, bytes(1 << 18))))
-    await settle(lambda: any(not other.is_writable for other in active.receiver._links))
-    seen = len(active.seen)
-    assert seen < 199
-    while len(active.seen) < 199:  # and goes on when it reads
+    await wait_until(lambda: any(not other.is_writable for other in active.receiver._links))
+    request_count = len(active.requests)
+    assert request_count < 199
+    while len(active.requests) < 199:  # the receiver resumes once the peer reads
         assert await reader.read(1 << 20)
     writer.transport.abort()
 
 
 @pytest.mark.parametrize(
-    "said",
+    "frame",
     [
         WelcomeFrame(2),
         ResponseFrame(1, {}, b""),
         RequestFrame(1, 1, {}, b""),
     ],
 )
-async def test_a_server_that_talks_nonsense_is_refused(standby: ForwardSender, said) -> None:
-    async def answer(reader, writer) -> None:
-        writer.write(encode(said))
+async def test_server_that_violates_the_protocol_is_rejected(standby: ForwardSender, frame) -> None:
+    async def respond(reader, writer) -> None:
+        writer.write(encode(frame))
         await reader.read()
 
-    tls = create_tls_context(
-        issue_node_certificate(AUTHORITY, "n1", time.time()), is_server=True, protocols=tuple(PROTOCOLS)
-    )
-    async with LoopbackServer(answer, ssl=tls) as server:
+    tls = create_tls_context(issue_node_certificate(CA, "n1", time.time()), is_server=True, protocols=tuple(PROTOCOLS))
+    async with LoopbackServer(respond, ssl=tls) as server:
         with capture_logs(), pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
     assert standby.refusals.count == 1

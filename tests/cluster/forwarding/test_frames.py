@@ -1,4 +1,4 @@
-"""Frames of forwarded requests: what is said is heard, and nothing else is."""
+"""Frames of forwarded requests round-trip, and malformed frames are rejected."""
 
 import contextlib
 
@@ -40,7 +40,7 @@ FRAMES = st.one_of(
 
 @given(FRAMES)
 @settings(max_examples=100)
-def test_a_frame_comes_back_as_it_was(frame) -> None:
+def test_frame_round_trips(frame) -> None:
     data = encode(frame)
     assert int.from_bytes(data[:4], "big") == len(data) - 4
     assert decode(data[4:]) == frame
@@ -49,14 +49,14 @@ def test_a_frame_comes_back_as_it_was(frame) -> None:
 
 @given(st.binary(max_size=60))
 @settings(max_examples=200)
-def test_garbage_is_a_frame_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_frame_invalid(data: bytes) -> None:
     with contextlib.suppress(ForwardFrameInvalid):
         decode(data)
 
 
 @given(FRAMES, st.data())
 @settings(max_examples=100)
-def test_a_cut_frame_is_refused(frame, data) -> None:
+def test_truncated_frame_is_rejected(frame, data) -> None:
     body = encode(frame)[4:]
     with pytest.raises(ForwardFrameInvalid):
         decode(body[: data.draw(st.integers(0, len(body) - 1))])
@@ -86,19 +86,19 @@ def test_a_cut_frame_is_refused(frame, data) -> None:
         [5, [[[[[]]]]]],
     ],
 )
-def test_wrong_shapes_are_refused(fields) -> None:
+def test_frame_with_wrong_field_types_is_rejected(fields) -> None:
     with pytest.raises(ForwardFrameInvalid):
         decode(msgpack.packb(fields))
 
 
-def test_what_is_too_large_is_not_sent(monkeypatch) -> None:
+def test_oversized_frame_is_not_encoded(monkeypatch) -> None:
     monkeypatch.setattr(frames, "PAYLOAD_BYTES_MAX", 100)
     encode(RequestFrame(1, 1, {}, bytes(100)))
-    for ask in (
+    for frame in (
         RequestFrame(1, 1, {}, bytes(101)),
         RequestFrame(1, 1, {str(number): "" for number in range(33)}, b""),
         RequestFrame(1, 1, {"a": "é" * 513}, b""),
     ):
         with pytest.raises(ForwardFrameInvalid):
-            encode(ask)
+            encode(frame)
     assert decode(encode(RejectFrame(1, truncate_reason("é" * 2000)))[4:]) == RejectFrame(1, "é" * 512)

@@ -1,4 +1,4 @@
-"""The validation of the settings."""
+"""Validation of the MySQL storage settings."""
 
 import time
 
@@ -25,7 +25,7 @@ def test_a_malformed_address_is_rejected_without_quoting_it(text):
     assert "hunter2" not in str(raised.value)
 
 
-def test_the_password_is_in_no_repr():
+def test_repr_hides_the_password():
     assert "hunter2" not in repr(MySQLAddress("db", 3306, "vault", "hunter2"))
 
 
@@ -37,7 +37,7 @@ def test_a_name_that_mysql_cannot_store_is_rejected(name):
         Tables("vault", name[:58])
 
 
-def test_a_ca_file_may_come_from_any_editor_and_a_bad_one_is_named(tmp_path):
+def test_ca_file_with_bom_and_crlf_loads_and_an_invalid_one_is_reported(tmp_path):
     file = tmp_path / "ca.pem"
     with pytest.raises(MySQLSettingInvalid, match=r"tls_ca_file .* cannot be read"):
         load_tls_context(str(file))

@@ -26,7 +26,7 @@ pytestmark = pytest.mark.integration
 async def require_writable(harness: DatabaseHarness) -> None:
     await harness.start("a")
     index = await (await harness.leader()).log.propose(write("k", b"v"))
-    assert (await harness.start("b", enters=False)).applied_index == index
+    assert (await harness.start("b", campaigns=False)).applied_index == index
     await harness.close()
 
 
@@ -64,7 +64,7 @@ async def test_an_ed25519_user_logs_in_with_the_right_password_only(harness: Dat
         await connect(MySQLAddress("127.0.0.1", database_server.port, user, "wrong", None))
 
 
-async def test_an_unsupported_authentication_plugin_is_named_with_the_supported_ones():
+async def test_unsupported_authentication_plugin_is_reported_with_the_supported_ones():
     async def request_plugin(reader, writer):
         writer.write(build_greeting(b"mysql_native_password"))
         await reader.readexactly(int.from_bytes((await reader.readexactly(4))[:3], "little"))
@@ -78,7 +78,7 @@ async def test_an_unsupported_authentication_plugin_is_named_with_the_supported_
 
 
 async def test_tables_that_a_crashed_node_left_incomplete_are_completed(harness: DatabaseHarness):
-    await harness.start("a", enters=False)
+    await harness.start("a", campaigns=False)
     await harness.stop("a")
     await harness.sql("DROP TABLE {lead}, {nodes}")
     await harness.start("b")
@@ -86,17 +86,17 @@ async def test_tables_that_a_crashed_node_left_incomplete_are_completed(harness:
 
 
 @pytest.mark.parametrize(
-    ("damage", "reason"),
+    ("statement", "reason"),
     [("DELETE FROM {lead}", "restore all tables from one backup"), ("ALTER TABLE {lead} ENGINE = MyISAM", "ENGINE")],
 )
-async def test_tables_that_cannot_fence_a_leader_are_rejected(harness: DatabaseHarness, damage, reason):
+async def test_tables_that_cannot_fence_a_leader_are_rejected(harness: DatabaseHarness, statement, reason):
     await require_writable(harness)
-    await harness.sql(damage)
+    await harness.sql(statement)
     with pytest.raises(StorageError, match=reason):
         await harness.start("c")
 
 
-async def test_the_defaults_of_the_server_do_not_matter_and_its_risks_are_logged(tmp_path, running_server):
+async def test_server_defaults_are_overridden_and_risky_settings_are_logged(tmp_path, running_server):
     options = ("--autocommit=0", "--transaction-isolation=SERIALIZABLE", "--sql-mode=ANSI,NO_BACKSLASH_ESCAPES")
     options += ("--default-storage-engine=MyISAM", "--default-time-zone=+05:00", "--character-set-server=latin1")
     with running_server(*options, "--completion-type=CHAIN", "--log-bin=binlog", "--sync-binlog=0") as server:
@@ -152,7 +152,7 @@ def build_greeting(plugin: bytes) -> bytes:
     ],
     ids=["no-tls", "cleartext", "http", "truncated"],
 )
-async def test_an_unsuitable_server_gets_no_login(tmp_path, greeting, has_ca, error, reason):
+async def test_credentials_are_not_sent_to_an_unsuitable_server(tmp_path, greeting, has_ca, error, reason):
     (tmp_path / "ca").write_text(Authority(now=time.time()).pem)
     received = asyncio.get_running_loop().create_future()
 

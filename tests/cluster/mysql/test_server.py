@@ -1,4 +1,4 @@
-"""What a server's variables mean for the log."""
+"""Assessment of a MySQL server's variables for durability and fencing."""
 
 import pytest
 
@@ -50,7 +50,7 @@ def test_a_safe_server_has_no_risks(changes, are_reads_durable, is_synchronous):
         ({**SEMISYNC, "log_bin": "OFF"}, "log_bin = OFF"),
     ],
 )
-def test_a_setting_that_can_lose_writes_is_named(changes, name):
+def test_setting_that_can_lose_writes_is_reported(changes, name):
     assert changes.keys() <= set(VARIABLES)
     (risk,) = assess_server(SAFE | changes).risks
     assert name in risk

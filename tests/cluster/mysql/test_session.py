@@ -20,18 +20,18 @@ from strongroom_storage.errors import StorageError
 @pytest.fixture
 async def sessions(harness: DatabaseHarness) -> AsyncIterator[list]:
     """Yield the sessions of the nodes a and b."""
-    opened = [await harness.build_dialect().connect(0, name) for name in "ab"]
-    for session in opened:
+    node_sessions = [await harness.build_dialect().connect(0, name) for name in "ab"]
+    for session in node_sessions:
         await session.create_tables()
         await session.register(0, LATEST_FORMAT)
-    yield opened
-    for session in opened:
+    yield node_sessions
+    for session in node_sessions:
         session.terminate()
     await asyncio.sleep(0)  # let the transports close
 
 
 @contextmanager
-def holding_locks(harness: DatabaseHarness, server, statement: str) -> Iterator[None]:
+def hold_locks(harness: DatabaseHarness, server, statement: str) -> Iterator[None]:
     """Run a statement in a transaction that is rolled back after the block."""
     with server.connect() as connection, connection.cursor() as cursor:
         connection.begin()
@@ -45,36 +45,36 @@ def count_lock_waits(server) -> int:
 
 
 @pytest.mark.parametrize("count", [1, 3])
-async def test_a_takeover_waits_for_an_append_in_flight(harness, database_server, sessions, count):
+async def test_takeover_waits_for_an_append_in_flight(harness, database_server, sessions, count):
     old, new = sessions
     term = await old.take_leadership(0, "a:1")
     await old.renew(term)
-    with holding_locks(harness, database_server, "INSERT INTO {log} VALUES (1, 0, 0, '')"):
-        appending = asyncio.ensure_future(old.append(term, 1, [b"entry"] * count))
+    with hold_locks(harness, database_server, "INSERT INTO {log} VALUES (1, 0, 0, '')"):
+        append_task = asyncio.ensure_future(old.append(term, 1, [b"entry"] * count))
         await until(lambda: count_lock_waits(database_server) == 1)
-        fencing = asyncio.ensure_future(new.raise_term(term))
-        await until(lambda: fencing.done() or count_lock_waits(database_server) == 2)
-        assert not fencing.done()
-    assert await fencing > term
+        takeover_task = asyncio.ensure_future(new.raise_term(term))
+        await until(lambda: takeover_task.done() or count_lock_waits(database_server) == 2)
+        assert not takeover_task.done()
+    assert await takeover_task > term
     assert (await new.find_entry(count)).term == term
-    assert await appending
+    assert await append_task
     assert not await old.append(term, count + 1, [b"late"] * count)
     assert (await new.read_leader_row(proves=True)).last_index == count
 
 
-async def test_a_former_leader_changes_nothing(sessions):
+async def test_former_leader_cannot_modify_the_tables(sessions):
     old, new = sessions
     term = await old.take_leadership(0, "a:1")
     await old.put_part(1, 0, b"part")
-    following = await new.raise_term(term)
+    new_term = await new.raise_term(term)
     assert not await old.renew(term)
     assert not await old.commit_snapshot(term, StoredSnapshot(1, 5, term, 1))
     assert not await old.delete_orphaned_parts(term, [])
     await old.release(term)
     assert (await new.read_leader_row(proves=False)).holder == "a"
-    assert not await new.commit_snapshot(following, StoredSnapshot(1, 5, term, 2)), "a part is missing"
-    assert not await new.delete_orphaned_parts(following, [1])
-    assert await new.delete_orphaned_parts(following, [2])
+    assert not await new.commit_snapshot(new_term, StoredSnapshot(1, 5, term, 2)), "a part is missing"
+    assert not await new.delete_orphaned_parts(new_term, [1])
+    assert await new.delete_orphaned_parts(new_term, [2])
 
 
 async def test_leadership_is_free_once_the_session_of_its_term_closes(sessions, monkeypatch):
@@ -101,28 +101,28 @@ async def test_a_leader_that_is_never_idle_renews_its_lease(harness: DatabaseHar
             await asyncio.sleep(0.05)
 
 
-async def test_a_node_takes_its_lock_again_after_its_connections_were_cut(
+async def test_node_reacquires_its_id_lock_after_a_disconnect(
     harness: DatabaseHarness, database_server, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(connector, "DUPLICATE_NODE_WAIT_SECONDS", 0.1)
     monkeypatch.setattr(node_lock, "PING_INTERVAL_SECONDS", 0.02)
-    await harness.start("a", enters=False)
+    await harness.start("a", campaigns=False)
     await harness.sql("UPDATE {nodes} SET host = ''")
     database_server.cut_sessions()
     async with asyncio.timeout(20):
         while await harness.sql("SELECT host FROM {nodes}") != [("127.0.0.1",)]:
             await asyncio.sleep(0.01)
-    twin = DatabaseHarness(tmp_path / "twin", harness.url, harness.table)
-    twin.folder.mkdir()
+    duplicate = DatabaseHarness(tmp_path / "twin", harness.url, harness.table)
+    duplicate.folder.mkdir()
     with pytest.raises(StorageError, match='node_id "a" is taken'):
-        await twin.start("a")
+        await duplicate.start("a")
 
 
 async def test_compaction_deletes_small_batches_without_locking_the_leader_row(harness, database_server, sessions):
     session = sessions[0]
     term = await session.take_leadership(0, "a:1")
     assert await session.append(term, 1, [b"entry"] * 150)
-    with holding_locks(harness, database_server, "SELECT 1 FROM {lead} FOR UPDATE"):
+    with hold_locks(harness, database_server, "SELECT 1 FROM {lead} FOR UPDATE"):
         assert await session.delete_entries(term, 140)
         assert await session.measure_log(0) == 50 * len(b"entry")
         assert await session.delete_entries(term, 140)
@@ -130,17 +130,19 @@ async def test_compaction_deletes_small_batches_without_locking_the_leader_row(h
     assert await harness.sql("SELECT min(index) FROM {log}") == [(141,)]
 
 
-async def test_entries_keep_every_byte_and_are_fetched_in_bounded_steps(sessions, monkeypatch):
+async def test_binary_entries_round_trip_and_are_fetched_in_bounded_batches(sessions, monkeypatch):
     monkeypatch.setattr(session_module, "FETCH_BYTES_MAX", 100_000)
     writer, reader = sessions
     entries = [b"'\\", bytes(range(256)) * 400, b"\x00 "]
     term = await writer.take_leadership(0, "a:1")
     assert await writer.append(term, 1, entries)
-    steps = [(await reader.fetch_entries(after))[1] for after in (0, 2, 3)]
-    assert [[entry.data for entry in step] for step in steps] == [entries[:2], entries[2:], []]
+    batches = [(await reader.fetch_entries(after))[1] for after in (0, 2, 3)]
+    assert [[entry.data for entry in batch] for batch in batches] == [entries[:2], entries[2:], []]
 
 
-async def test_a_write_is_limited_by_the_packet_size_and_gets_more_time(harness, database_server, monkeypatch):
+async def test_large_write_is_limited_by_the_packet_size_and_gets_a_longer_timeout(
+    harness, database_server, monkeypatch
+):
     ((packet_bytes,),) = database_server.sql("SELECT @@global.max_allowed_packet")
     database_server.sql(f"SET GLOBAL max_allowed_packet = {4 << 20}")
     timeouts, execute = [], MySQLConnection.execute
@@ -169,7 +171,7 @@ async def test_a_write_is_limited_by_the_packet_size_and_gets_more_time(harness,
 async def test_a_primary_that_becomes_read_only_serves_no_read(harness: DatabaseHarness, database_server):
     await harness.start("a")
     leader = await harness.leader()
-    standby = await harness.start("b", enters=False)
+    standby = await harness.start("b", campaigns=False)
     database_server.sql("SET GLOBAL read_only = ON")
     try:
         for store in (leader, standby):
@@ -196,17 +198,17 @@ async def test_a_read_only_server_counts_as_unreachable(sessions, database_serve
     assert not sessions[0].is_open
 
 
-async def test_a_term_whose_lock_is_taken_does_not_leave_the_old_one_unfenced(sessions, monkeypatch):
-    own, competitor = sessions
-    term = await own.take_leadership(0, "a:1")
+async def test_raise_term_skips_a_term_whose_lock_is_held(sessions, monkeypatch):
+    leader, competitor = sessions
+    term = await leader.take_leadership(0, "a:1")
     await competitor._query(f"SELECT GET_LOCK({competitor._registration.locks.name_term(term + 1)}, 0)")
-    steps = iter([bytes(8), (5).to_bytes(8)])
-    monkeypatch.setattr(session_module, "random_bytes", lambda _count: next(steps))
-    assert await own.raise_term(term) == term + 6
+    random_steps = iter([bytes(8), (5).to_bytes(8)])
+    monkeypatch.setattr(session_module, "random_bytes", lambda _count: next(random_steps))
+    assert await leader.raise_term(term) == term + 6
 
 
 @pytest.mark.parametrize("code", [1105, 3169, 9001])
-async def test_an_error_of_a_proxy_or_a_kill_does_not_prove_a_rollback(sessions, code):
+async def test_proxy_or_kill_error_does_not_prove_a_rollback(sessions, code):
     with pytest.raises(DatabaseUnreachable, match=f"error {code}"):
         await sessions[0]._execute(f"SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}")
     assert not sessions[0].is_open

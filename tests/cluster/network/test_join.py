@@ -1,4 +1,4 @@
-"""Joining: only who holds the join key comes in, once, under the name and address that it said."""
+"""The join protocol: only a holder of the join key is admitted, once, with the node ID and address in its proof."""
 
 import time
 from dataclasses import replace
@@ -28,11 +28,11 @@ from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_storage.crypto.secret import SecretBytes
 
 KEY = SecretBytes(bytes(range(32)))
-OTHER = SecretBytes(bytes(32))
-NEW = JoinCandidate("n4", "10.0.0.4:8201")
+OTHER_KEY = SecretBytes(bytes(32))
+CANDIDATE = JoinCandidate("n4", "10.0.0.4:8201")
 MEMBERS = Members({"n1": "10.0.0.1:8201"}, {"n2": "10.0.0.2:8201"})
-AUTHORITY = generate_ca(time.time())
-CREDENTIALS = issue_node_certificate(AUTHORITY, "n4", time.time())
+CA = generate_ca(time.time())
+CREDENTIALS = issue_node_certificate(CA, "n4", time.time())
 
 
 @pytest.fixture
@@ -40,140 +40,151 @@ def challenger() -> JoinChallenger:
     return JoinChallenger(KEY)
 
 
-def test_a_holder_of_the_join_key_comes_in(challenger: JoinChallenger) -> None:
+def test_holder_of_the_join_key_receives_a_grant(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 101.0)
-    sealed = challenger.seal_grant(challenge, NEW, CREDENTIALS, MEMBERS)
-    grant = open_grant(KEY, sealed, challenge, NEW)
+    challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 101.0)
+    sealed = challenger.seal_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
+    grant = open_grant(KEY, sealed, challenge, CANDIDATE)
     assert grant.members == MEMBERS
-    assert grant.credentials.trusted == AUTHORITY.certificate
+    assert grant.credentials.trusted == CA.certificate
     create_tls_context(grant.credentials, is_server=True)
     assert grant.credentials.key.reveal() not in sealed
     assert "PRIVATE" not in repr(grant)
 
 
-def test_another_key_neither_answers_nor_opens(challenger: JoinChallenger) -> None:
+def test_other_key_cannot_solve_a_challenge_or_decrypt_a_grant(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinFailed, match="different seal"):
-        solve_challenge(OTHER, challenge, NEW)
-    theirs = JoinChallenger(OTHER).issue_challenge("n4", 100.0)
+        solve_challenge(OTHER_KEY, challenge, CANDIDATE)
+    foreign_challenge = JoinChallenger(OTHER_KEY).issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="not issued by this node"):
-        challenger.verify_proof(theirs, solve_challenge(OTHER, theirs, NEW), NEW, 101.0)
-    sealed = challenger.seal_grant(challenge, NEW, CREDENTIALS, MEMBERS)
+        challenger.verify_proof(
+            foreign_challenge, solve_challenge(OTHER_KEY, foreign_challenge, CANDIDATE), CANDIDATE, 101.0
+        )
+    sealed = challenger.seal_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
     with pytest.raises(JoinFailed):
-        open_grant(OTHER, sealed, challenge, NEW)
+        open_grant(OTHER_KEY, sealed, challenge, CANDIDATE)
 
 
-def test_an_answer_counts_once(challenger: JoinChallenger) -> None:
+def test_proof_cannot_be_replayed(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    proof = solve_challenge(KEY, challenge, NEW)
-    challenger.verify_proof(challenge, proof, NEW, 101.0)
+    proof = solve_challenge(KEY, challenge, CANDIDATE)
+    challenger.verify_proof(challenge, proof, CANDIDATE, 101.0)
     for now in (101.0, 150.0, 161.0):
         with pytest.raises(JoinRejected):
-            challenger.verify_proof(challenge, proof, NEW, now)
+            challenger.verify_proof(challenge, proof, CANDIDATE, now)
 
 
-def test_a_wrong_answer_does_not_spoil_the_right_one(challenger: JoinChallenger) -> None:
+def test_invalid_proof_does_not_consume_the_challenge(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="is invalid"):
-        challenger.verify_proof(challenge, bytes(32), NEW, 101.0)
-    challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 101.0)
+        challenger.verify_proof(challenge, bytes(32), CANDIDATE, 101.0)
+    challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 101.0)
 
 
-def test_a_challenge_expires(challenger: JoinChallenger) -> None:
+def test_challenge_expires(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="has expired"):
-        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 100.0 + CHALLENGE_TTL_SECONDS)
+        challenger.verify_proof(
+            challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 100.0 + CHALLENGE_TTL_SECONDS
+        )
 
 
 @pytest.mark.parametrize(
     "other",
-    [JoinCandidate("n5", NEW.address), JoinCandidate("n4", "6.6.6.6:8201"), JoinCandidate("n4", NEW.address, True)],
+    [
+        JoinCandidate("n5", CANDIDATE.address),
+        JoinCandidate("n4", "6.6.6.6:8201"),
+        JoinCandidate("n4", CANDIDATE.address, True),
+    ],
 )
-def test_an_answer_speaks_for_what_it_named(challenger: JoinChallenger, other: JoinCandidate) -> None:
+def test_proof_is_bound_to_the_candidate(challenger: JoinChallenger, other: JoinCandidate) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    proof = solve_challenge(KEY, challenge, NEW)
+    proof = solve_challenge(KEY, challenge, CANDIDATE)
     with pytest.raises(JoinRejected, match="is invalid"):
         challenger.verify_proof(challenge, proof, other, 101.0)
 
 
-def test_a_challenge_is_for_one_node(challenger: JoinChallenger) -> None:
+def test_challenge_is_bound_to_the_node_id(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n5", 100.0)
     with pytest.raises(JoinFailed, match="another node"):
-        solve_challenge(KEY, challenge, NEW)
-    # Even a holder of the key cannot use it under another name.
+        solve_challenge(KEY, challenge, CANDIDATE)
+    # Even a holder of the key cannot use the challenge with another node ID.
     nonce = joining._read_challenge(challenger._salts[0].aead, challenge)[0]
     with pytest.raises(JoinRejected, match="is invalid"):
-        challenger.verify_proof(challenge, joining._compute_proof(nonce, NEW), NEW, 101.0)
+        challenger.verify_proof(challenge, joining._compute_proof(nonce, CANDIDATE), CANDIDATE, 101.0)
 
 
-def test_another_node_or_a_restarted_one_does_not_take_it(challenger: JoinChallenger) -> None:
+def test_challenge_is_rejected_by_another_or_a_restarted_node(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    proof = solve_challenge(KEY, challenge, NEW)
+    proof = solve_challenge(KEY, challenge, CANDIDATE)
     restarted = JoinChallenger(KEY)
     restarted.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="not issued by this node"):
-        restarted.verify_proof(challenge, proof, NEW, 101.0)
+        restarted.verify_proof(challenge, proof, CANDIDATE, 101.0)
 
 
 @pytest.mark.integration
 @given(st.integers(0, 10_000), st.integers(1, 255))
 @settings(max_examples=60)
-def test_a_changed_challenge_is_refused_by_both(at: int, change: int) -> None:
+def test_modified_challenge_is_rejected_by_both_sides(offset: int, mask: int) -> None:
     challenger = JoinChallenger(KEY)
     challenge = challenger.issue_challenge("n4", 100.0)
-    proof = solve_challenge(KEY, challenge, NEW)
+    proof = solve_challenge(KEY, challenge, CANDIDATE)
     changed = bytearray(challenge)
-    changed[at % len(changed)] ^= change
+    changed[offset % len(changed)] ^= mask
     with pytest.raises(JoinFailed):
-        solve_challenge(KEY, bytes(changed), NEW)
+        solve_challenge(KEY, bytes(changed), CANDIDATE)
     with pytest.raises(JoinRejected):
-        challenger.verify_proof(bytes(changed), proof, NEW, 101.0)
+        challenger.verify_proof(bytes(changed), proof, CANDIDATE, 101.0)
 
 
 @pytest.mark.integration
 @given(st.binary(max_size=2000), st.binary(max_size=64))
 @settings(max_examples=60)
-def test_garbage_is_refused(challenge: bytes, proof: bytes) -> None:
+def test_arbitrary_bytes_are_rejected_as_challenge_proof_or_grant(challenge: bytes, proof: bytes) -> None:
     challenger = JoinChallenger(KEY)
     challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected):
-        challenger.verify_proof(challenge, proof, NEW, 101.0)
+        challenger.verify_proof(challenge, proof, CANDIDATE, 101.0)
     with pytest.raises(JoinFailed):
-        solve_challenge(KEY, challenge, NEW)
+        solve_challenge(KEY, challenge, CANDIDATE)
     with pytest.raises(JoinFailed):
-        open_grant(KEY, challenge, proof, NEW)
+        open_grant(KEY, challenge, proof, CANDIDATE)
 
 
-def test_a_grant_answers_one_challenge_of_one_node(challenger: JoinChallenger) -> None:
-    challenge, later = challenger.issue_challenge("n4", 100.0), challenger.issue_challenge("n4", 100.0)
-    sealed = challenger.seal_grant(challenge, NEW, CREDENTIALS, MEMBERS)
-    for said, who in ((later, NEW), (challenge, JoinCandidate("n5", NEW.address))):
+def test_grant_is_bound_to_its_challenge_and_candidate(challenger: JoinChallenger) -> None:
+    challenge, later_challenge = challenger.issue_challenge("n4", 100.0), challenger.issue_challenge("n4", 100.0)
+    sealed = challenger.seal_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
+    for other_challenge, candidate in (
+        (later_challenge, CANDIDATE),
+        (challenge, JoinCandidate("n5", CANDIDATE.address)),
+    ):
         with pytest.raises(JoinFailed):
-            open_grant(KEY, sealed, said, who)
+            open_grant(KEY, sealed, other_challenge, candidate)
 
 
-def test_a_challenge_is_no_grant_and_no_proof(challenger: JoinChallenger) -> None:
+def test_challenge_is_not_accepted_as_a_grant(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinFailed):
-        open_grant(KEY, challenge, challenge, NEW)
+        open_grant(KEY, challenge, challenge, CANDIDATE)
 
 
-def test_a_flood_of_challenges_takes_no_memory_and_keeps_nobody_out(challenger: JoinChallenger, monkeypatch) -> None:
+def test_challenge_flood_uses_no_memory_and_blocks_no_join(challenger: JoinChallenger, monkeypatch) -> None:
     monkeypatch.setattr(joining, "CHALLENGES_PER_SALT_MAX", 3000)
-    honest = challenger.issue_challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     assert len({challenger.issue_challenge("n4", 100.0) for _ in range(4000)}) == 4000
     assert not challenger._answered
     assert len(challenger._salts) == 2
-    challenger.verify_proof(honest, solve_challenge(KEY, honest, NEW), NEW, 130.0)
+    challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 130.0)
 
 
-def test_what_was_answered_is_remembered_in_bounds(challenger: JoinChallenger, monkeypatch) -> None:
+def test_replay_cache_of_solved_challenges_is_bounded(challenger: JoinChallenger, monkeypatch) -> None:
     monkeypatch.setattr(joining, "SOLVED_CHALLENGES_MAX", 3)
 
     def join(now: float) -> None:
         challenge = challenger.issue_challenge("n4", now)
-        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, now)
+        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, now)
 
     for _ in range(3):
         join(100.0)
@@ -183,24 +194,24 @@ def test_what_was_answered_is_remembered_in_bounds(challenger: JoinChallenger, m
     assert len(challenger._answered) == 1
 
 
-def test_a_sealed_node_makes_nothing(challenger: JoinChallenger) -> None:
+def test_wiped_challenger_issues_and_verifies_nothing(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    proof = solve_challenge(KEY, challenge, NEW)
+    proof = solve_challenge(KEY, challenge, CANDIDATE)
     challenger.wipe()
     with pytest.raises(JoinRejected):
-        challenger.verify_proof(challenge, proof, NEW, 101.0)
+        challenger.verify_proof(challenge, proof, CANDIDATE, 101.0)
     with pytest.raises(JoinRejected, match="sealed"):
         challenger.issue_challenge("n4", 101.0)
-    assert len(KEY) == 32  # the caller's own copy is the caller's
+    assert len(KEY) == 32  # the caller's copy of the key is not wiped
 
 
 @pytest.mark.parametrize("node_id", ["n1", "a", "node-1.dc_2", "A" * 128, "0f3c2e1a-0000-4000-8000-000000000000"])
-def test_node_ids(node_id: str) -> None:
+def test_valid_node_id_is_accepted(node_id: str) -> None:
     assert validate_node_id(node_id) == node_id
 
 
 @pytest.mark.parametrize("node_id", ["", "A" * 129, "-a", "a.", "a b", "a/b", "*", "ä", "a\n", "a\x00", "*.x"])
-def test_node_ids_that_are_none(node_id: str) -> None:
+def test_invalid_node_id_is_rejected(node_id: str) -> None:
     with pytest.raises(JoinRejected):
         validate_node_id(node_id)
 
@@ -208,7 +219,7 @@ def test_node_ids_that_are_none(node_id: str) -> None:
 @pytest.mark.parametrize(
     "address", ["10.0.0.1:8201", "[fd00::1]:8201", "node-1.example:1", "localhost:65535", "127.0.0.1:8201"]
 )
-def test_addresses(address: str) -> None:
+def test_valid_address_is_accepted(address: str) -> None:
     assert validate_address(address) == address
 
 
@@ -238,13 +249,13 @@ def test_addresses(address: str) -> None:
         "host\n:1",
     ],
 )
-def test_addresses_that_are_none(address: str) -> None:
+def test_invalid_address_is_rejected(address: str) -> None:
     with pytest.raises(JoinRejected):
         validate_address(address)
 
 
-def test_who_may_come_in() -> None:
-    require_admissible(MEMBERS, NEW)
+def test_admission_rejects_voters_duplicate_addresses_older_versions_and_a_full_cluster() -> None:
+    require_admissible(MEMBERS, CANDIDATE)
     require_admissible(MEMBERS, JoinCandidate("n2", "10.0.0.2:8201"))  # a join that was interrupted
     require_admissible(MEMBERS, JoinCandidate("n2", "10.0.0.9:8201"))
     with pytest.raises(JoinRejected, match="remove it first"):
@@ -252,16 +263,16 @@ def test_who_may_come_in() -> None:
     with pytest.raises(JoinRejected, match="another id"):
         require_admissible(MEMBERS, JoinCandidate("n4", "10.0.0.2:8201"))
     upgraded = replace(MEMBERS, format=2)
-    require_admissible(upgraded, replace(NEW, reads=2))
+    require_admissible(upgraded, replace(CANDIDATE, reads=2))
     with pytest.raises(JoinRejected, match="older version"):
-        require_admissible(upgraded, NEW)
+        require_admissible(upgraded, CANDIDATE)
     full = Members({f"m{number}": f"10.0.1.{number}:1" for number in range(64)})
     with pytest.raises(JoinRejected, match="64"):
-        require_admissible(full, NEW)
+        require_admissible(full, CANDIDATE)
 
 
-def seen(*silences: float) -> list[PeerStatus]:
-    """The voters n0, which leads, n1, and so on, by how long they have been silent."""
+def build_peer_statuses(*silences: float) -> list[PeerStatus]:
+    """Build the statuses of leader n0 and of voters n1, n2, ... with the given silence in seconds."""
     return [
         PeerStatus(f"n{number}", is_voter=True, is_leader=not number, silence_seconds=silence, last_index=9)
         for number, silence in enumerate((0.0, *silences))
@@ -279,8 +290,10 @@ def seen(*silences: float) -> list[PeerStatus]:
         ((6.0, 0.1, 30.0, 30.0), "no quorum without it"),
     ],
 )
-def test_a_voter_gives_way_to_an_emptied_node_of_its_name(silences: tuple[float, ...], reason: str) -> None:
-    peers = seen(*silences)
+def test_wiped_node_replaces_its_voter_only_if_that_is_silent_and_a_quorum_remains(
+    silences: tuple[float, ...], reason: str
+) -> None:
+    peers = build_peer_statuses(*silences)
     members = Members({peer.node_id: f"10.0.0.{number}:8201" for number, peer in enumerate(peers, 1)})
     candidate = JoinCandidate("n1", "10.0.0.200:8201")
     if not reason:
@@ -292,7 +305,7 @@ def test_a_voter_gives_way_to_an_emptied_node_of_its_name(silences: tuple[float,
         require_admissible(members, replace(candidate, node_id="n0"), peers)  # the active node itself
 
 
-def test_the_join_key_follows_from_the_root_key_and_not_the_other_way() -> None:
+def test_join_key_is_derived_deterministically_from_the_root_key() -> None:
     root = bytes(range(32))
     assert derive_join_key(root).reveal() == derive_join_key(root).reveal()
     assert derive_join_key(root).reveal() not in {root, derive_join_key(root[::-1]).reveal()}

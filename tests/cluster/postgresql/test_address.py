@@ -8,7 +8,7 @@ from strongroom_cluster.postgresql.address import ConnectionURLInvalid, parse_co
 
 
 def parse(text, **environ):
-    """Return what the driver gets."""
+    """Return the parameters and servers that the driver receives."""
     address = parse_connection_url(text, environ)
     return dict(parse_qsl(address.url.partition("?")[2])), address.servers
 
@@ -36,7 +36,7 @@ def parse(text, **environ):
         ("postgres://db?channel_binding=prefer&sslsni=0&search_path=a", {"search_path": "a"}, (("db", 5432),)),
     ],
 )
-def test_what_operators_write_for_vault(text, parameters, servers):
+def test_connection_urls_written_for_vault_are_parsed(text, parameters, servers):
     assert parse(text) == (parameters, servers)
 
 
@@ -60,7 +60,7 @@ def test_missing_parameters_come_from_the_service_file_then_from_the_environment
         ("sslrootcert=system&ssl_min_protocol_version=1.3", "a TLS version is one of"),
     ],
 )
-def test_a_requirement_that_cannot_be_met_is_named(query, message):
+def test_unsupported_requirement_is_reported(query, message):
     with pytest.raises(ConnectionURLInvalid, match=message):
         parse(f"postgres://db/app?{query}")
 
@@ -71,15 +71,15 @@ def test_a_requirement_that_cannot_be_met_is_named(query, message):
      "postgres://u:secret@host:70000/db", "password='secret", "postgres://u:secret@host/db?sslmode",
      f"postgres://u:secret@host:{'9' * 5000}/db"],
 )  # fmt: skip
-def test_a_wrong_one_is_refused_and_not_repeated(text):
-    with pytest.raises(ConnectionURLInvalid) as refused:
+def test_invalid_url_is_rejected_without_quoting_it(text):
+    with pytest.raises(ConnectionURLInvalid) as raised:
         parse_connection_url(text)
-    assert "secret" not in str(refused.value)
+    assert "secret" not in str(raised.value)
 
 
 @pytest.mark.integration
 @given(st.text(max_size=60))
-def test_any_text_is_read_or_refused(text):
+def test_arbitrary_text_parses_or_raises_connection_url_invalid(text):
     try:
         assert parse_connection_url(text).servers
         assert parse_connection_url("postgres://" + text).servers
@@ -87,7 +87,7 @@ def test_any_text_is_read_or_refused(text):
         pass
 
 
-def test_no_password_is_shown():
+def test_repr_hides_the_password():
     assert "pass" not in repr(parse_connection_url("postgres://u:pass@host/db"))
 
 

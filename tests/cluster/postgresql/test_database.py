@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import pytest
 from cluster.database.conftest import DatabaseHarness, until, write
-from cluster.database.test_format import own_harness, upgrade_format  # noqa: F401
+from cluster.database.test_format import isolated_harness, upgrade_format  # noqa: F401
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
@@ -76,13 +76,13 @@ async def test_a_password_may_contain_an_at_sign(postgres):
     await asyncio.sleep(0)  # let the transport close
 
 
-async def test_an_answer_with_a_warning_counts_as_none(postgres: Postgres):
-    """So PostgreSQL says that no standby has a commit; a role or a database may be set to keep warnings to itself."""
+async def test_response_with_a_warning_is_treated_as_unreachable(postgres: Postgres):
+    """PostgreSQL warns when no standby has a commit, and a role or database may be configured to suppress warnings."""
     address = parse_connection_url(f"{postgres.url}&client_min_messages=error")
     session = await connect(address, address.servers[0], "test")
     with pytest.raises(DatabaseUnreachable, match="only here"):
         await session.query("DO $$ BEGIN RAISE WARNING 'only here'; END $$")
-    await asyncio.sleep(0)  # the connection is let go
+    await asyncio.sleep(0)  # let the transport close
 
 
 async def test_a_node_starts_while_its_first_host_is_down_and_warns_of_asynchronous_standbys(
@@ -95,7 +95,7 @@ async def test_a_node_starts_while_its_first_host_is_down_and_warns_of_asynchron
     assert not any(log["event"] == "waiting for the database" for log in logs)
 
 
-async def test_a_node_waits_for_its_database_as_often_as_configured(tmp_path):
+async def test_node_retries_the_connection_as_often_as_configured(tmp_path):
     with running_postgres() as server, capture_logs() as logs:
         server.stop()
         harness = DatabaseHarness(tmp_path, server.url)
@@ -104,15 +104,15 @@ async def test_a_node_waits_for_its_database_as_often_as_configured(tmp_path):
             await harness.start("a")
         assert [log["retry"] for log in logs if log["event"] == "waiting for the database"] == [1, 2]
         harness.settings["connect_retries_max"] = 0
-        starting = asyncio.ensure_future(harness.start("a"))
+        start_task = asyncio.ensure_future(harness.start("a"))
         await until(lambda: any(log.get("retry") == 4 for log in logs))
         server.start()
-        await starting
+        await start_task
         await harness.leader()
         await harness.close()
 
 
-async def test_the_proof_needs_its_privilege_only_while_there_are_synchronous_standbys(tmp_path):
+async def test_durability_proof_needs_its_privilege_only_with_synchronous_standbys(tmp_path):
     with running_postgres() as server, standby_of(server), capture_logs() as logs:
         ((function,),) = await DatabaseHarness(tmp_path, server.url).sql(
             "SELECT oid::regprocedure::text FROM pg_proc"
@@ -123,17 +123,17 @@ async def test_the_proof_needs_its_privilege_only_while_there_are_synchronous_st
         harness = DatabaseHarness(tmp_path, server.url.replace(f"{ADMIN}:{ADMIN_PASSWORD}", "keeper:pw"))
         ask(server, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
         await require_writable(harness)
-        # A session that is already open must begin to prove as soon as the server has standbys.
+        # An open session must start proving durability as soon as the server has standbys.
         ask(server, "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (standby, b)'", "SELECT pg_reload_conf()")
         log = harness.stores["a"].log
         async with asyncio.timeout(20):
             while await log.confirm_leadership(log.active_term) is not None:
                 await asyncio.sleep(0.01)
-        assert any("permission denied for function pg_logical_emit_message" in each["event"] for each in logs)
+        assert any("permission denied for function pg_logical_emit_message" in entry["event"] for entry in logs)
         grants = GRANTS.read_text().replace("strongroom", harness.table).replace("'vault'", "'keeper'")
         ask(server, grants.replace("TO vault", "TO keeper"))
         assert (await harness.start("b")).backend.get(b"k") is not None
-        assert any(each["event"].startswith("only 1 of 2 synchronous_standby_names") for each in logs)
+        assert any(entry["event"].startswith("only 1 of 2 synchronous_standby_names") for entry in logs)
         await harness.close()
 
 
@@ -176,11 +176,11 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
 
 
 async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_format(
-    own_harness,  # noqa: F811
+    isolated_harness,  # noqa: F811
     tmp_path,
     monkeypatch,
 ):
-    harness = own_harness
+    harness = isolated_harness
     (tmp_path / "release").mkdir()
     try:
         command = unpack(tmp_path / "release", "7ce299e")

@@ -7,7 +7,7 @@ from strongroom_cluster.postgresql.durability import list_durability_risks
     ("names", "hosts"),
     [("", 1), ("a", 2), ("germany", 2), ("FIRST 2 (a, b)", 3), ("ANY 2 (a,b)", 3), ("2(a,b)", 3), ('"a, b"', 2)],
 )
-def test_standbys_that_all_confirm_are_no_risk(names, hosts):
+def test_no_risk_is_reported_if_every_standby_confirms(names, hosts):
     assert list_durability_risks("on", names, hosts) == []
 
 

@@ -18,7 +18,7 @@ from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.tls import certificates
 from strongroom_cluster.tls.credentials import NodeCredentials
 
-# All nodes share one thread here, and the machine with other tests: short timeouts would change leaders for no reason.
+# All nodes share one thread, and other tests share the machine, so short timeouts would cause spurious elections.
 TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_seconds_max=0.6, tick_seconds=0.01)
 
 
@@ -33,29 +33,29 @@ class Cluster:
 
     def __init__(self, folder: Path, count: int = 3) -> None:
         self.folder = folder
-        self.authority = certificates.generate_ca(time.time())
-        self.addresses = {f"n{number}": f"127.0.0.1:{free_port()}" for number in range(count)}
-        self.first = Members(self.addresses)
+        self.ca = certificates.generate_ca(time.time())
+        self.addresses = {f"n{number}": f"127.0.0.1:{find_free_port()}" for number in range(count)}
+        self.initial_members = Members(self.addresses)
         self.stores: dict[str, RaftStore] = {}
         self.failures: list[BaseException] = []
 
     async def start(self, name: str, *, bootstrap: bool = True) -> RaftStore:
-        address = self.addresses.setdefault(name, f"127.0.0.1:{free_port()}")
+        address = self.addresses.setdefault(name, f"127.0.0.1:{find_free_port()}")
         host, _, port = address.rpartition(":")
         settings = RaftSettings(name, host, int(port), address, TIMINGS)
         store = open_raft_store(self.folder / name, settings, on_failure=self.failures.append)
         if bootstrap and not store.log.core.journal.last_index:
-            store.log.core.bootstrap(self.first)
+            store.log.core.bootstrap(self.initial_members)
         self.stores[name] = store
         await store.start()
         await store.enter(self.credentials(name))
         return store
 
     def credentials(self, name: str) -> NodeCredentials:
-        return certificates.issue_node_certificate(self.authority, name, time.time())
+        return certificates.issue_node_certificate(self.ca, name, time.time())
 
     async def kill(self, name: str) -> None:
-        """As near to a kill as one process comes: nothing is handed over or marked clean."""
+        """Simulate a kill: the node neither transfers leadership nor marks its store as clean."""
         store = self.stores.pop(name)
         store.log.core.fail(ConnectionAbortedError("killed"))
         await store.close()
@@ -65,7 +65,10 @@ class Cluster:
         return next(self.stores[name] for name in among or self.stores if self.stores[name].log.is_active)
 
     async def change_members(self, change: Callable[[Members], Members]) -> None:
-        """Have whoever leads do it: all nodes stand still while one opens its files, and then another may lead."""
+        """Change the members on the current leader.
+
+        Retry, because a node that opens its files stalls all nodes and can cause an election.
+        """
         async with asyncio.timeout(60):
             while True:
                 leader = await self.leader()
@@ -77,8 +80,8 @@ class Cluster:
         await asyncio.gather(*(store.close() for store in self.stores.values()))
 
 
-def free_port() -> int:
-    """A port below those that the kernel gives to outgoing calls: nodes dial before all of them listen."""
+def find_free_port() -> int:
+    """Return a port below the ephemeral range, because nodes dial before all of them listen."""
     while True:
         port = random.SystemRandom().randrange(12_000, 30_000)
         with socket.socket() as probe:
@@ -90,17 +93,17 @@ def free_port() -> int:
 
 
 @pytest.fixture(autouse=True)
-def _simulated() -> Iterator[None]:
-    """Some tests here simulate a world."""
+def _restore_real_clock() -> Iterator[None]:
+    """Restore the real clock after tests that run the simulator."""
     with real_world_after():
         yield
 
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
-    made = Cluster(tmp_path)
-    yield made
-    await made.close()
+    new_cluster = Cluster(tmp_path)
+    yield new_cluster
+    await new_cluster.close()
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""A node that was removed while it was down learns it from the others, and only from enough of them."""
+"""A node that was removed while it was down learns of its removal from a majority of the other voters."""
 
 import math
 
@@ -11,73 +11,73 @@ from structlog.testing import capture_logs
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.core import RaftCore
 
-from .test_store import fill, started
+from .test_store import fill, start_cluster
 
 
-def settled(nodes: int) -> tuple[World, RaftCore, list[RaftCore]]:
-    """A world, its leader and the others."""
+def start_simulation(nodes: int) -> tuple[World, RaftCore, list[RaftCore]]:
+    """Return a simulated cluster, its leader and its followers."""
     world = calm(nodes)
     cores = [node.core for node in world.nodes.values()]
     assert world.run_for(5, lambda: any(core.raft.is_established_leader for core in cores))
     world.run_for(0.3)
     leader = next(core for core in cores if core.raft.is_established_leader)
-    structlog.reset_defaults()  # a world says nothing
+    structlog.reset_defaults()  # the simulator disables logging
     return world, leader, [core for core in cores if core is not leader]
 
 
 @pytest.mark.parametrize(("nodes", "needed"), [(2, 1), (3, 2), (4, 2), (5, 3)])
-def test_a_majority_of_the_other_voters_must_say_so(nodes: int, needed: int) -> None:
-    world, leader, others = settled(nodes)
+def test_node_is_excluded_once_a_majority_of_other_voters_sends_not_member(nodes: int, needed: int) -> None:
+    world, leader, others = start_simulation(nodes)
     node = others[0]
     world._cut = {(a, b) for a in world.nodes for b in world.nodes}
-    tellers = [name for name in world.nodes if name != node.name]
-    node.receive("n9", wire.NotMember())  # whoever that is
+    peers = [name for name in world.nodes if name != node.name]
+    node.receive("n9", wire.NotMember())  # an unknown sender does not count
     with capture_logs() as logs:
-        for count, peer in enumerate(tellers, 1):
+        for count, peer in enumerate(peers, 1):
             for _ in range(3):  # one node counts once
                 node.receive(peer, wire.NotMember())
             assert node.configuration.is_excluded is (count >= needed)
     assert not node.configuration.is_removed
     assert len([entry for entry in logs if entry["log_level"] == "warning"]) == 1
-    answers: list[int | None] = []
-    node.request_read_index(answers.append)
-    assert answers == [None]
+    results: list[int | None] = []
+    node.request_read_index(results.append)
+    assert results == [None]
     node.receive(leader.name, wire.AppendEntries(leader.raft.term, 0, 1, 1, (), 1))
     assert not node.configuration.is_excluded
 
 
-def test_another_voter_takes_back_its_own_word_only() -> None:
-    world, _, others = settled(5)
+def test_message_from_a_voter_retracts_only_its_own_not_member_report() -> None:
+    world, _, others = start_simulation(5)
     node = others[0]
     world._cut = {(a, b) for a in world.nodes for b in world.nodes}
-    tellers = [name for name in world.nodes if name != node.name]
-    for peer in tellers:
+    peers = [name for name in world.nodes if name != node.name]
+    for peer in peers:
         node.receive(peer, wire.NotMember())
-    node.receive(tellers[0], wire.PreVoteRequest(99, 1, 1))
+    node.receive(peers[0], wire.PreVoteRequest(99, 1, 1))
     assert node.configuration.is_excluded
-    node.receive(tellers[1], wire.PreVoteRequest(99, 1, 1))
+    node.receive(peers[1], wire.PreVoteRequest(99, 1, 1))
     assert not node.configuration.is_excluded
-    for peer in tellers:
+    for peer in peers:
         node.receive(peer, wire.NotMember())
     node.withdraw()
     node.rejoin()
-    assert not node.configuration.is_excluded  # nothing of it is kept
+    assert not node.configuration.is_excluded  # rejoining clears all reports
 
 
-def test_a_new_learner_is_not_taken_for_removed_by_a_voter_that_lags() -> None:
-    world, leader, others = settled(3)
-    done: list[int | None] = []
-    leader.change_members(leader.configuration.members.with_learner("n9", "h:9"), done.append)
-    learner = others[0]  # stands for it: what counts are the voters that it knows
+def test_new_learner_is_not_excluded_by_one_lagging_voter() -> None:
+    world, leader, others = start_simulation(3)
+    results: list[int | None] = []
+    leader.change_members(leader.configuration.members.with_learner("n9", "h:9"), results.append)
+    learner = others[0]  # a stand-in for the learner: only the voters that it knows matter
     world.run_for(0.2)
-    assert done[0] is not None  # a majority has it, so one voter at most can lag
+    assert results[0] is not None  # a majority has it, so one voter at most can lag
     learner.receive(others[1].name, wire.NotMember())
     assert not learner.configuration.is_excluded
 
 
 @pytest.mark.integration
-async def test_a_node_that_was_removed_while_it_was_down_says_so(cluster, until):
-    leader = await started(cluster, until)
+async def test_node_removed_while_down_reports_its_exclusion(cluster, until):
+    leader = await start_cluster(cluster, until)
     await fill(leader, 3)
     name = next(name for name, store in cluster.stores.items() if store is not leader)
     await cluster.kill(name)
@@ -86,12 +86,12 @@ async def test_a_node_that_was_removed_while_it_was_down_says_so(cluster, until)
     await until(lambda: all(name not in store.log.members for store in others.values()))
     leader.log.core.configuration.release_removed_peers(
         math.inf
-    )  # as after the seconds for which it would get the entry
+    )  # as if the grace period for replicating the removal had expired
     removed = await cluster.start(name)
     await until(lambda: removed.log.is_excluded)
     assert not removed.log.core.configuration.is_removed
     assert await leader.log.read_index()
-    # It is let in again: a member calls, and that counts at once.
+    # After the node is added again, the first message of a member ends its exclusion.
     await cluster.change_members(lambda members: members.with_learner(name, cluster.addresses[name]))
     await until(lambda: not removed.log.is_excluded and removed.applied_index >= leader.applied_index)
     assert [type(failure) for failure in cluster.failures] == [ConnectionAbortedError]  # the one that was killed

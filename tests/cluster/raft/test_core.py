@@ -1,4 +1,4 @@
-"""Consensus of one node in a cluster whose clock, network and disks the test holds."""
+"""`RaftCore` in a cluster with a simulated clock, network and disks."""
 
 import msgpack
 import pytest
@@ -14,43 +14,43 @@ from strongroom_cluster.record import KIND_MEMBERS
 COMMAND = msgpack.packb(("r", 1))
 
 
-def test_a_proposal_is_settled_when_it_is_applied_and_durable() -> None:
+def test_proposal_resolves_once_it_is_durable_and_applied() -> None:
     world = calm()
-    first = elected(world)
-    fates: list[int | None] = []
-    index = first.propose(COMMAND, fates.append)
-    assert not fates
+    leader_core = elected(world)
+    results: list[int | None] = []
+    index = leader_core.propose(COMMAND, results.append)
+    assert not results
     world.run_for(0.2)
-    assert fates == [index]
+    assert results == [index]
     assert all(node.machine.applied_index == index for node in world.nodes.values())
-    follower = next(node.core for node in world.nodes.values() if node.core is not first)
+    follower = next(node.core for node in world.nodes.values() if node.core is not leader_core)
     with pytest.raises(ProposalRejected):
-        follower.propose(COMMAND, fates.append)
+        follower.propose(COMMAND, results.append)
 
 
-def test_a_node_alone_does_not_commit_before_its_own_sync() -> None:
+def test_single_node_does_not_commit_before_its_own_sync() -> None:
     world = calm(1)
-    only = elected(world)
+    leader_core = elected(world)
     world.run_for(0.1)
-    fates: list[int | None] = []
-    index = only.propose(COMMAND, fates.append)
+    results: list[int | None] = []
+    index = leader_core.propose(COMMAND, results.append)
     for _ in range(5):
-        only.pump()
-    assert only.raft.commit_index == index - 1
+        leader_core.pump()
+    assert leader_core.raft.commit_index == index - 1
     world.run_for(0.1)
-    assert fates == [index]
+    assert results == [index]
 
 
-def test_an_apply_that_raises_stops_the_node() -> None:
+def test_exception_in_apply_stops_the_node() -> None:
     world = calm()
-    first = elected(world)
-    victim = next(node for node in world.nodes.values() if node.core is not first)
+    leader_core = elected(world)
+    victim = next(node for node in world.nodes.values() if node.core is not leader_core)
 
-    def broken(*_arguments: object) -> None:
+    def raise_error(*_arguments: object) -> None:
         raise ZeroDivisionError
 
-    victim.machine.apply = broken
-    first.propose(COMMAND, lambda _index: None)
+    victim.machine.apply = raise_error
+    leader_core.propose(COMMAND, lambda _index: None)
     with pytest.raises(AssertionError, match="ZeroDivisionError"):
         world.run_for(0.5)
     assert isinstance(victim.core.failure, ZeroDivisionError)
@@ -59,176 +59,178 @@ def test_an_apply_that_raises_stops_the_node() -> None:
     victim.core.on_synced()
     victim.core.receive("n0", messages.TimeoutNow(9))
     assert victim.core.raft.applied_index == applied
-    answers: list[int | None] = []
-    victim.core.request_read_index(answers.append)
-    assert answers == [None]
+    read_results: list[int | None] = []
+    victim.core.request_read_index(read_results.append)
+    assert read_results == [None]
 
 
-def test_a_leader_that_is_cut_off_steps_down_and_answers_no_read() -> None:
+def test_partitioned_leader_steps_down_and_serves_no_read() -> None:
     world = calm()
     old = elected(world)
     world.run_for(0.5)
     term = old.raft.term
     others = [name for name in world.nodes if name != old.name]
     world._cut = {(old.name, other) for other in others} | {(other, old.name) for other in others}
-    answers: list[int | None] = []
-    fates: list[int | None] = []
-    old.request_read_index(answers.append)
-    lost = old.propose(msgpack.packb(("r", 2)), fates.append)
+    read_results: list[int | None] = []
+    results: list[int | None] = []
+    old.request_read_index(read_results.append)
+    lost_index = old.propose(msgpack.packb(("r", 2)), results.append)
     world.run_for(0.4)
     assert not old.raft.is_leader
     new = elected(world, others)
     assert new.raft.term == term + 1
-    assert answers == [None]
+    assert read_results == [None]
     world.run_for(2)
-    assert old.raft.term == term  # it asks before it campaigns
+    assert old.raft.term == term  # pre-vote keeps the term from increasing
     world._cut.clear()
-    kept: list[int | None] = []
-    new.propose(COMMAND, kept.append)
+    new_results: list[int | None] = []
+    new.propose(COMMAND, new_results.append)
     world.run_for(1)
     assert leader(world) is new
     assert new.raft.term == term + 1
-    assert fates == [None]  # another entry took its place: it never happens
-    assert kept[0] >= lost
+    assert results == [None]  # another entry overwrote it, so it will never be applied
+    assert new_results[0] >= lost_index
 
 
-def test_one_change_of_members_at_a_time_and_never_the_leader() -> None:
+def test_membership_changes_are_serialized_and_cannot_remove_the_leader() -> None:
     world = calm()
-    first = elected(world)
-    done: list[int | None] = []
-    names = sorted(first.configuration.members.voters)
+    leader_core = elected(world)
+    results: list[int | None] = []
+    names = sorted(leader_core.configuration.members.voters)
     with pytest.raises(ProposalRejected, match="transfer leadership"):
-        first.change_members(first.configuration.members.without(first.name), done.append)
+        leader_core.change_members(leader_core.configuration.members.without(leader_core.name), results.append)
     with pytest.raises(MembershipChangeRejected):
-        first.change_members(Members({first.name: "h:1"}), done.append)
-    other = next(name for name in names if name != first.name)
-    index = first.change_members(first.configuration.members.without(other), done.append)
+        leader_core.change_members(Members({leader_core.name: "h:1"}), results.append)
+    other = next(name for name in names if name != leader_core.name)
+    index = leader_core.change_members(leader_core.configuration.members.without(other), results.append)
     with pytest.raises(ProposalRejected, match="another change"):
-        first.change_members(first.configuration.members.with_learner("n9", "h:1"), done.append)
+        leader_core.change_members(leader_core.configuration.members.with_learner("n9", "h:1"), results.append)
     world.run_for(0.5)
-    assert done == [index]
-    assert other not in first.configuration.progress
+    assert results == [index]
+    assert other not in leader_core.configuration.progress
     removed = world.nodes[other].core
     world.run_for(2)
-    assert leader(world) is first
+    assert leader(world) is leader_core
     assert removed is not None
     assert removed.configuration.is_removed
-    answers: list[int | None] = []
-    removed.request_read_index(answers.append)
-    assert answers == [None]
+    read_results: list[int | None] = []
+    removed.request_read_index(read_results.append)
+    assert read_results == [None]
 
 
-def test_a_removed_node_that_is_away_is_forgotten_in_time() -> None:
+def test_progress_of_an_unreachable_removed_node_is_dropped_after_a_timeout() -> None:
     world = calm()
-    first = elected(world)
-    away = next(name for name in world.nodes if name != first.name)
-    world.nodes[away].crash(is_power_cut=False)
-    first.change_members(first.configuration.members.without(away), lambda _index: None)
+    leader_core = elected(world)
+    offline = next(name for name in world.nodes if name != leader_core.name)
+    world.nodes[offline].crash(is_power_cut=False)
+    leader_core.change_members(leader_core.configuration.members.without(offline), lambda _index: None)
     world.run_for(1)
-    assert away in first.configuration.progress
+    assert offline in leader_core.configuration.progress
     world.run_for(10)
-    assert away not in first.configuration.progress
-    assert leader(world) is first
+    assert offline not in leader_core.configuration.progress
+    assert leader(world) is leader_core
 
 
-def test_a_node_that_comes_back_begins_at_nothing() -> None:
-    """It may have lost its disk: what it acknowledged as a member before must not count."""
+def test_readded_node_starts_with_match_index_zero() -> None:
+    """The node may have lost its disk, so its earlier acknowledgements must not count."""
     world = calm()
-    first = elected(world)
+    leader_core = elected(world)
     world.run_for(0.2)
-    away = next(name for name in world.nodes if name != first.name)
-    world.nodes[away].crash(is_power_cut=False)
-    first.change_members(first.configuration.members.without(away), lambda _index: None)
+    offline = next(name for name in world.nodes if name != leader_core.name)
+    world.nodes[offline].crash(is_power_cut=False)
+    leader_core.change_members(leader_core.configuration.members.without(offline), lambda _index: None)
     world.run_for(0.5)
-    assert first.configuration.progress[away].acked
-    first.change_members(first.configuration.members.with_learner(away, "h:1"), lambda _index: None)
-    assert first.configuration.progress[away].acked == 0
-    assert get_match_index(first.raft, away) == 0
+    assert leader_core.configuration.progress[offline].acked
+    leader_core.change_members(leader_core.configuration.members.with_learner(offline, "h:1"), lambda _index: None)
+    assert leader_core.configuration.progress[offline].acked == 0
+    assert get_match_index(leader_core.raft, offline) == 0
 
 
-def test_a_configuration_is_in_force_after_a_restart() -> None:
+def test_membership_survives_a_restart() -> None:
     world = calm()
-    first = elected(world)
-    first.change_members(first.configuration.members.with_learner("n9", "h:9"), lambda _index: None)
+    leader_core = elected(world)
+    leader_core.change_members(leader_core.configuration.members.with_learner("n9", "h:9"), lambda _index: None)
     world.run_for(0.3)
-    node = world.nodes[first.name]
+    node = world.nodes[leader_core.name]
     node.crash(is_power_cut=True)
     node.start()
     assert "n9" in node.core.configuration.members.learners
 
 
-def test_a_configuration_in_the_place_of_another_is_taken_up() -> None:
-    """A leader of a newer term may have overwritten the one by the other at the same index."""
+def test_overwritten_membership_entry_is_replaced_by_the_new_one() -> None:
+    """A leader of a newer term can overwrite one membership entry with another at the same index."""
     world = calm()
-    first = elected(world)
+    leader_core = elected(world)
     world.run_for(0.3)
-    node = next(node for node in world.nodes.values() if node.core is not first)
-    core, at, term = node.core, node.core.journal.last_index, node.core.raft.term
-    lost, kept = (
-        first.configuration.members.with_learner("lost", "h:1"),
-        first.configuration.members.with_learner("kept", "h:2"),
+    node = next(node for node in world.nodes.values() if node.core is not leader_core)
+    core, index, term = node.core, node.core.journal.last_index, node.core.raft.term
+    overwritten, replacement = (
+        leader_core.configuration.members.with_learner("lost", "h:1"),
+        leader_core.configuration.members.with_learner("kept", "h:2"),
     )
-    for members, newer in ((lost, term), (kept, term + 1)):
-        entry = (bytes([KIND_MEMBERS]) + encode_members(members), at + 1, newer)
-        core.receive(first.name, messages.AppendEntries(newer, at, at, core.journal.term_at(at), (entry,), 1))
+    for members, entry_term in ((overwritten, term), (replacement, term + 1)):
+        entry = (bytes([KIND_MEMBERS]) + encode_members(members), index + 1, entry_term)
+        core.receive(
+            leader_core.name, messages.AppendEntries(entry_term, index, index, core.journal.term_at(index), (entry,), 1)
+        )
         assert core.configuration.members == members
 
 
-def test_a_transfer_takes_less_than_an_election() -> None:
+def test_leadership_transfer_is_faster_than_an_election() -> None:
     world = calm()
-    first = elected(world)
+    leader_core = elected(world)
     world.run_for(0.3)
-    target = next(name for name in world.nodes if name != first.name)
-    began = world.clock
-    assert first.start_leadership_transfer(target) == target
+    target = next(name for name in world.nodes if name != leader_core.name)
+    start_time = world.clock
+    assert leader_core.start_leadership_transfer(target) == target
     with pytest.raises(ProposalRejected):
-        first.propose(COMMAND, lambda _index: None)
+        leader_core.propose(COMMAND, lambda _index: None)
     assert world.run_for(1, lambda: leader(world) is world.nodes[target].core)
-    assert world.clock - began < 0.3
+    assert world.clock - start_time < 0.3
     with pytest.raises(ProposalRejected):
-        first.start_leadership_transfer()
+        leader_core.start_leadership_transfer()
 
 
-def test_nobody_is_unseated_by_a_vote_request() -> None:
+def test_vote_request_does_not_disrupt_a_healthy_leader() -> None:
     world = calm()
-    first = elected(world)
+    leader_core = elected(world)
     world.run_for(0.3)
-    term = first.raft.term
-    other = next(name for name in world.nodes if name != first.name)
+    term = leader_core.raft.term
+    other = next(name for name in world.nodes if name != leader_core.name)
     for node in world.nodes.values():
         if node.name != other:
             node.core.receive(other, messages.VoteRequest(term + 5, 1 << 30, term, False))
     world.run_for(0.3)
-    assert (leader(world), first.raft.term) == (first, term)
+    assert (leader(world), leader_core.raft.term) == (leader_core, term)
 
 
-def test_a_proposal_that_is_given_up_ends_the_term() -> None:
+def test_abandoned_proposal_makes_the_leader_step_down() -> None:
     world = calm(sync_mean=0.001)
-    first = elected(world)
-    fates: list[int | None] = []
-    index = first.propose(COMMAND, fates.append)
-    first.abandon_proposal(index)
-    assert not first.raft.is_leader
-    again = elected(world)
-    assert again.raft.applied_index >= index
-    assert not fates
+    leader_core = elected(world)
+    results: list[int | None] = []
+    index = leader_core.propose(COMMAND, results.append)
+    leader_core.abandon_proposal(index)
+    assert not leader_core.raft.is_leader
+    new_leader = elected(world)
+    assert new_leader.raft.applied_index >= index
+    assert not results
 
 
-def test_a_cluster_begins_once() -> None:
+def test_second_bootstrap_is_rejected() -> None:
     world = calm()
-    first = elected(world)
+    leader_core = elected(world)
     with pytest.raises(ProposalRejected):
-        first.bootstrap(Members({"x": "h:1"}))
+        leader_core.bootstrap(Members({"x": "h:1"}))
 
 
-def test_a_leader_never_overwrites_what_is_committed() -> None:
+def test_conflict_with_a_committed_entry_stops_the_follower() -> None:
     world = calm()
-    first = elected(world)
+    leader_core = elected(world)
     world.run_for(0.3)
-    node = next(node for node in world.nodes.values() if node.core is not first)
+    node = next(node for node in world.nodes.values() if node.core is not leader_core)
     index = node.core.raft.commit_index
     conflict = messages.AppendEntries(
         99, index, index - 1, node.core.journal.term_at(index - 1), ((b"\x01", index, 99),), 1
     )
-    node.core.receive(first.name, conflict)
+    node.core.receive(leader_core.name, conflict)
     assert isinstance(node.core.failure, LogDiverged)

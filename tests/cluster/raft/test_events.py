@@ -1,4 +1,4 @@
-"""The log tells a failover whole, in order, once; and the manual lists all that it can say."""
+"""Raft log events: a failover is logged completely, in order and once, and the manual lists every event."""
 
 import re
 from pathlib import Path
@@ -15,158 +15,162 @@ from strongroom_cluster.raft.events import EVENTS, RaftEvent, RaftEventLogger
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "log-events.md"
 
 
-def settled() -> World:
+def start_cluster() -> World:
     world = calm()
-    structlog.reset_defaults()  # a world says nothing
+    structlog.reset_defaults()  # the simulator disables logging
     with capture_logs():
         assert world.run_for(5, lambda: any(node.core.raft.is_established_leader for node in world.nodes.values()))
         world.run_for(0.5)
     return world
 
 
-def leader(world: World) -> str:
-    settled = [
+def find_leader_name(world: World) -> str:
+    leaders = [
         node.core for node in world.nodes.values() if node.core is not None and node.core.raft.is_established_leader
     ]
-    return max(settled, key=lambda core: core.raft.term).name
+    return max(leaders, key=lambda core: core.raft.term).name
 
 
-def of(logs: list[Any], node: str) -> list[str]:
+def list_events(logs: list[Any], node: str) -> list[str]:
     return [entry["event"] for entry in logs if entry["node"] == node]
 
 
-def test_every_event_is_in_the_manual_and_no_other() -> None:
+def test_manual_lists_exactly_the_raft_events() -> None:
     section = PAGE.read_text().split("## Raft")[1].split("\n## ")[0]
     rows = re.findall(r"^\| `([a-z, -]+)` \| (.*?) \| (.*?) \|$", section, re.MULTILINE)
     assert [name for name, *_ in rows] == [event.value for event in EVENTS]
     assert list(EVENTS) == list(RaftEvent)
-    for (_, meaning, level), told in zip(rows, EVENTS.values(), strict=True):
-        assert (meaning, level) == (told.meaning, told.level)
+    for (_, meaning, level), description in zip(rows, EVENTS.values(), strict=True):
+        assert (meaning, level) == (description.meaning, description.level)
 
 
-def test_words_are_fixed_and_lower_case() -> None:
+def test_event_names_are_lower_case_without_a_period() -> None:
     assert all(event.value == event.value.lower() and event.value[-1] != "." for event in RaftEvent)
 
 
-def test_a_leader_that_dies_is_a_story() -> None:
-    world = settled()
-    first = leader(world)
+def test_leader_crash_logs_every_step_of_the_election() -> None:
+    world = start_cluster()
+    old_leader = find_leader_name(world)
     with capture_logs() as logs:
-        world.nodes[first].crash(is_power_cut=False)
+        world.nodes[old_leader].crash(is_power_cut=False)
         world.run_for(2)
-    second = leader(world)
-    third = next(name for name in world.nodes if name not in {first, second})
-    told = of(logs, second)
-    assert told == [
+    new_leader = find_leader_name(world)
+    follower = next(name for name in world.nodes if name not in {old_leader, new_leader})
+    events = list_events(logs, new_leader)
+    assert events == [
         "peer disconnected",
         "no contact with a leader",
         "pre-vote requested",
         "election started",
         "elected leader",
     ]
-    assert [event for event in of(logs, third) if event.startswith(("pre-vote g", "vote", "following leader"))] == [
+    assert [
+        event for event in list_events(logs, follower) if event.startswith(("pre-vote g", "vote", "following leader"))
+    ] == [
         "pre-vote granted",
         "vote granted",
         "following leader",
     ]
-    by_event = {entry["event"]: entry for entry in logs if entry["node"] == second}
-    assert 0 < by_event["no contact with a leader"]["seconds"] <= 0.3  # its connection ended
-    assert by_event["pre-vote requested"]["peers"] == ",".join(sorted({first, third}))
+    by_event = {entry["event"]: entry for entry in logs if entry["node"] == new_leader}
+    assert 0 < by_event["no contact with a leader"]["seconds"] <= 0.3  # shorter, because the connection closed
+    assert by_event["pre-vote requested"]["peers"] == ",".join(sorted({old_leader, follower}))
     assert (
         by_event["elected leader"]["term"]
         == by_event["election started"]["term"]
         == by_event["pre-vote requested"]["term"]
     )
     assert 50 <= by_event["elected leader"]["milliseconds"] <= 2000
-    assert by_event["elected leader"]["votes"] == ",".join(sorted({second, third}))
+    assert by_event["elected leader"]["votes"] == ",".join(sorted({new_leader, follower}))
     assert {entry["log_level"] for entry in logs} == {"info"}
 
 
-def test_a_handover_is_a_story() -> None:
-    world = settled()
-    first = leader(world)
-    second = next(name for name in world.nodes if name != first)
+def test_leadership_transfer_logs_every_step() -> None:
+    world = start_cluster()
+    old_leader = find_leader_name(world)
+    new_leader = next(name for name in world.nodes if name != old_leader)
     with capture_logs() as logs:
-        world.nodes[first].core.start_leadership_transfer(second)
+        world.nodes[old_leader].core.start_leadership_transfer(new_leader)
         world.run_for(1)
-    told = [event for event in of(logs, first) if event != "vote granted"]  # the other one's may be enough
-    assert told == ["leadership transfer started", "stepped down", "following leader"]
-    assert of(logs, second) == ["election started", "elected leader"]
+    # The other follower's vote may be enough, so this node's own vote is optional.
+    events = [event for event in list_events(logs, old_leader) if event != "vote granted"]
+    assert events == ["leadership transfer started", "stepped down", "following leader"]
+    assert list_events(logs, new_leader) == ["election started", "elected leader"]
     assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["leadership transferred"]
 
 
-def test_why_a_leader_stepped_down() -> None:
-    world = settled()
-    first = leader(world)
-    others = [name for name in world.nodes if name != first]
+def test_step_down_is_logged_with_its_reason() -> None:
+    world = start_cluster()
+    old_leader = find_leader_name(world)
+    others = [name for name in world.nodes if name != old_leader]
     with capture_logs() as logs:
-        world._cut = {(first, other) for other in others} | {(other, first) for other in others}
+        world._cut = {(old_leader, other) for other in others} | {(other, old_leader) for other in others}
         world.run_for(2)
     assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["no majority responds"]
     with capture_logs() as logs:
         world._cut.clear()
-        second = leader(world)
-        world.nodes[second].core.abandon_proposal(99)
+        new_leader = find_leader_name(world)
+        world.nodes[new_leader].core.abandon_proposal(99)
         world.run_for(2)
-        world.nodes[leader(world)].core.withdraw()
+        world.nodes[find_leader_name(world)].core.withdraw()
     reasons = [entry["reason"] for entry in logs if entry["event"] == "stepped down"]
     assert reasons == ["entry 99 was not decided in time", "takes no part any more"]
 
 
 @pytest.mark.integration
-def test_no_flood_without_a_majority() -> None:
-    world = settled()
-    first, *rest = sorted(world.nodes, key=lambda name: name != leader(world))
+def test_events_are_rate_limited_without_a_quorum() -> None:
+    world = start_cluster()
+    old_leader, *rest = sorted(world.nodes, key=lambda name: name != find_leader_name(world))
     with capture_logs() as logs:
         for name in rest:
             world.nodes[name].crash(is_power_cut=False)
         world.run_for(100)
-    told = of(logs, first)
-    assert len(told) < 30
-    assert told.count("no contact with a leader") == told.count("pre-vote requested") == 10
-    again = [entry for entry in logs if entry["event"] == "pre-vote requested"][-1]
-    assert again["suppressed"] > 5
+    events = list_events(logs, old_leader)
+    assert len(events) < 30
+    assert events.count("no contact with a leader") == events.count("pre-vote requested") == 10
+    last_pre_vote = [entry for entry in logs if entry["event"] == "pre-vote requested"][-1]
+    assert last_pre_vote["suppressed"] > 5
     with capture_logs() as logs:
         for name in rest:
             world.nodes[name].start()
         world.run_for(3)
-        world.nodes[leader(world)].crash(is_power_cut=False)
+        world.nodes[find_leader_name(world)].crash(is_power_cut=False)
         world.run_for(3)
-    assert [entry["event"] for entry in logs].count("no contact with a leader") >= 1  # the next failover is told whole
+    # the next failover is logged in full
+    assert [entry["event"] for entry in logs].count("no contact with a leader") >= 1
 
 
-def test_a_connection_that_comes_and_goes_is_no_flood() -> None:
-    moment = [0.0]
-    events = RaftEventLogger("n0", lambda: moment[0])
+def test_events_of_a_flapping_connection_are_rate_limited() -> None:
+    now = [0.0]
+    events = RaftEventLogger("n0", lambda: now[0])
     with capture_logs() as logs:
         for _ in range(600):
             events.log(RaftEvent.CONNECTED, peer="n1")
             events.log(RaftEvent.DISCONNECTED, peer="n1")
-            moment[0] += 0.1
+            now[0] += 0.1
         events.log(RaftEvent.CONNECTED, peer="n2")
     assert len(logs) == 25
     assert logs[-1] == {"event": "peer connected", "node": "n0", "peer": "n2", "log_level": "info"}
     assert logs[2]["suppressed"] in {49, 50}
 
 
-def test_members_and_conflicts_are_told() -> None:
-    world = settled()
-    first = leader(world)
-    others = [name for name in world.nodes if name != first]
+def test_membership_changes_and_log_conflicts_are_logged() -> None:
+    world = start_cluster()
+    old_leader = find_leader_name(world)
+    others = [name for name in world.nodes if name != old_leader]
     with capture_logs() as logs:
-        core = world.nodes[first].core
+        core = world.nodes[old_leader].core
         core.change_members(core.configuration.members.with_learner("n9", "h:1"), lambda _index: None)
         world.run_for(0.3)
     changed = [entry for entry in logs if entry["event"] == "members changed"]
     assert {entry["node"] for entry in changed} == set(world.nodes)
     assert {(entry["voters"], entry["learners"]) for entry in changed} == {("n0,n1,n2", "n9")}
     with capture_logs() as logs:
-        world._cut = {(first, other) for other in others} | {(other, first) for other in others}
+        world._cut = {(old_leader, other) for other in others} | {(other, old_leader) for other in others}
         for _ in range(3):
-            world.nodes[first].core.propose(b"\x92\xa1r\x01", lambda _index: None)
+            world.nodes[old_leader].core.propose(b"\x92\xa1r\x01", lambda _index: None)
         world.run_for(2)
         world._cut.clear()
         world.run_for(2)
     (conflict,) = [entry for entry in logs if entry["event"] == "log conflict truncated"]
-    assert conflict["node"] == first
+    assert conflict["node"] == old_leader
     assert conflict["last"] - conflict["first"] == 2

@@ -1,4 +1,4 @@
-"""Members of two versions: what is written is in the newest format that all of them read."""
+"""Mixed-version clusters write the latest format that all members can read."""
 
 from dataclasses import replace
 
@@ -20,21 +20,22 @@ from strongroom_storage import codec
 THREE = Members({"a": "h:1", "b": "h:2"}, {"c": "h:3"})
 
 
-def test_who_is_away_or_older_holds_the_format_back() -> None:
+def test_format_is_not_raised_while_a_member_is_unreachable_or_older() -> None:
     assert find_common_format(THREE, "a", {"b": LATEST_FORMAT, "c": LATEST_FORMAT}) == LATEST_FORMAT
     assert find_common_format(THREE, "a", {"b": LATEST_FORMAT, "c": OLDEST_FORMAT}) == OLDEST_FORMAT
     assert find_common_format(THREE, "a", {"b": LATEST_FORMAT}) == OLDEST_FORMAT
     assert find_common_format(Members({"a": "h:1"}), "a", {}) == LATEST_FORMAT
-    assert find_common_format(replace(THREE, format=LATEST_FORMAT), "a", {}) == LATEST_FORMAT  # what is written stays
+    # the format is never lowered
+    assert find_common_format(replace(THREE, format=LATEST_FORMAT), "a", {}) == LATEST_FORMAT
 
 
-def test_the_first_release_reads_the_members_until_the_format_is_raised() -> None:
+def test_first_release_can_read_the_membership_until_the_format_is_raised() -> None:
     assert codec.unpack(encode_members(THREE))[0] == 1
     assert codec.unpack(encode_members(replace(THREE, generation=5)))[0] == 2
-    for raised in (replace(THREE, format=LATEST_FORMAT), replace(THREE, generation=5, format=LATEST_FORMAT)):
-        assert decode_members(encode_members(raised)) == raised
+    for upgraded in (replace(THREE, format=LATEST_FORMAT), replace(THREE, generation=5, format=LATEST_FORMAT)):
+        assert decode_members(encode_members(upgraded)) == upgraded
         with pytest.raises(MembershipChangeRejected):
-            require_single_change(raised, THREE)
+            require_single_change(upgraded, THREE)
     with pytest.raises(MembersInvalid, match="too old"):
         decode_members(encode_members(replace(THREE, format=LATEST_FORMAT + 1)))
 
@@ -48,7 +49,7 @@ def test_the_leader_raises_the_format_when_the_last_member_is_upgraded() -> None
     leader.on_connected(others[0], LATEST_FORMAT)
     world.run_for(0.3)
     assert leader.configuration.members.format == OLDEST_FORMAT
-    leader.on_connected(others[0], OLDEST_FORMAT)  # put back
+    leader.on_connected(others[0], OLDEST_FORMAT)  # rolled back to the old version
     leader.on_connected(others[1], LATEST_FORMAT)
     world.run_for(0.3)
     assert (leader.configuration.members.format, leader.journal.last_index) == (OLDEST_FORMAT, before)

@@ -1,4 +1,4 @@
-"""Messages survive the wire; nothing else gets through it."""
+"""Raft messages round-trip, and malformed messages are rejected."""
 
 import msgpack
 import pytest
@@ -28,19 +28,19 @@ SAMPLES = [
 
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
-def test_what_is_sent_arrives(message: wire.Message) -> None:
+def test_message_round_trips(message: wire.Message) -> None:
     assert wire.decode(wire.encode(message)) == message
     assert type(wire.decode(wire.encode(message))) is type(message)
 
 
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
-@pytest.mark.parametrize("wrong", [-1, 1 << 63, "x", None, 1.5, [], {}, b"bytes"])
-def test_a_field_of_another_kind_is_refused(message: wire.Message, wrong: object) -> None:
+@pytest.mark.parametrize("wrong_value", [-1, 1 << 63, "x", None, 1.5, [], {}, b"bytes"])
+def test_field_of_the_wrong_type_is_rejected(message: wire.Message, wrong_value: object) -> None:
     fields = msgpack.unpackb(wire.encode(message))
-    for at, value in enumerate(fields):
-        if type(value) is type(wrong) and wrong not in (-1, 1 << 63):
+    for position, value in enumerate(fields):
+        if type(value) is type(wrong_value) and wrong_value not in (-1, 1 << 63):
             continue
-        changed = [*fields[:at], wrong, *fields[at + 1 :]]
+        changed = [*fields[:position], wrong_value, *fields[position + 1 :]]
         with pytest.raises(wire.MessageInvalid):
             wire.decode(msgpack.packb(changed))
 
@@ -57,12 +57,12 @@ def test_a_field_of_another_kind_is_refused(message: wire.Message, wrong: object
         msgpack.packb({"type": "append_entries"}),
         msgpack.packb([3, msgpack.ExtType(1, b"x")]),
         msgpack.packb([0, 3, 2, 4, 2, [[b"\x00a", 6, 2]], 9]),  # a gap
-        msgpack.packb([0, 3, 2, 4, 2, [[b"\x00a", 5, 4]], 9]),  # from a term to come
-        msgpack.packb([0, 3, 2, 4, 2, [[b"\x00a", 5, 1]], 9]),  # terms go down
+        msgpack.packb([0, 3, 2, 4, 2, [[b"\x00a", 5, 4]], 9]),  # an entry from a future term
+        msgpack.packb([0, 3, 2, 4, 2, [[b"\x00a", 5, 1]], 9]),  # terms decrease
         msgpack.packb([0, 3, 2, 4, 2, [[b"", 5, 2]], 9]),
-        msgpack.packb([0, 3, 2, 4, 2, [[b"\x07", 5, 2]], 9]),  # no known kind
+        msgpack.packb([0, 3, 2, 4, 2, [[b"\x07", 5, 2]], 9]),  # an unknown entry kind
         msgpack.packb([0, 3, 2, 4, 2, [[b"\x00a", 5]], 9]),
-        msgpack.packb([0, 3, 2, 4, 2, [[b"\x03" + bytes(15), 5, 2]], 9]),  # a stage has an id of one length
+        msgpack.packb([0, 3, 2, 4, 2, [[b"\x03" + bytes(15), 5, 2]], 9]),  # a stage ID of the wrong length
         msgpack.packb([13, 4, bytes(15)]),
         msgpack.packb([12, 4, bytes(17), 0, b"part", False, 1]),
         msgpack.packb([0, 3, 2, 4, 2, [5], 9]),
@@ -70,13 +70,13 @@ def test_a_field_of_another_kind_is_refused(message: wire.Message, wrong: object
         b"\x80\x04\x95\x0b\x00\x00\x00\x00\x00\x00\x00\x8c\x02os\x94.",  # a pickle
     ],
 )
-def test_anything_else_is_refused(body: bytes) -> None:
+def test_malformed_message_is_rejected(body: bytes) -> None:
     with pytest.raises(wire.MessageInvalid):
         wire.decode(body)
 
 
 @given(st.binary(max_size=200))
-def test_garbage_is_refused_or_a_message(body: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_message_invalid(body: bytes) -> None:
     try:
         message = wire.decode(body)
     except wire.MessageInvalid:
@@ -85,12 +85,12 @@ def test_garbage_is_refused_or_a_message(body: bytes) -> None:
 
 
 @given(NUMBER, NUMBER, NUMBER, st.booleans())
-def test_numbers_of_any_size_arrive(term: int, index: int, round_number: int, is_success: bool) -> None:
+def test_numbers_up_to_63_bits_round_trip(term: int, index: int, round_number: int, is_success: bool) -> None:
     message = wire.AppendResponse(term, index, is_success, round_number)
     assert wire.decode(wire.encode(message)) == message
 
 
-def test_a_frame_beyond_the_limit_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oversized_frame_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(wire, "FRAME_BYTES_MAX", 10)
     with pytest.raises(wire.MessageInvalid, match="too large"):
         wire.decode(wire.encode(SAMPLES[0]))

@@ -1,4 +1,4 @@
-"""A proposal is answered once: when its fate is known, when its time is over, or when this node cannot know any more."""
+"""A proposal resolves once: when its result is known, when it times out, or when the log fails."""
 
 import asyncio
 from types import SimpleNamespace
@@ -12,61 +12,66 @@ from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import DISK_FULL_TIMEOUT_SECONDS, RaftTimings
 
 
-def flight_of(count: int, stalls=None) -> tuple[InFlightProposals, list[asyncio.Future[int]], list[int], RaftStats]:
-    """So many proposals, their answers, and the indexes that the core is asked to give up."""
-    given_up: list[int] = []
+def create_proposals(
+    count: int, stalls=None
+) -> tuple[InFlightProposals, list[asyncio.Future[int]], list[int], RaftStats]:
+    """Create `count` proposals.
+
+    Return their tracker, their futures, the indexes abandoned so far, and the statistics.
+    """
+    abandoned: list[int] = []
     stats, loop = RaftStats(), asyncio.get_running_loop()
-    core = SimpleNamespace(abandon_proposal=given_up.append, stalls=stalls or SimpleNamespace(excused_seconds=0.0))
-    flight = InFlightProposals(SimpleNamespace(timings=RaftTimings(), stats=stats), core)
-    answers = [loop.create_future() for _ in range(count)]
-    for index, answer in enumerate(answers, 1):
-        flight.add(index, answer)
-    return flight, answers, given_up, stats
+    core = SimpleNamespace(abandon_proposal=abandoned.append, stalls=stalls or SimpleNamespace(excused_seconds=0.0))
+    proposals = InFlightProposals(SimpleNamespace(timings=RaftTimings(), stats=stats), core)
+    futures = [loop.create_future() for _ in range(count)]
+    for index, future in enumerate(futures, 1):
+        proposals.add(index, future)
+    return proposals, futures, abandoned, stats
 
 
-async def test_what_waits_too_long_is_given_up_and_said_to_be_undecided() -> None:
-    flight, (settled, waiting), given_up, stats = flight_of(2)
-    resolve_proposal(settled, 1)
-    resolve_proposal(settled, None)  # the first answer counts
-    flight.expire(now() + RaftTimings().commit_seconds_max - 1, is_full=False)
+async def test_proposal_is_abandoned_after_the_commit_timeout() -> None:
+    proposals, (resolved, waiting), abandoned, stats = create_proposals(2)
+    resolve_proposal(resolved, 1)
+    resolve_proposal(resolved, None)  # only the first result counts
+    proposals.expire(now() + RaftTimings().commit_seconds_max - 1, is_full=False)
     assert not waiting.done()
-    flight.expire(now() + RaftTimings().commit_seconds_max + 1, is_full=False)
-    assert settled.result() == 1
+    proposals.expire(now() + RaftTimings().commit_seconds_max + 1, is_full=False)
+    assert resolved.result() == 1
     assert isinstance(waiting.exception(), ProposalTimedOut)
-    assert (given_up, stats.undecided) == ([2], 1)
+    assert (abandoned, stats.undecided) == ([2], 1)
 
 
 async def test_own_stalls_do_not_count_toward_the_commit_timeout() -> None:
     stalls = SimpleNamespace(excused_seconds=100.0)
-    flight, (waiting,), _, _ = flight_of(1, stalls)
+    proposals, (waiting,), _, _ = create_proposals(1, stalls)
     stalls.excused_seconds += 12
-    flight.expire(now() + RaftTimings().commit_seconds_max + 11, is_full=False)
+    proposals.expire(now() + RaftTimings().commit_seconds_max + 11, is_full=False)
     assert not waiting.done()
-    flight.expire(now() + RaftTimings().commit_seconds_max + 13, is_full=False)
+    proposals.expire(now() + RaftTimings().commit_seconds_max + 13, is_full=False)
     assert isinstance(waiting.exception(), ProposalTimedOut)
 
 
-async def test_without_space_the_answer_comes_sooner() -> None:
-    flight, (waiting,), given_up, _ = flight_of(1)
-    flight.expire(now() + DISK_FULL_TIMEOUT_SECONDS + 1, is_full=True)
+async def test_proposal_times_out_sooner_on_a_full_disk() -> None:
+    proposals, (waiting,), abandoned, _ = create_proposals(1)
+    proposals.expire(now() + DISK_FULL_TIMEOUT_SECONDS + 1, is_full=True)
     assert isinstance(waiting.exception(), ProposalTimedOut)
-    assert given_up == [1]
+    assert abandoned == [1]
 
 
-async def test_a_log_that_fails_answers_all_and_gives_up_none() -> None:
-    flight, (refused, waiting), given_up, _ = flight_of(2)
-    resolve_proposal(refused, None)
-    flight.fail_all(ProposalOutcomeUnknown, "the log failed")
+async def test_log_failure_fails_all_proposals_without_abandoning_them() -> None:
+    proposals, (rejected, waiting), abandoned, _ = create_proposals(2)
+    resolve_proposal(rejected, None)
+    proposals.fail_all(ProposalOutcomeUnknown, "the log failed")
     with pytest.raises(ProposalRejected):
-        await refused
+        await rejected
     with pytest.raises(ProposalOutcomeUnknown, match="the log failed"):
         await waiting
-    assert not given_up
+    assert not abandoned
 
 
-async def test_it_is_full_until_the_oldest_are_settled() -> None:
-    flight, answers, _, _ = flight_of(IN_FLIGHT_MAX)
-    assert flight.is_full
-    resolve_proposal(answers[0], 1)
-    flight.drop_resolved()
-    assert not flight.is_full
+async def test_in_flight_limit_is_released_when_the_oldest_proposal_resolves() -> None:
+    proposals, futures, _, _ = create_proposals(IN_FLIGHT_MAX)
+    assert proposals.is_full
+    resolve_proposal(futures[0], 1)
+    proposals.drop_resolved()
+    assert not proposals.is_full

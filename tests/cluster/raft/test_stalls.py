@@ -7,7 +7,7 @@ from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 
 def start_cluster(nodes=3, seed=1):
-    """Return a settled world, its leader's node and the other nodes."""
+    """Return a stable simulated cluster, its leader and its followers."""
     world = calm(nodes, seed)
     name = elected(world).name
     world.run_for(0.5)
@@ -19,111 +19,116 @@ def count_pre_votes(world):
 
 
 def measure_failover(world, followers):
-    began = world.clock
+    start_time = world.clock
     assert world.run_for(30, lambda: leader(world, [node.name for node in followers]) is not None)
-    return world.clock - began
+    return world.clock - start_time
 
 
 @pytest.mark.parametrize("nodes", [2, 3, 5])
 @pytest.mark.parametrize("stalled", ["leader", "follower", "followers", "all"])
 def test_stalls_of_five_seconds_cause_no_election_and_lose_no_write(nodes, stalled):
-    world, first, followers = start_cluster(nodes)
-    victims = {"leader": [first], "follower": followers[:1], "followers": followers, "all": [first, *followers]}
-    term, pre_votes = first.core.raft.term, count_pre_votes(world)
+    world, leader_node, followers = start_cluster(nodes)
+    victims = {
+        "leader": [leader_node],
+        "follower": followers[:1],
+        "followers": followers,
+        "all": [leader_node, *followers],
+    }
+    term, pre_votes = leader_node.core.raft.term, count_pre_votes(world)
     acknowledged = []
     for _ in range(2):
-        first.core.propose(b"\x92\xa1r\x01", acknowledged.append)
+        leader_node.core.propose(b"\x92\xa1r\x01", acknowledged.append)
         for node in victims[stalled]:
             node.stall(STALL_SECONDS_MAX)
         world.run_for(STALL_SECONDS_MAX + 0.2)
-    assert first.core.raft.is_established_leader
-    assert (first.core.raft.term, count_pre_votes(world)) == (term, pre_votes)
+    assert leader_node.core.raft.is_established_leader
+    assert (leader_node.core.raft.term, count_pre_votes(world)) == (term, pre_votes)
     assert len(acknowledged) == 2
     assert None not in acknowledged
 
 
 def test_leader_that_stalls_for_thirty_seconds_is_replaced_once():
-    world, first, followers = start_cluster()
-    term = first.core.raft.term
-    first.stall(30)
+    world, leader_node, followers = start_cluster()
+    term = leader_node.core.raft.term
+    leader_node.stall(30)
     assert STALL_SECONDS_MAX < measure_failover(world, followers) < STALL_SECONDS_MAX + 1
     world.run_for(30)
-    assert not first.core.raft.is_leader
+    assert not leader_node.core.raft.is_leader
     assert {node.core.raft.term for node in world.nodes.values()} == {term + 1}
 
 
 def test_leader_steps_down_at_once_after_a_stall_that_was_too_long():
-    world, first, followers = start_cluster()
-    world._cut = {pair for node in followers for pair in ((first.name, node.name), (node.name, first.name))}
-    first.stall(STALL_SECONDS_MAX + 1)
+    world, leader_node, followers = start_cluster()
+    world._cut = {pair for node in followers for pair in ((leader_node.name, node.name), (node.name, leader_node.name))}
+    leader_node.stall(STALL_SECONDS_MAX + 1)
     world.run_for(STALL_SECONDS_MAX + 1.001)
-    assert not first.core.raft.is_leader
+    assert not leader_node.core.raft.is_leader
 
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize(("fault", "seconds"), [("killed", 0.3), ("paused", 0.8), ("partitioned", 0.8)])
 def test_failed_leader_is_replaced_without_waiting_for_its_stall(fault, seconds, seed):
-    world, first, followers = start_cluster(seed=seed)
-    first.stall(STALL_SECONDS_MAX, is_paused=fault == "paused")
+    world, leader_node, followers = start_cluster(seed=seed)
+    leader_node.stall(STALL_SECONDS_MAX, is_paused=fault == "paused")
     if fault != "paused":
         world.run_for(1)
     if fault == "killed":
-        term = first.core.raft.term
-        first.crash(is_power_cut=False)
+        term = leader_node.core.raft.term
+        leader_node.crash(is_power_cut=False)
         for node in followers:
-            world.post_notice(first.name, node.name, term)  # it was in flight
+            world.post_notice(leader_node.name, node.name, term)  # it was in flight
     elif fault == "partitioned":
-        world._cut = {(first.name, node.name) for node in followers}
+        world._cut = {(leader_node.name, node.name) for node in followers}
     assert measure_failover(world, followers) < seconds
 
 
 def test_notices_confirm_no_read_and_commit_no_entry():
-    world, first, followers = start_cluster()
+    world, leader_node, followers = start_cluster()
     for node in followers:
         node.stall(3)
     results = []
-    first.core.request_read_index(results.append)
-    first.core.propose(b"\x92\xa1r\x01", results.append)
+    leader_node.core.request_read_index(results.append)
+    leader_node.core.propose(b"\x92\xa1r\x01", results.append)
     world.run_for(2.9)
-    assert first.core.stalls.has_stalled_peer
+    assert leader_node.core.stalls.has_stalled_peer
     assert not results
     world.run_for(1)
     assert len(results) == 2
     assert None not in results
-    assert not first.core.stalls.has_stalled_peer
+    assert not leader_node.core.stalls.has_stalled_peer
 
 
 def test_stalled_follower_is_not_chosen_to_confirm_reads():
-    world, first, followers = start_cluster()
+    world, leader_node, followers = start_cluster()
     followers[0].stall(3)
     world.run_for(1)
-    first.core.stalls.on_notice(followers[0].name, first.core.raft.term)
+    leader_node.core.stalls.on_notice(followers[0].name, leader_node.core.raft.term)
     results = []
-    first.core.request_read_index(results.append)
-    first.core.send_read_requests()
-    assert first.core.raft.get_last_response_time(followers[0].name, 0) < world.clock - 0.9
+    leader_node.core.request_read_index(results.append)
+    leader_node.core.send_read_requests()
+    assert leader_node.core.raft.get_last_response_time(followers[0].name, 0) < world.clock - 0.9
     assert world.run_for(0.02, lambda: bool(results))
 
 
 def test_former_leader_that_stalls_does_not_delay_the_election():
-    world, first, followers = start_cluster()
-    first.core.elections.step_down("test")
-    first.stall(STALL_SECONDS_MAX)
+    world, leader_node, followers = start_cluster()
+    leader_node.core.elections.step_down("test")
+    leader_node.stall(STALL_SECONDS_MAX)
     assert measure_failover(world, followers) < 0.8
 
 
 @pytest.mark.parametrize("sender", ["leader of an earlier term", "follower"])
 def test_only_the_current_leaders_notice_postpones_an_election(sender):
-    _, first, (follower, other) = start_cluster()
+    _, leader_node, (follower, other) = start_cluster()
     deadline, term = follower.core.raft.election_deadline, follower.core.raft.term
-    follower.core.stalls.on_notice(*((other.name, term) if sender == "follower" else (first.name, term - 1)))
+    follower.core.stalls.on_notice(*((other.name, term) if sender == "follower" else (leader_node.name, term - 1)))
     assert follower.core.raft.election_deadline == deadline
     assert not follower.core.stalls.has_stalled_peer
 
 
 def test_nodes_that_stall_all_the_time_still_replace_a_paused_leader():
-    world, first, followers = start_cluster()
-    first.stall(60, is_paused=True)
+    world, leader_node, followers = start_cluster()
+    leader_node.stall(60, is_paused=True)
     for _ in range(100):
         for node in followers:
             node.stall(0.2)

@@ -1,4 +1,4 @@
-"""What happens in a cluster is counted where it happens."""
+"""Raft statistics are recorded on the node where each event happens."""
 
 import asyncio
 
@@ -7,20 +7,20 @@ import pytest
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft.stats import PeerTraffic, RaftStats
 
-from .test_store import fill, is_caught_up, started
+from .test_store import fill, is_caught_up, start_cluster
 
 pytestmark = pytest.mark.integration
 
 
-def test_a_new_one_has_counted_nothing() -> None:
+def test_new_stats_are_zero() -> None:
     stats = RaftStats()
     assert stats.proposed == stats.commit_seconds.count == 0
     assert stats.traffic == {}
     assert PeerTraffic() == PeerTraffic(0, 0, 0, 0, 0)
 
 
-async def test_a_cluster_counts(cluster, until):
-    leader = await started(cluster, until)
+async def test_proposals_reads_elections_and_traffic_are_counted(cluster, until):
+    leader = await start_cluster(cluster, until)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     await fill(leader, 100)
     for _ in range(5):
@@ -42,11 +42,11 @@ async def test_a_cluster_counts(cluster, until):
     assert 0 < stats.read_rounds <= 9
     assert (stats.reads_refused, stats.refused, stats.undecided, stats.quorums_lost) == (0, 0, 0, 0)
     for store in cluster.stores.values():
-        counted = store.log.stats
-        assert counted.applied == counted.apply_entries.total >= stats.proposed
-        assert 0 < counted.apply_seconds.count <= counted.applied
-        assert counted.sync_entries.total >= stats.proposed
-        assert counted.sync_seconds.count == counted.sync_entries.count
+        node_stats = store.log.stats
+        assert node_stats.applied == node_stats.apply_entries.total >= stats.proposed
+        assert 0 < node_stats.apply_seconds.count <= node_stats.applied
+        assert node_stats.sync_entries.total >= stats.proposed
+        assert node_stats.sync_seconds.count == node_stats.sync_entries.count
     for store in others:
         assert (store.log.stats.refused, store.log.stats.followed >= 1) == (1, True)
         assert store.log.stats.traffic.keys() == cluster.stores.keys() - {store.settings.node_id}
@@ -64,11 +64,11 @@ async def test_a_cluster_counts(cluster, until):
     await asyncio.sleep(0)
 
 
-async def test_a_snapshot_is_counted_at_both_ends(cluster, until, monkeypatch):
+async def test_snapshot_is_counted_by_sender_and_receiver(cluster, until, monkeypatch):
     from strongroom_cluster.raft.disk import journal
 
     monkeypatch.setattr(journal, "TRAILING_BYTES", 1 << 16)
-    leader = await started(cluster, until)
+    leader = await start_cluster(cluster, until)
     for start in range(0, 100, 10):
         await fill(leader, 10, start=start, size=4000)
     new = await cluster.start("n9", bootstrap=False)

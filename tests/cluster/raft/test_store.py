@@ -37,12 +37,12 @@ async def fill(store, count, start=0, size=10):
         barrier.unseal(ROOT_KEY)
     view = barrier.view("logical/x/")
 
-    async def one(number):
+    async def write_one(number):
         with view.transaction() as tx:
             tx.put(f"k{number}", bytes([number % 256]) * size)
         return await tx.commit()
 
-    return await asyncio.gather(*(one(number) for number in range(start, start + count)))
+    return await asyncio.gather(*(write_one(number) for number in range(start, start + count)))
 
 
 def read(store, number):
@@ -51,14 +51,14 @@ def read(store, number):
     return store.barrier.view("logical/x/").get(f"k{number}")
 
 
-async def started(cluster, until):
+async def start_cluster(cluster, until):
     for name in list(cluster.addresses):
         await cluster.start(name)
     return await cluster.leader()
 
 
-async def changed(cluster, change):
-    """Change the members; the leader that did. On a busy machine another node may lead before that is decided."""
+async def change_members(cluster, change):
+    """Change the members and return the leader that did. Retry, because a busy machine can cause an election."""
     while True:
         leader = await cluster.leader()
         with contextlib.suppress(ProposalRejected, ProposalOutcomeUnknown):
@@ -66,8 +66,8 @@ async def changed(cluster, change):
             return leader
 
 
-async def test_writes_are_applied_everywhere_and_survive_the_leader(cluster, until):
-    leader = await started(cluster, until)
+async def test_writes_are_replicated_and_survive_a_leader_crash(cluster, until):
+    leader = await start_cluster(cluster, until)
     await fill(leader, 200)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     for store in cluster.stores.values():
@@ -77,13 +77,13 @@ async def test_writes_are_applied_everywhere_and_survive_the_leader(cluster, unt
     await cluster.kill(name)
     leader = await cluster.leader()
     await fill(leader, 50, start=200)
-    back = await cluster.start(name)
-    await until(lambda: back.applied_index == leader.applied_index)
-    assert all(read(back, number) for number in range(250))
+    restarted = await cluster.start(name)
+    await until(lambda: restarted.applied_index == leader.applied_index)
+    assert all(read(restarted, number) for number in range(250))
 
 
-async def test_a_standby_takes_no_writes_and_a_node_alone_answers_nothing(cluster, until):
-    leader = await started(cluster, until)
+async def test_standby_rejects_writes_and_a_minority_serves_no_reads(cluster, until):
+    leader = await start_cluster(cluster, until)
     standby = next(store for store in cluster.stores.values() if store is not leader)
     with pytest.raises(ProposalRejected):
         await standby.log.propose(b"x")
@@ -92,16 +92,16 @@ async def test_a_standby_takes_no_writes_and_a_node_alone_answers_nothing(cluste
     for name in names[1:]:
         await cluster.kill(name)
     await until(lambda: cluster.stores[survivor].log.state is LeadershipState.STANDBY)
-    reading = asyncio.ensure_future(cluster.stores[survivor].log.read_index())
-    done, _ = await asyncio.wait([reading], timeout=0.3)
+    read_task = asyncio.ensure_future(cluster.stores[survivor].log.read_index())
+    done, _ = await asyncio.wait([read_task], timeout=0.3)
     assert not done
-    reading.cancel()
+    read_task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
-        await reading
+        await read_task
 
 
-async def test_closing_the_leader_hands_over(cluster, until):
-    leader = await started(cluster, until)
+async def test_closing_the_leader_transfers_leadership(cluster, until):
+    leader = await start_cluster(cluster, until)
     await fill(leader, 3)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     term = leader.log.core.raft.term
@@ -111,39 +111,39 @@ async def test_closing_the_leader_hands_over(cluster, until):
     assert await fill(successor, 3, start=10)
 
 
-async def test_a_learner_catches_up_by_snapshot_and_votes(cluster, until, monkeypatch):
+async def test_learner_catches_up_by_snapshot_and_becomes_a_voter(cluster, until, monkeypatch):
     from strongroom_cluster.raft.disk import journal
 
     monkeypatch.setattr(journal, "TRAILING_BYTES", 1 << 16)
-    leader = await started(cluster, until)
+    leader = await start_cluster(cluster, until)
     for start in range(0, 300, 10):
         await fill(leader, 10, start=start, size=4000)
     assert leader.log.core.journal.base_index > 5
     new = await cluster.start("n9", bootstrap=False)
-    await changed(cluster, lambda members: members.with_learner("n9", cluster.addresses["n9"]))
+    await change_members(cluster, lambda members: members.with_learner("n9", cluster.addresses["n9"]))
     await until(lambda: any(is_caught_up(store.log, "n9") for store in cluster.stores.values()))
     assert read(new, 299) is not None
     assert new.log.core.journal.base_index > 5
     assert not new.log.core.configuration.is_voter
-    await changed(cluster, lambda members: members if "n9" in members.voters else members.with_voter("n9"))
+    await change_members(cluster, lambda members: members if "n9" in members.voters else members.with_voter("n9"))
     await until(lambda: new.log.core.configuration.is_voter)
     assert new.barrier.get_plain("core/seal-config") is None
     await cluster.stores.pop("n9").close()
-    again = await cluster.start("n9", bootstrap=False)
-    await until(lambda: again.applied_index >= leader.applied_index)
-    assert again.log.core.configuration.is_voter
-    assert read(again, 0) is not None
-    leader = await changed(cluster, lambda members: members.without("n9") if "n9" in members else members)
+    restarted = await cluster.start("n9", bootstrap=False)
+    await until(lambda: restarted.applied_index >= leader.applied_index)
+    assert restarted.log.core.configuration.is_voter
+    assert read(restarted, 0) is not None
+    leader = await change_members(cluster, lambda members: members.without("n9") if "n9" in members else members)
     assert "n9" not in leader.log.members
     assert not cluster.failures
 
 
-def alone(folder, timings=RaftTimings()):
-    return open_raft_store(folder / "n0", RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1", timings))
+def open_single_node(directory, timings=RaftTimings()):
+    return open_raft_store(directory / "n0", RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1", timings))
 
 
-async def test_a_node_begins_alone_and_without_connections(tmp_path, until):
-    store = alone(tmp_path)
+async def test_single_node_bootstraps_without_opening_the_cluster_port(tmp_path, until):
+    store = open_single_node(tmp_path)
     with pytest.raises(NotActive):
         await store.barrier.keyring.initialize(ROOT_KEY)
     store.bootstrap()
@@ -158,7 +158,7 @@ async def test_a_node_begins_alone_and_without_connections(tmp_path, until):
     await store.close()
 
 
-async def test_without_space_nothing_is_written_and_all_is_read(tmp_path, until):
+async def test_node_below_its_disk_reserve_rejects_writes_and_serves_reads(tmp_path, until):
     settings = RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path / "n0", settings)
     store.bootstrap()
@@ -184,13 +184,13 @@ async def test_without_space_nothing_is_written_and_all_is_read(tmp_path, until)
     await store.close()
 
 
-async def test_a_store_does_not_open_without_space(tmp_path, monkeypatch):
+async def test_store_does_not_open_on_a_full_disk(tmp_path, monkeypatch):
     disk = FullDisk(monkeypatch)
     disk.folders = [tmp_path]
     with pytest.raises(StoreFull, match="free disk space"):
-        alone(tmp_path)
+        open_single_node(tmp_path)
     disk.folders = []
-    await alone(tmp_path).close()
+    await open_single_node(tmp_path).close()
 
 
 NO_TICKS = RaftTimings(
@@ -199,36 +199,36 @@ NO_TICKS = RaftTimings(
 )  # fmt: skip
 
 
-async def test_requests_that_come_during_a_sync_go_before_what_is_applied(tmp_path, until, monkeypatch):
-    store = alone(tmp_path, NO_TICKS)
+async def test_requests_that_arrive_during_a_sync_are_handled_before_the_apply(tmp_path, until, monkeypatch):
+    store = open_single_node(tmp_path, NO_TICKS)
     store.bootstrap()
     await store.enter(None)
     await until(lambda: store.log.is_active)
     await fill(store, 1)
-    loop, journal, done = asyncio.get_running_loop(), store.log.core.journal, []
+    loop, journal, events = asyncio.get_running_loop(), store.log.core.journal, []
     write = journal.write
 
-    async def answer():
-        done.append("answered")
+    async def respond():
+        events.append("responded")
 
     def arrive():
-        done.append("arrived")
-        loop.create_task(answer())
+        events.append("arrived")
+        loop.create_task(respond())
 
     def sync(work):
         write(work)
         loop.call_soon_threadsafe(arrive)
 
     monkeypatch.setattr(journal, "write", sync)
-    store.log.after_apply(lambda _index: done.append("applied"))
-    for number in range(1, 9):  # the first on a thread, others mostly on the loop
+    store.log.after_apply(lambda _index: events.append("applied"))
+    for number in range(1, 9):  # the first sync runs on a thread, and most others on the loop
         await fill(store, 1, start=number)
-    assert done == ["arrived", "answered", "applied"] * 8
+    assert events == ["arrived", "responded", "applied"] * 8
     await store.close()
 
 
-async def test_what_waits_when_the_disk_gets_full_is_refused_at_once(tmp_path, until, monkeypatch):
-    store = alone(tmp_path, RaftTimings(commit_seconds_max=3600))  # so that nobody is answered because time has run out
+async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp_path, until, monkeypatch):
+    store = open_single_node(tmp_path, RaftTimings(commit_seconds_max=3600))  # so that no write fails by timeout
     store.bootstrap()
     await store.enter(None)
     await until(lambda: store.log.is_active)
@@ -236,15 +236,15 @@ async def test_what_waits_when_the_disk_gets_full_is_refused_at_once(tmp_path, u
     disk = FullDisk(monkeypatch)
     disk.folders, disk.tears = [tmp_path / "n0" / "journal"], 0
     view = store.barrier.view("logical/x/")
-    tickets = []
+    commits = []
     for number in range(1000):
         with view.transaction() as tx:
             tx.put(f"w{number}", bytes(2000))
-        tickets.append(asyncio.ensure_future(tx.commit()))
-    refused = await asyncio.wait_for(asyncio.gather(*tickets[BATCH_WRITES_MAX:], return_exceptions=True), 60)
-    assert {type(result) for result in refused} == {LogFull}
-    # What is in the log already may still happen, but nobody has to wait until somebody makes room.
-    undecided = await asyncio.wait_for(asyncio.gather(*tickets[:BATCH_WRITES_MAX], return_exceptions=True), 60)
+        commits.append(asyncio.ensure_future(tx.commit()))
+    rejected = await asyncio.wait_for(asyncio.gather(*commits[BATCH_WRITES_MAX:], return_exceptions=True), 60)
+    assert {type(result) for result in rejected} == {LogFull}
+    # Writes that are already in the log may still commit, but their callers need not wait for free space.
+    undecided = await asyncio.wait_for(asyncio.gather(*commits[:BATCH_WRITES_MAX], return_exceptions=True), 60)
     assert {type(result) for result in undecided} == {CommitUnknown}
     disk.folders = []
     await until(lambda: not store.log.is_full)
@@ -252,13 +252,13 @@ async def test_what_waits_when_the_disk_gets_full_is_refused_at_once(tmp_path, u
     await fill(store, 5, start=1)
     assert not view.get("w999")
     await store.close()
-    again = alone(tmp_path)
-    assert read(again, 5) is not None
-    await again.close()
+    restarted = open_single_node(tmp_path)
+    assert read(restarted, 5) is not None
+    await restarted.close()
 
 
-async def test_a_node_leaves_and_enters_again(cluster, until):
-    leader = await started(cluster, until)
+async def test_node_leaves_the_cluster_and_rejoins(cluster, until):
+    leader = await start_cluster(cluster, until)
     await fill(leader, 5)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     others = [key for key in cluster.stores if key != name]
@@ -279,7 +279,7 @@ async def test_a_node_leaves_and_enters_again(cluster, until):
 
 
 async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path, until):
-    store = alone(tmp_path)
+    store = open_single_node(tmp_path)
     store.bootstrap()
     await store.enter(None)
     await until(lambda: store.log.is_active)
@@ -288,58 +288,58 @@ async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path, until):
     await store.close()
     shutil.rmtree(tmp_path / "n0" / "store")
     (tmp_path / "n0" / "state").write_text('{"boot": "another", "is_clean": false, "format": 1}')
-    restarted = alone(tmp_path)
+    restarted = open_single_node(tmp_path)
     wrapped_key = restarted.barrier.get_plain("core/hsm/barrier-unseal-keys")
     await restarted.close()
     assert wrapped_key == b"under the new seal"
 
 
-async def test_after_a_power_cut_a_sealed_node_knows_its_newest_keys(tmp_path, until):
-    store = alone(tmp_path)
+async def test_sealed_node_has_its_latest_keys_after_a_power_cut(tmp_path, until):
+    store = open_single_node(tmp_path)
     store.bootstrap()
     await store.enter(None)
     await until(lambda: store.log.is_active)
     await fill(store, 3)
     await store.barrier.keyring.rekey(ROOT_KEY[::-1], {"core/seal-config": b"new"})
     await fill(store, 3, start=3)
-    known = load_commit_index(tmp_path / "n0")
-    assert 0 < known < store.applied_index
+    commit_index = load_commit_index(tmp_path / "n0")
+    assert 0 < commit_index < store.applied_index
     await store.close()
     shutil.rmtree(tmp_path / "n0" / "store")
     (tmp_path / "n0" / "state").write_text('{"boot": "another", "is_clean": false, "format": 1}')
-    again = alone(tmp_path)
-    assert again.applied_index == known
-    assert again.barrier.get_plain("core/seal-config") == b"new"
-    again.barrier.unseal(ROOT_KEY[::-1])
-    await again.enter(None)
-    await until(lambda: again.log.is_active)
-    assert read(again, 5) is not None
-    await again.close()
+    restarted = open_single_node(tmp_path)
+    assert restarted.applied_index == commit_index
+    assert restarted.barrier.get_plain("core/seal-config") == b"new"
+    restarted.barrier.unseal(ROOT_KEY[::-1])
+    await restarted.enter(None)
+    await until(lambda: restarted.log.is_active)
+    assert read(restarted, 5) is not None
+    await restarted.close()
 
 
-def test_what_is_known_is_nothing_when_it_cannot_be_read(tmp_path):
+def test_unreadable_commit_index_file_loads_as_zero(tmp_path):
     assert load_commit_index(tmp_path) == 0
     save_commit_index(tmp_path, 77)
     assert load_commit_index(tmp_path) == 77
-    whole = (tmp_path / "committed").read_bytes()
-    for at in range(len(whole)):
-        (tmp_path / "committed").write_bytes(whole[:at] + bytes([whole[at] ^ 0x10]) + whole[at + 1 :])
+    content = (tmp_path / "committed").read_bytes()
+    for offset in range(len(content)):
+        (tmp_path / "committed").write_bytes(content[:offset] + bytes([content[offset] ^ 0x10]) + content[offset + 1 :])
         assert load_commit_index(tmp_path) == 0
-        (tmp_path / "committed").write_bytes(whole[:at])
+        (tmp_path / "committed").write_bytes(content[:offset])
         assert load_commit_index(tmp_path) == 0
 
 
-async def test_a_store_of_one_node_alone_is_refused(tmp_path):
+async def test_file_storage_directory_is_rejected_by_raft(tmp_path):
     store = open_store(tmp_path / "n0")
     await store.start()
     await store.barrier.keyring.initialize(ROOT_KEY)
     await store.close()
     with pytest.raises(StoreCorrupt, match="without a cluster"):
-        alone(tmp_path)
+        open_single_node(tmp_path)
 
 
-async def test_a_silent_leader_is_replaced_and_catches_up_afterwards(cluster, until):
-    old = await started(cluster, until)
+async def test_partitioned_leader_is_replaced_and_catches_up(cluster, until):
+    old = await start_cluster(cluster, until)
     await fill(old, 5)
     old.set_silent(is_silent=True)
     others = [store for store in cluster.stores.values() if store is not old]

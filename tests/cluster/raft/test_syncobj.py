@@ -1,4 +1,4 @@
-"""What is left of pysyncobj: the exact version, every name that is overridden, and no pickle."""
+"""The use of pysyncobj: its pinned version, the private names that are overridden, and the ban on pickle."""
 
 import importlib
 import pkgutil
@@ -20,8 +20,8 @@ from strongroom_cluster.raft.syncobj import (
 )
 
 
-class Names:
-    """Has every name that is asked for, but one."""
+class ObjectWithoutName:
+    """An object with every required field and global except one."""
 
     def __init__(self, missing: str) -> None:
         for name in (*REQUIRED_FIELDS, *REQUIRED_GLOBALS):
@@ -29,43 +29,43 @@ class Names:
                 setattr(self, name, None)
 
 
-def methods_without(missing: str) -> type:
+def create_class_without(missing: str) -> type:
     return type("Base", (), {name: (lambda self: None) for name in REQUIRED_METHODS if name != missing})
 
 
 @pytest.mark.parametrize("missing", REQUIRED_METHODS)
-def test_a_missing_method_refuses_to_start(missing: str) -> None:
+def test_missing_library_method_prevents_startup(missing: str) -> None:
     with pytest.raises(LibraryIncompatible, match=missing):
-        require_private_names(methods_without(missing))
+        require_private_names(create_class_without(missing))
 
 
 @pytest.mark.parametrize("missing", REQUIRED_FIELDS)
-def test_a_missing_field_refuses_to_start(missing: str) -> None:
+def test_missing_library_field_prevents_startup(missing: str) -> None:
     with pytest.raises(LibraryIncompatible, match=missing):
-        require_private_names(methods_without(""), Names(missing))
+        require_private_names(create_class_without(""), ObjectWithoutName(missing))
 
 
-def test_a_missing_global_or_another_version_refuses_to_start() -> None:
+def test_missing_library_global_or_another_version_prevents_startup() -> None:
     with pytest.raises(LibraryIncompatible, match="monotonicTime"):
-        require_private_names(module=Names("monotonicTime"))
+        require_private_names(module=ObjectWithoutName("monotonicTime"))
     with pytest.raises(LibraryIncompatible, match=r"0\.3\.18"):
         require_private_names(version="0.3.18")
     require_private_names()
 
 
-def test_private_names_stand_in_one_file_and_each_is_checked() -> None:
+def test_private_library_names_are_used_in_one_module_and_all_checked() -> None:
     import re
     from pathlib import Path
 
-    home = Path(syncobj.__file__)
+    module_path = Path(syncobj.__file__)
     prefix = f"_{pysyncobj.SyncObj.__name__}__"
-    used = set(re.findall(rf"\b{prefix}\w+", home.read_text()))
+    used = set(re.findall(rf"\b{prefix}\w+", module_path.read_text()))
     assert used == {name for name in (*REQUIRED_METHODS, *REQUIRED_FIELDS) if name.startswith(prefix)}
-    files = [*home.parent.parent.rglob("*.py"), *Path(__file__).parents[2].rglob("*.py")]
-    assert [path for path in files if prefix in path.read_text()] == [home]
+    files = [*module_path.parent.parent.rglob("*.py"), *Path(__file__).parents[2].rglob("*.py")]
+    assert [path for path in files if prefix in path.read_text()] == [module_path]
 
 
-def library_modules() -> list[types.ModuleType]:
+def import_library_modules() -> list[types.ModuleType]:
     for module in pkgutil.iter_modules(pysyncobj.__path__):
         if "win" not in module.name:
             try:
@@ -76,29 +76,29 @@ def library_modules() -> list[types.ModuleType]:
     return [module for name, module in sys.modules.items() if name.split(".")[0] == "pysyncobj"]
 
 
-def test_no_function_of_pickle_is_left_in_the_library() -> None:
-    for module in library_modules():
+def test_pickle_functions_are_disabled_in_the_library() -> None:
+    for module in import_library_modules():
         for name in ("loads", "load", "dumps", "dump"):
             function = getattr(module, name, None)
             if callable(function):
                 with pytest.raises(PickleForbidden):
                     function(b"")
-        left = getattr(module, "pickle", None)
-        if left is not None and not module.__name__.endswith(".pickle"):
+        pickle_module = getattr(module, "pickle", None)
+        if pickle_module is not None and not module.__name__.endswith(".pickle"):
             with pytest.raises(PickleForbidden):
-                left.loads(b"")
+                pickle_module.loads(b"")
 
 
 @pytest.mark.integration
-def test_a_cluster_runs_where_nothing_can_pickle(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Elections, writes, crashes, changes of members and snapshots, with the interpreter's own pickle broken."""
+def test_cluster_runs_with_pickle_disabled(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run elections, writes, crashes, membership changes and snapshots with the standard library's pickle disabled."""
     stdlib = importlib.import_module("pick" + "le")
 
-    def refuse(*_arguments: object, **_keywords: object) -> None:
+    def fail(*_arguments: object, **_keywords: object) -> None:
         raise AssertionError("something pickles")
 
     for name in ("loads", "load", "dumps", "dump", "_loads", "_load", "_dumps", "_dump"):
-        monkeypatch.setattr(stdlib, name, refuse)
+        monkeypatch.setattr(stdlib, name, fail)
     snapshots = changes = 0
     for seed in range(40):
         world = World(seed)
@@ -109,13 +109,13 @@ def test_a_cluster_runs_where_nothing_can_pickle(monkeypatch: pytest.MonkeyPatch
     assert changes
 
 
-def test_the_library_stays_the_only_place_that_imports_pysyncobj() -> None:
+def test_only_the_syncobj_module_imports_pysyncobj() -> None:
     from pathlib import Path
 
     package = Path(syncobj.__file__).parent.parent
-    users = [
+    importers = [
         path.name
         for path in package.rglob("*.py")
         if "import pysyncobj" in (text := path.read_text()) or "from pysyncobj" in text
     ]
-    assert users == ["syncobj.py"]
+    assert importers == ["syncobj.py"]

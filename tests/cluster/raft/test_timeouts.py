@@ -1,11 +1,11 @@
-"""Timings that could not work are refused."""
+"""Scaling and validation of Raft timings."""
 
 import pytest
 
 from strongroom_cluster.raft.timeouts import RaftTimings
 
 
-def test_a_multiplier_scales_what_the_network_needs() -> None:
+def test_performance_multiplier_scales_election_and_heartbeat_timings() -> None:
     slow = RaftTimings().scaled(5)
     assert (slow.election_seconds_min, slow.heartbeat_seconds) == (1.5, 0.25)
     assert RaftTimings().scaled(0) == RaftTimings().scaled(1) == RaftTimings()
@@ -15,7 +15,7 @@ def test_a_multiplier_scales_what_the_network_needs() -> None:
 
 
 @pytest.mark.parametrize(
-    "wrong",
+    "overrides",
     [
         {"tick_seconds": 0},
         {"tick_seconds": 0.1},
@@ -27,6 +27,6 @@ def test_a_multiplier_scales_what_the_network_needs() -> None:
         {"commit_seconds_max": 0.5},
     ],
 )
-def test_sets_that_cannot_work(wrong: dict[str, float]) -> None:
+def test_inconsistent_timings_are_rejected(overrides: dict[str, float]) -> None:
     with pytest.raises(ValueError, match="must"):
-        RaftTimings(**wrong)
+        RaftTimings(**overrides)

@@ -1,4 +1,4 @@
-"""Only the addressed site opens a message, and only if the expected site sent it unchanged."""
+"""Only the addressed site can decrypt a message, and only if the expected site sent it unchanged."""
 
 import os
 
@@ -12,14 +12,14 @@ EAST, WEST, OTHER = LinkKeys(os.urandom(KEYS_BYTES)), LinkKeys(os.urandom(KEYS_B
 MESSAGE = EAST.seal(WEST.public, REQUEST, b"secret/name")
 
 
-def test_the_receiver_opens_a_message_that_hides_its_content():
+def test_message_is_encrypted_and_the_receiver_decrypts_it():
     assert WEST.open(EAST.public, REQUEST, MESSAGE) == b"secret/name"
     assert b"secret" not in MESSAGE
 
 
 def test_every_changed_byte_and_every_truncation_is_rejected():
-    for at in range(len(MESSAGE)):
-        for message in (MESSAGE[:at], MESSAGE[:at] + bytes([MESSAGE[at] ^ 1]) + MESSAGE[at + 1 :]):
+    for offset in range(len(MESSAGE)):
+        for message in (MESSAGE[:offset], MESSAGE[:offset] + bytes([MESSAGE[offset] ^ 1]) + MESSAGE[offset + 1 :]):
             with pytest.raises(EnvelopeInvalid):
                 WEST.open(EAST.public, REQUEST, message)
 

@@ -25,7 +25,7 @@ def test_exactly_one_of_two_different_timelines_wins(one, other):
     assert one.supersedes(other) + other.supersedes(one) == (one != other)
 
 
-def test_a_position_matches_only_the_entry_that_it_was_taken_from():
+def test_position_matches_only_its_own_entry():
     position = build_position("a", CommittedEntry(7, 2, b"one"), CommittedEntry(7, 2, b"one"))
     assert position.matches(CommittedEntry(7, 2, b"one"))
     assert position.matches(CommittedEntry(7, 2, None))
@@ -35,7 +35,7 @@ def test_a_position_matches_only_the_entry_that_it_was_taken_from():
 
 @given(st.lists(st.sampled_from([b"", b"one", b"two"]), min_size=1, max_size=6), st.integers(0, 6))
 def test_a_position_identifies_the_last_write_however_the_entries_were_shipped(commands, split):
-    log = [CommittedEntry(at, 2, command) for at, command in enumerate([b"first", *commands], 1)]
+    log = [CommittedEntry(index, 2, command) for index, command in enumerate([b"first", *commands], 1)]
     position = Position("a").advance(log[:split]).advance(log[split:])
     write = [entry for entry in log if entry.command][-1]
     assert position == build_position("a", log[-1], write)

@@ -1,4 +1,4 @@
-"""Staged states on disk: whole or not there, and in place of the store at one step."""
+"""Staged states on disk are either complete or absent, and replace the store atomically."""
 
 import asyncio
 import os
@@ -62,53 +62,53 @@ def stage(node: Node, records=RECORDS, name: bytes = STAGE) -> None:
     node.stages.adopt(draft, name)
 
 
-def content(backend: LMDBBackend) -> dict[bytes, bytes]:
-    moment = backend.open_read_view()
-    found = dict(moment.items())
-    moment.close()
-    return found
+def read_records(backend: LMDBBackend) -> dict[bytes, bytes]:
+    read_view = backend.open_read_view()
+    records = dict(read_view.items())
+    read_view.close()
+    return records
 
 
-def counter(found: dict[bytes, bytes], key: bytes) -> int:
-    return int.from_bytes(found[key], "big")
+def read_counter(records: dict[bytes, bytes], key: bytes) -> int:
+    return int.from_bytes(records[key], "big")
 
 
-def require_restored(node: Node) -> None:
-    found = content(node.backend)
-    assert {key: record for key, record in found.items() if key[0]} == dict(RECORDS)
+def assert_restored(node: Node) -> None:
+    records = read_records(node.backend)
+    assert {key: record for key, record in records.items() if key[0]} == dict(RECORDS)
     assert (node.machine.applied_index, node.machine.applied_term) == (11, 3)
-    assert found[MEMBERS_KEY] == b"members"
-    assert counter(found, POLICY) == 11  # higher than both 10 here and 7 there
-    assert counter(found, IDENTITY) == 41
+    assert records[MEMBERS_KEY] == b"members"
+    assert read_counter(records, POLICY) == 11  # higher than both the store's 10 and the archive's 7
+    assert read_counter(records, IDENTITY) == 41
     for name in GENERATION_CLASSES.values():
-        assert counter(found, b"\x00generation/" + name) >= 1
+        assert read_counter(records, b"\x00generation/" + name) >= 1
 
 
-def test_an_installed_state_is_all_there_is(tmp_path: Path) -> None:
+def test_installed_state_replaces_the_whole_store(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
     epoch = node.backend.epoch
     node.install()
-    require_restored(node)
+    assert_restored(node)
     assert node.backend.epoch > epoch
     node.machine.advance(12, 3, [(b"later", b"x")])
     node.close()
     assert list(list_checkpoints(tmp_path)) == [11]
     assert not (tmp_path / "staged" / STAGE.hex()).exists()
-    again = Node(tmp_path)
-    assert again.backend.get(b"later") == b"x"
-    again.close()
+    restarted = Node(tmp_path)
+    assert restarted.backend.get(b"later") == b"x"
+    restarted.close()
 
 
-def test_two_nodes_install_the_same(tmp_path: Path) -> None:
-    found = []
+def test_installation_is_deterministic(tmp_path: Path) -> None:
+    contents = []
     for name in ("a", "b"):
         node = Node(tmp_path / name)
         stage(node)
         node.install()
-        found.append(content(node.backend))
+        contents.append(read_records(node.backend))
         node.close()
-    assert found[0] == found[1]
+    assert contents[0] == contents[1]
 
 
 class Crash(BaseException):
@@ -120,31 +120,31 @@ STEPS = ["first copy", "second copy", "intent", "rename", "adopt", "unlink", "ne
 
 @pytest.mark.parametrize("step", STEPS)
 @pytest.mark.parametrize("is_power_cut", [False, True])
-def test_a_crash_at_any_step_leaves_one_store_or_the_other(
+def test_crash_at_any_installation_step_leaves_the_old_or_the_new_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str, is_power_cut: bool
 ) -> None:
     node = Node(tmp_path)
     snapshot = node.backend.snapshot()
-    create_checkpoint(tmp_path, snapshot, 10, lambda: False)  # what a power cut leaves, beside the journal
+    create_checkpoint(tmp_path, snapshot, 10, lambda: False)  # a power cut leaves only the checkpoint and the journal
     snapshot.release()
     stage(node)
 
     def crash(*_arguments: object, **_keywords: object) -> None:
         raise Crash
 
-    complete, calls = staging.write_restore_metadata, []
+    write_metadata, calls = staging.write_restore_metadata, []
 
-    def second(*arguments) -> None:
+    def crash_on_second_call(*arguments) -> None:
         calls.append(1)
         if len(calls) == 2:
             raise Crash
-        complete(*arguments)
+        write_metadata(*arguments)
 
     with monkeypatch.context() as patch:
         if step == "first copy":
             patch.setattr(staging, "write_restore_metadata", crash)
         elif step == "second copy":
-            patch.setattr(staging, "write_restore_metadata", second)
+            patch.setattr(staging, "write_restore_metadata", crash_on_second_call)
         elif step == "intent":
             patch.setattr(intent, "replace_file", crash)
         elif step == "rename":
@@ -152,7 +152,7 @@ def test_a_crash_at_any_step_leaves_one_store_or_the_other(
         elif step == "adopt":
             patch.setattr(LMDBBackend, "replace_with", crash)
         elif step == "unlink":
-            patch.setattr(Path, "unlink", lambda path, **more: crash() if path.name == "restoring" else None)
+            patch.setattr(Path, "unlink", lambda path, **options: crash() if path.name == "restoring" else None)
         try:
             node.install()
         except Crash:
@@ -161,46 +161,46 @@ def test_a_crash_at_any_step_leaves_one_store_or_the_other(
     if is_power_cut:
         shutil.rmtree(tmp_path / "store")
         (tmp_path / "store").mkdir()
-    again = Node(tmp_path)
+    restarted = Node(tmp_path)
     assert not (tmp_path / "restoring").exists()
     if step in {"adopt", "unlink", "never"}:
-        require_restored(again)
+        assert_restored(restarted)
     else:
         # The entry will be applied again, with the same effect.
-        assert again.machine.applied_index == 10
-        assert again.stages.has(STAGE)
-        again.install()
-        require_restored(again)
-    again.close()
+        assert restarted.machine.applied_index == 10
+        assert restarted.stages.has(STAGE)
+        restarted.install()
+        assert_restored(restarted)
+    restarted.close()
 
 
-def test_a_damaged_intent_refuses_to_start(tmp_path: Path) -> None:
+def test_corrupt_restore_intent_prevents_startup(tmp_path: Path) -> None:
     folder = StoreDirectory(tmp_path)
     for text in (b"x", b"[]", b"{}"):
         (tmp_path / "restoring").write_bytes(text)
         with pytest.raises(JournalCorrupt):
             finish_interrupted_restore(folder)
-    (tmp_path / "restoring").write_bytes(b'{"index": 5}')  # nothing had happened yet
+    (tmp_path / "restoring").write_bytes(b'{"index": 5}')  # the restore had not changed anything yet
     finish_interrupted_restore(folder)
     assert not (tmp_path / "restoring").exists()
     folder.unlock()
 
 
-def test_what_was_not_finished_is_gone_after_a_restart(tmp_path: Path) -> None:
+def test_unfinished_drafts_are_deleted_on_restart(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
     StageDraft(node.stages.folder, staging.BUILT).store.close()
     StageDraft(node.stages.folder, "received").store.close()
     (node.stages.folder / "upload").write_bytes(b"x")
     node.close()
-    again = Node(tmp_path)
-    assert [path.name for path in again.stages.folder.iterdir()] == [STAGE.hex()]
-    assert again.stages.has(STAGE)
-    assert not again.stages.has(OTHER)
-    again.close()
+    restarted = Node(tmp_path)
+    assert [path.name for path in restarted.stages.folder.iterdir()] == [STAGE.hex()]
+    assert restarted.stages.has(STAGE)
+    assert not restarted.stages.has(OTHER)
+    restarted.close()
 
 
-def test_only_what_is_wanted_is_kept(tmp_path: Path) -> None:
+def test_delete_except_removes_the_other_staged_states(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
     stage(node, name=OTHER)
@@ -214,30 +214,30 @@ def test_only_what_is_wanted_is_kept(tmp_path: Path) -> None:
     assert [path.name for path in node.stages.folder.iterdir()] == [STAGE.hex()]
 
 
-def test_several_readers_share_a_stage(tmp_path: Path) -> None:
+def test_several_readers_share_a_staged_state(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
     first, second = node.stages.open(STAGE), node.stages.open(STAGE)
-    whole, is_last = first.read(0, 1 << 30)
+    stream, is_last = first.read(0, 1 << 30)
     assert is_last
     first.close()
     first.close()
-    assert second.read(0, 1 << 30) == (whole, True)
+    assert second.read(0, 1 << 30) == (stream, True)
     parser = SnapshotParser()
-    assert len(parser.feed(whole)) == len(RECORDS) + 2
+    assert len(parser.feed(stream)) == len(RECORDS) + 2
     second.close()
-    assert node.stages.open(STAGE).read(0, 10)[0] == whole[:10]
+    assert node.stages.open(STAGE).read(0, 10)[0] == stream[:10]
     node.install()
-    require_restored(node)
+    assert_restored(node)
     node.close()
 
 
 async def receive(node: Node, data: bytes, step: int = 10_000) -> BaseException | None:
     receiver = node.stages.receive(STAGE)
     loop = asyncio.get_running_loop()
-    for at in range(0, len(data), step):
+    for offset in range(0, len(data), step):
         stored = loop.create_future()
-        receiver.write(data[at : at + step], stored.set_result)
+        receiver.write(data[offset : offset + step], stored.set_result)
         if (error := await stored) is not None:
             receiver.close()
             return error
@@ -249,7 +249,7 @@ async def receive(node: Node, data: bytes, step: int = 10_000) -> BaseException 
     return error
 
 
-async def test_a_state_is_received(tmp_path: Path) -> None:
+async def test_received_state_is_staged_and_installs(tmp_path: Path) -> None:
     node = Node(tmp_path)
     assert await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0))) is None
     assert node.stages.has(STAGE)
@@ -258,16 +258,16 @@ async def test_a_state_is_received(tmp_path: Path) -> None:
     node.close()
 
 
-async def test_a_damaged_or_short_state_is_not_kept(tmp_path: Path) -> None:
+async def test_corrupt_or_truncated_state_is_discarded(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    whole = b"".join(stream_snapshot(iter(RECORDS), 0, 0))
-    for data in (whole[:-1], whole[:5000], whole[:5000] + b"x" + whole[5001:], b"x" * 100):
+    stream = b"".join(stream_snapshot(iter(RECORDS), 0, 0))
+    for data in (stream[:-1], stream[:5000], stream[:5000] + b"x" + stream[5001:], b"x" * 100):
         assert isinstance(await receive(node, data), SnapshotInvalid)
     node.close()
     assert not any(node.stages.folder.iterdir())
 
 
-async def test_a_state_that_does_not_fit_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_state_larger_than_the_free_space_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = Node(tmp_path)
     monkeypatch.setattr(staging, "SPARE_BYTES", 1 << 60)
     error = await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0)))
@@ -277,21 +277,21 @@ async def test_a_state_that_does_not_fit_is_refused(tmp_path: Path, monkeypatch:
     assert not any(node.stages.folder.iterdir())
 
 
-async def test_a_receiver_that_is_closed_early_keeps_nothing(tmp_path: Path) -> None:
+async def test_receiver_closed_early_leaves_no_files(tmp_path: Path) -> None:
     node = Node(tmp_path)
     receiver = node.stages.receive(STAGE)
-    told = []
-    receiver.write(b"".join(stream_snapshot(iter(RECORDS), 0, 0)), told.append)
-    receiver.finish(told.append)
+    results = []
+    receiver.write(b"".join(stream_snapshot(iter(RECORDS), 0, 0)), results.append)
+    receiver.finish(results.append)
     receiver.close()
-    while len(told) < 2:
+    while len(results) < 2:
         await asyncio.sleep(0.001)
     assert not node.stages.has(STAGE)
     node.close()
     assert not any(node.stages.folder.iterdir())
 
 
-def test_a_checkpoint_that_is_late_deletes_no_newer_one(tmp_path: Path) -> None:
+def test_late_checkpoint_does_not_delete_a_newer_one(tmp_path: Path) -> None:
     node = Node(tmp_path)
     snapshot = node.backend.snapshot()
     (tmp_path / "checkpoint-00000000000000000011").mkdir()
@@ -303,8 +303,8 @@ def test_a_checkpoint_that_is_late_deletes_no_newer_one(tmp_path: Path) -> None:
 
 
 @pytest.mark.integration
-def test_a_draft_that_no_quota_allows_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What is free does not tell."""
+def test_draft_is_rejected_when_a_write_hits_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The free space check cannot detect a quota."""
     monkeypatch.setattr(staging, "SPARE_BYTES", 0)
     draft = StageDraft(tmp_path, staging.BUILT)
     with tiny_disks(tmp_path / "tiny", mebibytes=3) as (disk,):

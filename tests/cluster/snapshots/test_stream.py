@@ -1,4 +1,4 @@
-"""Snapshots: what was written is read, and no other bytes are."""
+"""Snapshot streams round-trip, corrupt streams are rejected, and installation is crash-safe."""
 
 import asyncio
 import contextlib
@@ -33,32 +33,32 @@ RECORDS = [(b"key%05d" % number, bytes([number % 251 + 1]) * (number % 300 + 1))
 def parse(data: bytes, step: int) -> tuple[SnapshotParser, list[tuple[bytes, bytes]]]:
     parser = SnapshotParser()
     records = []
-    for at in range(0, len(data), step):
-        records += parser.feed(data[at : at + step])
+    for offset in range(0, len(data), step):
+        records += parser.feed(data[offset : offset + step])
     return parser, records
 
 
 @pytest.mark.parametrize("step", [1, 7, 100_000, 10_000_000])
-def test_a_stream_is_read_in_pieces_of_any_size(step: int) -> None:
+def test_stream_is_parsed_in_chunks_of_any_size(step: int) -> None:
     records = RECORDS[:40] if step == 1 else RECORDS
-    parser, found = parse(b"".join(stream_snapshot(iter(records), 7, 3)), step)
-    assert found == records
+    parser, parsed = parse(b"".join(stream_snapshot(iter(records), 7, 3)), step)
+    assert parsed == records
     assert (parser.is_complete, parser.index, parser.term) == (True, 7, 3)
 
 
 @pytest.mark.integration
 @given(st.integers(0, 10_000), st.integers(1, 255))
-def test_a_flipped_bit_is_found(at: int, mask: int) -> None:
+def test_flipped_bit_is_detected(offset: int, mask: int) -> None:
     data = bytearray(b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3)))
-    data[at % len(data)] ^= mask
+    data[offset % len(data)] ^= mask
     try:
         parser, _ = parse(bytes(data), 100)
     except SnapshotInvalid:
         return
-    assert not parser.is_complete or (at % len(data)) in range(12, 28)
+    assert not parser.is_complete or (offset % len(data)) in range(12, 28)
 
 
-def test_the_head_is_under_the_hash() -> None:
+def test_header_is_covered_by_the_hash() -> None:
     data = bytearray(b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3)))
     data[19] ^= 1
     with pytest.raises(SnapshotInvalid, match="hash"):
@@ -66,33 +66,33 @@ def test_the_head_is_under_the_hash() -> None:
 
 
 @pytest.mark.parametrize("data", [b"\x00" * 40, b"STRGSNAP" + b"\x00" * 40])
-def test_other_files_are_refused(data: bytes) -> None:
+def test_data_with_a_wrong_header_is_rejected(data: bytes) -> None:
     with pytest.raises(SnapshotInvalid):
         parse(data, 10)
 
 
-def test_a_stream_that_is_cut_short_is_not_whole() -> None:
+def test_truncated_stream_is_incomplete_and_trailing_data_is_rejected() -> None:
     data = b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3))
     assert not any(parse(data[:end], 50)[0].is_complete for end in range(0, len(data), 37))
     with pytest.raises(SnapshotInvalid, match="follows"):
         parse(data + b"x", 1_000_000)
 
 
-def test_a_reader_can_go_back() -> None:
+def test_reader_can_seek_backwards() -> None:
     backend = InmemBackend()
     backend.apply(RECORDS)
     reader = SnapshotStreamReader(backend.open_read_view(), 7, 3, 2000)
-    whole = b"".join(stream_snapshot(iter(RECORDS), 7, 3))
+    stream = b"".join(stream_snapshot(iter(RECORDS), 7, 3))
     backend.apply([(b"key00000", b"changed")])
-    at, is_last = 0, False
+    offset, is_last = 0, False
     while not is_last:
-        data, is_last = reader.read(at, 900)
-        assert data == whole[at : at + 900]
-        at += len(data)
-    assert at == len(whole)
-    assert reader.read(at - 1500, 900)[0] == whole[at - 1500 : at - 600]
-    assert reader.read(10, 900)[0] == whole[10:910]
-    assert reader.read(len(whole), 10) == (b"", True)
+        data, is_last = reader.read(offset, 900)
+        assert data == stream[offset : offset + 900]
+        offset += len(data)
+    assert offset == len(stream)
+    assert reader.read(offset - 1500, 900)[0] == stream[offset - 1500 : offset - 600]
+    assert reader.read(10, 900)[0] == stream[10:910]
+    assert reader.read(len(stream), 10) == (b"", True)
     reader.close()
 
 
@@ -118,8 +118,8 @@ async def receive(source: StateMachine, backend: InmemBackend, snapshots: FileSn
     return writer
 
 
-class Steps:
-    """Counts what changes names or contents of files on the event loop's thread, and crashes before the chosen one."""
+class CrashInjector:
+    """Counts the file operations on the event loop's thread, and crashes before the chosen one."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.crash_at: int | None = None
@@ -132,34 +132,34 @@ class Steps:
         self.count, self.crash_at = 0, crash_at
 
     def _counted(self, name: str, real):
-        def counted(*arguments: object, **keywords: object):
-            makes = name != "open" or arguments[1] & os.O_CREAT
-            if makes and threading.get_ident() == self._thread:
+        def counted(*arguments: object, **options: object):
+            modifies = name != "open" or arguments[1] & os.O_CREAT
+            if modifies and threading.get_ident() == self._thread:
                 if self.count == self.crash_at:
                     self.crash_at = None
                     raise Crash
                 self.count += 1
-            return real(*arguments, **keywords)
+            return real(*arguments, **options)
 
         return counted
 
 
-async def install(tmp_path: Path, steps: Steps | None = None, crash_at: int | None = None) -> None:
-    """A store with ten entries receives one with fifty, and installs it, or crashes while it does."""
+async def install(tmp_path: Path, steps: CrashInjector | None = None, crash_at: int | None = None) -> None:
+    """Install a snapshot of fifty entries over a store of ten, optionally crashing at the given step."""
     memory = InmemBackend()
     source = StateMachine(memory)
     grow(source, 50)
-    folder = StoreDirectory(tmp_path)
-    folder.prepare()
-    backend = LMDBBackend(folder.live)
+    directory = StoreDirectory(tmp_path)
+    directory.prepare()
+    backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    journal = RaftFileJournal(folder, trusted_index=0, rewrite=False)
+    journal = RaftFileJournal(directory, trusted_index=0, rewrite=False)
     for index in range(1, 11):
         journal.append(index, 1, b"\x01old")
         machine.advance(index, 1, [(b"old%d" % index, b"x")])
     journal.sync()
-    folder.write_marker(is_clean=False)
-    snapshots = FileSnapshots(folder, backend, machine)
+    directory.write_marker(is_clean=False)
+    snapshots = FileSnapshots(directory, backend, machine)
     writer = await receive(source, memory, snapshots, machine)
     assert machine.applied_index == 10
     if steps is not None:
@@ -178,23 +178,23 @@ async def install(tmp_path: Path, steps: Steps | None = None, crash_at: int | No
         snapshots.close()
         journal.close()
         backend.close()
-        folder.unlock()
+        directory.unlock()
 
 
-def lose_power(folder: Path) -> None:
-    """What was not synced in the live store is anything; here nothing."""
-    (folder / "state").write_text('{"boot": "another", "is_clean": false, "format": 1}')
-    (folder / "store" / "data.mdb").unlink(missing_ok=True)
+def lose_power(directory: Path) -> None:
+    """Simulate a power cut that destroys the unsynced live store."""
+    (directory / "state").write_text('{"boot": "another", "is_clean": false, "format": 1}')
+    (directory / "store" / "data.mdb").unlink(missing_ok=True)
 
 
-async def opened(tmp_path: Path) -> tuple[int, int]:
-    """What a start makes of it: applied index and the journal's last one."""
-    folder = StoreDirectory(tmp_path)
-    finish_installation(folder)
-    folder.prepare()
-    backend = LMDBBackend(folder.live)
+async def reopen_store(tmp_path: Path) -> tuple[int, int]:
+    """Recover the store as a restart does, and return its applied index and the journal's last index."""
+    directory = StoreDirectory(tmp_path)
+    finish_installation(directory)
+    directory.prepare()
+    backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    journal = RaftFileJournal(folder, trusted_index=0, rewrite=True)
+    journal = RaftFileJournal(directory, trusted_index=0, rewrite=True)
     assert not (tmp_path / "installing").exists()
     assert not (tmp_path / "new-snapshot").exists()
     applied = machine.applied_index
@@ -208,39 +208,39 @@ async def opened(tmp_path: Path) -> tuple[int, int]:
     last = journal.last_index
     journal.close()
     backend.close()
-    folder.unlock()
+    directory.unlock()
     return applied, last
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("is_power_cut", [False, True])
-async def test_a_crash_at_any_step_of_an_installation_leaves_one_store_or_the_other(
+async def test_crash_at_any_installation_step_leaves_the_old_or_the_new_store(
     tmp_path: Path, is_power_cut: bool
 ) -> None:
-    """And more crashes, early in the starts that finish it, change nothing about that."""
+    """Further crashes during the recovery do not change the outcome."""
     with pytest.MonkeyPatch.context() as patch:
-        steps = Steps(patch)
+        steps = CrashInjector(patch)
         await install(tmp_path / "whole", steps)
         count = steps.count
-    assert await opened(tmp_path / "whole") == (50, 52)
+    assert await reopen_store(tmp_path / "whole") == (50, 52)
     assert 8 <= count <= 30
     outcomes = []
     for step in range(count):
-        folder = tmp_path / str(step)
+        directory = tmp_path / str(step)
         with pytest.MonkeyPatch.context() as patch:
-            steps = Steps(patch)
-            await install(folder, steps, step)
+            steps = CrashInjector(patch)
+            await install(directory, steps, step)
             if is_power_cut:
-                lose_power(folder)
-            for again in range(6):
-                crashed = StoreDirectory(folder)
-                steps.arm(again)
+                lose_power(directory)
+            for recovery_step in range(6):
+                crashed = StoreDirectory(directory)
+                steps.arm(recovery_step)
                 with contextlib.suppress(Crash):
                     finish_installation(crashed)
                 steps.arm(None)
                 crashed.unlock()
-        outcomes.append(await opened(folder))
-    # A power cut takes what the old store had applied and nobody had synced: the journal still has it.
+        outcomes.append(await reopen_store(directory))
+    # A power cut loses the old store's unsynced entries, but the journal still has them.
     old = (0 if is_power_cut else 10, 10)
     first = next(step for step, outcome in enumerate(outcomes) if outcome != old)
     assert 1 <= first <= 6
@@ -265,37 +265,37 @@ async def test_an_installation_copies_nothing_on_the_event_loop(
 
 
 @pytest.mark.integration
-async def test_an_installation_without_space_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def full(_path: Path, _content: bytes) -> None:
+async def test_installation_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def raise_disk_full(_path: Path, _content: bytes) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patch:
-        patch.setattr(intent, "replace_file", full)
+        patch.setattr(intent, "replace_file", raise_disk_full)
         with pytest.raises(StoreFull):
             await install(tmp_path)
-    assert await opened(tmp_path) == (10, 10)
+    assert await reopen_store(tmp_path) == (10, 10)
 
 
-def test_an_intent_without_its_checkpoint_refuses_to_start(tmp_path: Path) -> None:
-    folder = StoreDirectory(tmp_path)
+def test_installation_intent_without_its_checkpoint_prevents_startup(tmp_path: Path) -> None:
+    directory = StoreDirectory(tmp_path)
     for content in (b'{"index": 5}', b"x", b"[]"):
         (tmp_path / "installing").write_bytes(content)
         with pytest.raises(JournalCorrupt):
-            finish_installation(folder)
-    folder.unlock()
+            finish_installation(directory)
+    directory.unlock()
 
 
-async def test_a_damaged_snapshot_is_not_installed(tmp_path: Path) -> None:
+async def test_corrupt_snapshot_is_not_installed(tmp_path: Path) -> None:
     memory = InmemBackend()
     source = StateMachine(memory)
     grow(source, 20)
     data = bytearray(b"".join(stream_snapshot(memory.open_read_view().items(), 20, 2)))
     data[100] ^= 1
-    folder = StoreDirectory(tmp_path)
-    folder.prepare()
-    backend = LMDBBackend(folder.live)
+    directory = StoreDirectory(tmp_path)
+    directory.prepare()
+    backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    snapshots = FileSnapshots(folder, backend, machine)
+    snapshots = FileSnapshots(directory, backend, machine)
     writers = [snapshots.open_writer(20, 2, machine.reload), MemorySnapshots(memory, source).open_writer(20, 2, bool)]
     for writer in writers:
         writer.write(bytes(data), bool)
@@ -306,27 +306,27 @@ async def test_a_damaged_snapshot_is_not_installed(tmp_path: Path) -> None:
     snapshots.close()
     assert not (tmp_path / "new-snapshot").exists()
     backend.close()
-    folder.unlock()
+    directory.unlock()
 
 
-async def test_a_snapshot_that_does_not_fit_is_given_up_at_once_and_leaves_nothing(
+async def test_snapshot_that_does_not_fit_is_aborted_and_leaves_no_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     memory = InmemBackend()
     source = StateMachine(memory)
     grow(source, 20)
-    folder = StoreDirectory(tmp_path)
-    folder.prepare()
-    backend = LMDBBackend(folder.live)
+    directory = StoreDirectory(tmp_path)
+    directory.prepare()
+    backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    snapshots = FileSnapshots(folder, backend, machine)
+    snapshots = FileSnapshots(directory, backend, machine)
 
-    def full(_self: LMDBBackend, _changes: object) -> None:
+    def raise_disk_full(_self: LMDBBackend, _changes: object) -> None:
         raise StoreFull("no space")
 
     reader = MemorySnapshots(memory, source).open_reader()
     with monkeypatch.context() as patch:
-        patch.setattr(LMDBBackend, "apply", full)
+        patch.setattr(LMDBBackend, "apply", raise_disk_full)
         writer = snapshots.open_writer(reader.index, reader.term, machine.reload)
         data, is_last = reader.read(0, 1 << 20)
         writer.write(data, bool)
@@ -339,4 +339,4 @@ async def test_a_snapshot_that_does_not_fit_is_given_up_at_once_and_leaves_nothi
     snapshots.close()
     assert not (tmp_path / "new-snapshot").exists()
     backend.close()
-    folder.unlock()
+    directory.unlock()

@@ -178,7 +178,7 @@ async def test_paused_process_is_not_reported(pair):
             with reporter._connect(receiver.address) as connection:
                 reporter._send_notices(connection)
 
-        reporting = asyncio.ensure_future(asyncio.to_thread(report))
+        report_task = asyncio.ensure_future(asyncio.to_thread(report))
         try:
             await until(lambda: receiver.connected == {"c"})
             await asyncio.sleep(0.15)
@@ -187,6 +187,6 @@ async def test_paused_process_is_not_reported(pair):
             await until(lambda: receiver.notices)
         finally:
             receiver.connections.notices.close()
-            await asyncio.gather(reporting, return_exceptions=True)
+            await asyncio.gather(report_task, return_exceptions=True)
             process.kill()
             os.close(status)

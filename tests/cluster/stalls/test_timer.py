@@ -9,10 +9,10 @@ from strongroom_cluster.stalls.timer import SteppedTimer
 async def test_timeout_fires_unless_it_is_cancelled():
     cancelled, fired = asyncio.Event(), asyncio.Event()
     SteppedTimer(0.001, cancelled.set).cancel()
-    began = time.monotonic()
+    start_time = time.monotonic()
     SteppedTimer(0.01, fired.set, step_seconds=0.002)
     await fired.wait()
-    assert time.monotonic() - began > 0.005
+    assert time.monotonic() - start_time > 0.005
     assert not cancelled.is_set()
 
 

@@ -5,7 +5,7 @@ import os
 from strongroom_storage.backends.lmdb_copy import copy_file
 
 
-def test_a_file_is_copied_without_copy_file_range(tmp_path, monkeypatch):
+def test_file_is_copied_without_copy_file_range(tmp_path, monkeypatch):
     monkeypatch.delattr(os, "copy_file_range", raising=False)
     content = os.urandom((1 << 20) + 17)
     (tmp_path / "source").write_bytes(content)

@@ -1,4 +1,4 @@
-"""The barrier: open and sealed, what is in flight, plain records, and records that somebody changed on the disk."""
+"""The barrier: sealing, writes in flight, plaintext records, and records that were modified on disk."""
 
 import asyncio
 from typing import Any
@@ -24,7 +24,7 @@ ROOT = bytes(range(32))
 OTHER_ROOT = bytes(range(1, 33))
 
 
-async def test_life_cycle(sealed: Any) -> None:
+async def test_barrier_is_initialized_once_and_unseals_only_with_its_root_key(sealed: Any) -> None:
     barrier = sealed.barrier
     assert barrier.is_sealed
     assert not barrier.keyring.is_initialized
@@ -36,9 +36,9 @@ async def test_life_cycle(sealed: Any) -> None:
     assert barrier.get_plain("core/seal-config") == b"shares"
     with pytest.raises(BarrierInitialized):
         await barrier.keyring.initialize(ROOT)
-    for wrong in (OTHER_ROOT, b"", ROOT[:16]):
+    for wrong_key in (OTHER_ROOT, b"", ROOT[:16]):
         with pytest.raises(RootKeyInvalid):
-            barrier.unseal(wrong)
+            barrier.unseal(wrong_key)
     barrier.unseal(ROOT)
     barrier.unseal(ROOT)
     assert not barrier.is_sealed
@@ -46,7 +46,7 @@ async def test_life_cycle(sealed: Any) -> None:
         barrier.unseal(OTHER_ROOT)
 
 
-async def test_everything_is_refused_while_sealed(vault: Any) -> None:
+async def test_sealed_barrier_rejects_every_operation(vault: Any) -> None:
     view = vault.barrier.view("a/")
     await vault.put("a/k", b"v")
     assert view.get_checked("k", bytes) == b"v"
@@ -74,7 +74,7 @@ async def test_everything_is_refused_while_sealed(vault: Any) -> None:
     assert view.get("k") == b"v"
 
 
-async def test_a_transaction_open_while_sealing_writes_nothing(vault: Any) -> None:
+async def test_transaction_open_during_seal_writes_nothing(vault: Any) -> None:
     view = vault.barrier.view("a/")
     with pytest.raises(BarrierSealed), view.transaction() as tx:  # noqa: PT012  -- the block is what is tested
         tx.put("k", b"v")
@@ -83,7 +83,7 @@ async def test_a_transaction_open_while_sealing_writes_nothing(vault: Any) -> No
     assert view.get("k") is None
 
 
-async def test_a_spent_term_refuses_and_queues_nothing(vault: Any) -> None:
+async def test_write_with_an_exhausted_key_term_is_rejected_before_the_log(vault: Any) -> None:
     vault.barrier.keys.by_term[1].sealed = 1 << 32
     before = vault.log.machine.applied_index
     with pytest.raises(KeyTermExhausted), vault.barrier.view("").transaction() as tx:
@@ -92,20 +92,20 @@ async def test_a_spent_term_refuses_and_queues_nothing(vault: Any) -> None:
     assert not vault.barrier.in_flight.values
 
 
-async def test_only_ciphertext_goes_below(vault: Any) -> None:
+async def test_backend_stores_only_ciphertext(vault: Any) -> None:
     await vault.put("k", b"plaintext-secret")
     assert all(b"plaintext-secret" not in record for record in vault.backend._records.values())
     assert all(ROOT not in record for record in vault.backend._records.values())
 
 
-async def test_a_moved_record_does_not_open(vault: Any) -> None:
+async def test_record_moved_to_another_key_does_not_decrypt(vault: Any) -> None:
     await vault.put("a/k", b"v")
     vault.backend.apply([(b"b/k", vault.backend.get(b"a/k"))])
     with pytest.raises(FrameInvalid):
         vault.barrier.view("b/").get("k")
 
 
-async def test_a_plain_record_is_never_taken_for_a_sealed_one(vault: Any) -> None:
+async def test_plaintext_record_is_rejected_where_ciphertext_is_expected(vault: Any) -> None:
     index = bytes(8)
     vault.backend.apply([(b"a/forged", index + b"\x01" + codec.pack({"policies": ["root"]})), (b"a/cut", index[:5])])
     view = vault.barrier.view("a/")
@@ -116,14 +116,14 @@ async def test_a_plain_record_is_never_taken_for_a_sealed_one(vault: Any) -> Non
         view.get_checked("forged", codec.unpack)
 
 
-async def test_a_sealed_record_is_never_taken_for_a_plain_one(vault: Any) -> None:
+async def test_encrypted_record_is_rejected_where_plaintext_is_expected(vault: Any) -> None:
     await vault.put("a/k", b"v")
     vault.backend.apply([(b"core/seal-config", vault.backend.get(b"a/k"))])
     with pytest.raises(FrameInvalid):
         vault.barrier.get_plain("core/seal-config")
 
 
-async def test_classes_of_keys_are_kept_apart(vault: Any) -> None:
+async def test_bootstrap_keys_and_encrypted_keys_use_separate_apis(vault: Any) -> None:
     barrier = vault.barrier
     for path in ("core/keyring", "core/seal-config", "core/hsm/x", "core/recovery-key"):
         with pytest.raises(KeyInvalid), barrier.view("").transaction() as tx:
@@ -138,7 +138,7 @@ async def test_classes_of_keys_are_kept_apart(vault: Any) -> None:
     assert (barrier.get_plain("core/hsm/a"), barrier.get_plain("core/hsm/b")) == (None, b"2")
 
 
-async def test_an_unknown_term_says_so(vault: Any) -> None:
+async def test_record_with_unknown_key_term_raises_key_term_unknown(vault: Any) -> None:
     await vault.put("k", b"v")
     record = bytearray(vault.backend.get(b"k"))
     record[12] = 9
@@ -147,7 +147,7 @@ async def test_an_unknown_term_says_so(vault: Any) -> None:
         vault.barrier.view("").get("k")
 
 
-async def test_a_root_sealed_record_of_another_kind(vault: Any) -> None:
+async def test_unseal_rejects_a_keyring_record_with_wrong_flags(vault: Any) -> None:
     vault.barrier.seal()
     record = bytearray(vault.backend.get(b"core/keyring"))
     record[8] = 1
@@ -156,7 +156,7 @@ async def test_a_root_sealed_record_of_another_kind(vault: Any) -> None:
         vault.barrier.unseal(ROOT)
 
 
-async def test_a_standby_does_not_write(vault: Any) -> None:
+async def test_standby_rejects_writes(vault: Any) -> None:
     vault.log.is_active = False
     with pytest.raises(NotActive):
         vault.barrier.view("").transaction()
@@ -167,8 +167,8 @@ async def test_a_standby_does_not_write(vault: Any) -> None:
     assert not await vault.barrier.keyring.maintain()
 
 
-async def test_sealing_over_writes_in_flight(vault: Any) -> None:
-    """What is in flight is forgotten on seal; until it is applied a new transaction could not see it."""
+async def test_transactions_wait_for_writes_that_were_in_flight_during_seal(vault: Any) -> None:
+    """Sealing discards the overlay of writes in flight, so a new transaction could not see them until they are applied."""
     vault.log.is_held = True
     view = vault.barrier.view("")
     with view.transaction() as tx:
@@ -181,36 +181,36 @@ async def test_sealing_over_writes_in_flight(vault: Any) -> None:
     vault.log.release()
     await tx.commit()
     await asyncio.sleep(0)
-    with view.transaction() as again:
-        assert again.get("k") == b"1"
+    with view.transaction() as next_tx:
+        assert next_tx.get("k") == b"1"
 
 
-async def test_nothing_of_a_replaced_store_is_remembered(vault: Any) -> None:
+async def test_store_replacement_invalidates_cached_records(vault: Any) -> None:
     view = vault.barrier.view("a/")
     await vault.put("a/k", b"first")
     before = vault.records()
     await vault.put("a/k", b"second")
     assert view.get_checked("k", bytes) == b"second"
     index = view.index_of("k")
-    # The same index, other content: what an old snapshot of another history may well hold.
+    # The same index with different content, as in a snapshot of a diverged history.
     stored = before[b"a/k"]
-    vault.put_back({**before, b"a/k": index.to_bytes(8, "big") + stored[8:]})
+    vault.replace_records({**before, b"a/k": index.to_bytes(8, "big") + stored[8:]})
     vault.barrier.on_store_replaced()
     assert view.index_of("k") == index
     assert view.get_checked("k", bytes) == b"first"
     assert view.get("k") == b"first"
 
 
-async def test_what_was_in_flight_is_not_seen_over_a_replaced_store(vault: Any) -> None:
+async def test_store_replacement_hides_writes_in_flight(vault: Any) -> None:
     await vault.put("a/k", b"1")
     old = vault.records()
     vault.log.is_held = True
     with vault.barrier.view("a/").transaction() as tx:
         tx.put("k", b"2")
-    vault.put_back(old)
+    vault.replace_records(old)
     vault.barrier.on_store_replaced()
-    with vault.barrier.view("a/").transaction() as later:
-        assert later.get("k") == b"1"
+    with vault.barrier.view("a/").transaction() as later_tx:
+        assert later_tx.get("k") == b"1"
     vault.log.fail()
     with pytest.raises(CommitUnknown):
         await tx.commit()

@@ -1,4 +1,4 @@
-"""Terms, counts, rotation rules, and the keyring under its root key."""
+"""The keyring: key terms, encryption counts, rotation settings, and encryption with the root key."""
 
 from dataclasses import replace
 
@@ -16,19 +16,19 @@ NOW = 1_700_000_000.0
 DAY = 24 * 3600
 
 
-def test_round_trip() -> None:
+def test_keyring_round_trips() -> None:
     keyring = Keyring.create(b"a" * 32, NOW).with_new_term(b"b" * 32, NOW + 5).with_counts({1: 10, 2: 3})
     keyring = replace(keyring, rotation=RotationConfig(1_000_000, 2 * DAY, is_enabled=False))
-    opened = Keyring.decrypt(ROOT, b"core/keyring", keyring.encrypt(ROOT, b"core/keyring"))
-    assert opened == keyring
-    assert opened.active.term == 2
+    decrypted = Keyring.decrypt(ROOT, b"core/keyring", keyring.encrypt(ROOT, b"core/keyring"))
+    assert decrypted == keyring
+    assert decrypted.active.term == 2
 
 
-def test_flips_other_keys_and_places_are_refused() -> None:
+def test_keyring_decryption_rejects_tampering_wrong_key_and_wrong_path() -> None:
     sealed = Keyring.create(b"a" * 32, NOW).encrypt(ROOT, b"p")
-    for at in range(len(sealed)):
+    for offset in range(len(sealed)):
         changed = bytearray(sealed)
-        changed[at] ^= 0x10
+        changed[offset] ^= 0x10
         with pytest.raises((FrameInvalid, StoreCorrupt)):
             Keyring.decrypt(ROOT, b"p", bytes(changed))
     with pytest.raises(FrameInvalid):
@@ -48,14 +48,16 @@ def test_flips_other_keys_and_places_are_refused() -> None:
         {"terms": [[1, 5, 0, 0]], "rotation": [1, 0, True]},
     ],
 )
-def test_nonsense_under_the_right_key_is_damage(content: object) -> None:
+def test_malformed_keyring_is_reported_as_corrupt(content: object) -> None:
     with pytest.raises(StoreCorrupt):
         Keyring.decrypt(ROOT, b"p", b"\x01" + AEAD(ROOT).seal(codec.pack(content), b"p"))
 
 
 @pytest.mark.integration
 @given(st.integers(0, 2**33), st.floats(0, 1e6), st.sampled_from([0, DAY, 5 * DAY]), st.booleans())
-def test_when_rotation_is_due(encryptions: int, age: float, interval: int, is_enabled: bool) -> None:
+def test_rotation_is_due_by_encryption_count_or_age(
+    encryptions: int, age: float, interval: int, is_enabled: bool
+) -> None:
     keyring = replace(
         Keyring.create(bytes(32), NOW), rotation=RotationConfig(interval_seconds=interval, is_enabled=is_enabled)
     )
@@ -64,7 +66,7 @@ def test_when_rotation_is_due(encryptions: int, age: float, interval: int, is_en
     assert keyring.is_rotation_due(encryptions, NOW + age) == (is_enabled and (by_use or by_age))
 
 
-def test_counts_never_shrink() -> None:
+def test_encryption_counts_never_decrease() -> None:
     keyring = Keyring.create(bytes(32), NOW).with_counts({1: 9})
     assert keyring.with_counts({1: 4}).active.encryptions == 9
     assert keyring.with_counts({}).active.encryptions == 9
@@ -74,10 +76,10 @@ def test_counts_never_shrink() -> None:
     "rotation",
     [RotationConfig(999_999), RotationConfig(OPERATIONS_MAX_DEFAULT + 1), RotationConfig(interval_seconds=DAY - 1)],
 )
-def test_refused_rotation_rules(rotation: RotationConfig) -> None:
+def test_invalid_rotation_config_is_rejected(rotation: RotationConfig) -> None:
     with pytest.raises(ValueError, match=r"max_operations|interval"):
         rotation.validate()
 
 
-def test_keys_do_not_show() -> None:
+def test_repr_hides_the_keys() -> None:
     assert "aaaa" not in repr(Keyring.create(b"a" * 32, NOW))

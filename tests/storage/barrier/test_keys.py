@@ -12,7 +12,7 @@ ROOT = bytes(range(32))
 OTHER_ROOT = bytes(range(1, 33))
 
 
-async def test_reload_takes_up_a_keyring_from_elsewhere(vault: Any) -> None:
+async def test_reload_picks_up_a_keyring_written_by_another_node(vault: Any) -> None:
     before = vault.backend.get(b"core/keyring")
     await vault.barrier.keyring.rotate()
     after = vault.backend.get(b"core/keyring")
@@ -24,8 +24,8 @@ async def test_reload_takes_up_a_keyring_from_elsewhere(vault: Any) -> None:
     assert vault.barrier.keyring.status().term == 2
 
 
-class OwnLog:
-    """The log as another node has it: it writes once it is active."""
+class StandbyLog:
+    """Another node's view of the log, which accepts writes only once that node is active."""
 
     def __init__(self, log: Any) -> None:
         self.is_active = False
@@ -40,19 +40,19 @@ class OwnLog:
 
 
 @pytest.fixture
-def own_log(vault: Any) -> OwnLog:
-    return OwnLog(vault.log)
+def standby_log(vault: Any) -> StandbyLog:
+    return StandbyLog(vault.log)
 
 
 @pytest.fixture
-def standby(vault: Any, own_log: OwnLog) -> Barrier:
-    """Another node's barrier over the same store, unsealed."""
-    made = Barrier(vault.backend, own_log)
-    made.unseal(ROOT)
-    return made
+def standby(vault: Any, standby_log: StandbyLog) -> Barrier:
+    """Return another node's unsealed barrier over the same store."""
+    barrier = Barrier(vault.backend, standby_log)
+    barrier.unseal(ROOT)
+    return barrier
 
 
-async def test_a_standby_of_the_first_release_follows_rotations_and_rekeys(vault: Any, standby: Barrier) -> None:
+async def test_standby_of_the_first_release_follows_rotations_and_rekeys(vault: Any, standby: Barrier) -> None:
     vault.has_older_nodes = True
     await vault.barrier.keyring.rotate()
     await vault.barrier.keyring.rekey(OTHER_ROOT)
@@ -67,7 +67,7 @@ async def test_a_standby_of_the_first_release_follows_rotations_and_rekeys(vault
     assert standby.keyring.status().term == 5
 
 
-async def test_a_standby_follows_with_what_it_was_handed_before(vault: Any, standby: Barrier) -> None:
+async def test_standby_follows_rekeys_with_root_keys_imported_in_advance(vault: Any, standby: Barrier) -> None:
     for root_key in (OTHER_ROOT, ROOT[::-1]):
         standby.keys.import_root_key(vault.barrier.keys.export_root_key(root_key))
         await vault.barrier.keyring.rekey(root_key)
@@ -78,8 +78,8 @@ async def test_a_standby_follows_with_what_it_was_handed_before(vault: Any, stan
     assert standby.view("").get("k") == b"v"
 
 
-async def test_a_standby_that_was_not_handed_the_root_key_leaves_new_records_to_others(
-    vault: Any, standby: Barrier, own_log: OwnLog
+async def test_standby_without_the_new_root_key_raises_not_active_until_it_imports_the_key(
+    vault: Any, standby: Barrier, standby_log: StandbyLog
 ) -> None:
     await vault.put("old", b"v")
     await vault.barrier.keyring.rotate()
@@ -91,13 +91,13 @@ async def test_a_standby_that_was_not_handed_the_root_key_leaves_new_records_to_
     assert standby.view("").get("old") == b"v"
     with pytest.raises(NotActive):
         standby.view("").get("new")
-    own_log.is_active = True
+    standby_log.is_active = True
     for attempt in (standby.keyring.rotate, lambda: standby.keyring.rekey(OTHER_ROOT)):
         with pytest.raises(NotActive):
             await attempt()
-    for refused in (standby.view("").transaction, standby.keys.root_key, standby.keys.export_root_key):
+    for operation in (standby.view("").transaction, standby.keys.root_key, standby.keys.export_root_key):
         with pytest.raises(NotActive):
-            refused()
+            operation()
     assert not await standby.keyring.maintain()
     standby.keys.import_root_key(vault.barrier.keys.export_root_key())
     assert standby.view("").get("new") == b"v"
@@ -105,15 +105,15 @@ async def test_a_standby_that_was_not_handed_the_root_key_leaves_new_records_to_
     assert not standby.keys._heirs._keys
 
 
-async def test_a_member_of_another_history_hands_over_nothing(vault: Any, make_vault: Any) -> None:
-    other = await make_vault()
+async def test_root_key_export_of_another_cluster_is_rejected(vault: Any, create_vault: Any) -> None:
+    other = await create_vault()
     with pytest.raises(RootKeyInvalid):
         vault.barrier.keys.import_root_key(other.barrier.keys.export_root_key(OTHER_ROOT))
     with pytest.raises(RootKeyInvalid):
         vault.barrier.keys.import_root_key(b"nonsense")
 
 
-async def test_refresh_looks_only_if_the_keys_changed(vault: Any, standby: Barrier, monkeypatch) -> None:
+async def test_refresh_reloads_only_if_the_keyring_changed(vault: Any, standby: Barrier, monkeypatch) -> None:
     monkeypatch.setattr(standby.keys, "reload", None)
     await vault.put("k", b"v")
     standby.keys.refresh()
@@ -121,7 +121,7 @@ async def test_refresh_looks_only_if_the_keys_changed(vault: Any, standby: Barri
     standby.keys.refresh()
 
 
-async def test_a_standby_that_cannot_follow_says_so(vault: Any, standby: Barrier) -> None:
+async def test_refresh_raises_if_the_successor_root_key_is_missing_or_corrupt(vault: Any, standby: Barrier) -> None:
     vault.has_older_nodes = True
     await vault.barrier.keyring.rekey(OTHER_ROOT)
     vault.backend.apply([(b"core/keyring/root-key", None)])
@@ -129,13 +129,13 @@ async def test_a_standby_that_cannot_follow_says_so(vault: Any, standby: Barrier
         standby.keys.refresh()
     await vault.barrier.keyring.rekey(OTHER_ROOT)
     changed = bytearray(vault.backend.get(b"core/keyring/root-key"))
-    changed[20] ^= 1  # of what is sealed under the first term, the only one that the standby has
+    changed[20] ^= 1  # in the part encrypted under term 1, the only term that the standby has
     vault.backend.apply([(b"core/keyring/root-key", bytes(changed))])
     with pytest.raises(RootKeyInvalid):
         standby.keys.refresh()
 
 
-async def test_counts_of_another_node_are_taken_up(vault: Any, standby: Barrier) -> None:
+async def test_refresh_picks_up_encryption_counts_of_another_node(vault: Any, standby: Barrier) -> None:
     for number in range(5):
         await vault.put(f"k{number}", b"v")
     await vault.barrier.keyring.persist_counts()
@@ -143,31 +143,31 @@ async def test_counts_of_another_node_are_taken_up(vault: Any, standby: Barrier)
     assert standby.keyring.status().encryptions == 5
 
 
-async def test_a_replaced_store_may_have_another_key_in_a_term(vault: Any) -> None:
+async def test_store_replacement_reloads_a_term_whose_key_differs(vault: Any) -> None:
     await vault.put("a/k", b"1")
     fork = vault.records()
     await vault.barrier.keyring.rotate()
     await vault.put("a/k", b"2")
     first = vault.records()
-    vault.put_back(fork)
+    vault.replace_records(fork)
     vault.barrier.on_store_replaced()
     vault.log.machine.reload()
     await vault.barrier.keyring.rotate()
     await vault.put("a/k", b"3")
-    sealed = vault.barrier.keyring.status().encryptions
-    vault.put_back(first)
+    encryption_count = vault.barrier.keyring.status().encryptions
+    vault.replace_records(first)
     vault.barrier.on_store_replaced()
     assert vault.barrier.view("a/").get("k") == b"2"
     assert vault.barrier.keyring.status().term == 2
-    # Term 1 is the same key in all of them: what it has sealed stays counted.
-    assert vault.barrier.keys.by_term[1].sealed >= sealed
+    # Term 1 has the same key in every store, so its encryption count is preserved.
+    assert vault.barrier.keys.by_term[1].sealed >= encryption_count
 
 
-async def test_a_store_that_the_root_key_does_not_open_is_told(vault: Any) -> None:
+async def test_store_replacement_raises_if_the_root_key_does_not_match(vault: Any) -> None:
     await vault.put("a/k", b"1")
     old = vault.records()
     await vault.barrier.keyring.rekey(OTHER_ROOT)
-    vault.put_back(old)
+    vault.replace_records(old)
     with pytest.raises(RootKeyInvalid):
         vault.barrier.on_store_replaced()
     vault.barrier.seal()

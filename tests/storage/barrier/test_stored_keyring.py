@@ -1,4 +1,4 @@
-"""Changes of the keyring: rotation, another root key, and what a thief of old keys can open afterwards."""
+"""Keyring changes: rotation, rekey, and what an attacker with old keys can decrypt afterwards."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -16,7 +16,7 @@ ROOT = bytes(range(32))
 OTHER_ROOT = bytes(range(1, 33))
 
 
-async def test_rotation(vault: Any) -> None:
+async def test_rotation_encrypts_new_records_with_a_new_term_and_old_records_stay_readable(vault: Any) -> None:
     view = vault.barrier.view("a/")
     await vault.put("a/old", b"1")
     vault.now += 10
@@ -33,7 +33,7 @@ async def test_rotation(vault: Any) -> None:
     assert vault.barrier.keyring.status().term == 2
 
 
-async def test_rekey(vault: Any) -> None:
+async def test_only_the_new_root_key_unseals_after_rekey(vault: Any) -> None:
     await vault.put("k", b"v")
     await vault.barrier.keyring.rekey(OTHER_ROOT, {"core/seal-config": b"new"})
     assert vault.barrier.keys.is_root_key(OTHER_ROOT)
@@ -48,11 +48,11 @@ async def test_rekey(vault: Any) -> None:
         await vault.barrier.keyring.rekey(b"short")
 
 
-async def cancelled(vault: Any, change: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-    """A change whose caller gives up while the write is in flight."""
+async def start_and_cancel(vault: Any, change: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+    """Start a keyring change, and cancel its caller while the write is in flight."""
     vault.log.is_held = True
     task = asyncio.get_running_loop().create_task(change)
-    for _ in range(3):  # twice cancelled is not sooner cancelled
+    for _ in range(3):  # repeated cancellation must not interrupt the change either
         await asyncio.sleep(0)
         task.cancel()
     await asyncio.sleep(0)
@@ -60,8 +60,8 @@ async def cancelled(vault: Any, change: Coroutine[Any, Any, Any]) -> asyncio.Tas
     return task
 
 
-async def test_a_rekey_whose_caller_is_gone_is_finished(vault: Any) -> None:
-    task = await cancelled(vault, vault.barrier.keyring.rekey(OTHER_ROOT))
+async def test_rekey_completes_when_its_caller_is_cancelled(vault: Any) -> None:
+    task = await start_and_cancel(vault, vault.barrier.keyring.rekey(OTHER_ROOT))
     assert vault.barrier.keys.is_root_key(ROOT)
     rotation = asyncio.get_running_loop().create_task(vault.barrier.keyring.rotate())
     await asyncio.sleep(0)
@@ -77,30 +77,30 @@ async def test_a_rekey_whose_caller_is_gone_is_finished(vault: Any) -> None:
     assert vault.barrier.keyring.status().term == 3
 
 
-async def test_a_rotation_whose_caller_is_gone_is_finished(vault: Any) -> None:
-    task = await cancelled(vault, vault.barrier.keyring.rotate())
+async def test_rotation_completes_when_its_caller_is_cancelled(vault: Any) -> None:
+    task = await start_and_cancel(vault, vault.barrier.keyring.rotate())
     vault.log.release()
     with pytest.raises(asyncio.CancelledError):
         await task
     assert vault.barrier.keyring.status().term == 2
 
 
-async def test_a_rekey_that_the_log_lost_changes_nothing(vault: Any) -> None:
-    task = await cancelled(vault, vault.barrier.keyring.rekey(OTHER_ROOT))
+async def test_rekey_keeps_the_old_root_key_if_the_log_fails(vault: Any) -> None:
+    task = await start_and_cancel(vault, vault.barrier.keyring.rekey(OTHER_ROOT))
     vault.log.fail()
     with pytest.raises(CommitUnknown):
         await task
     assert vault.barrier.keys.is_root_key(ROOT)
 
 
-async def test_a_rekey_leaves_no_key_behind(vault: Any) -> None:
+async def test_rekey_wipes_the_old_root_key(vault: Any) -> None:
     before = vault.barrier.keys._root_key
     await vault.barrier.keyring.rekey(OTHER_ROOT)
     assert len(before) == 0
 
 
-async def test_a_barrier_sealed_during_a_rekey_keeps_no_key(vault: Any) -> None:
-    task = await cancelled(vault, vault.barrier.keyring.rekey(OTHER_ROOT))
+async def test_barrier_sealed_during_rekey_holds_no_root_key(vault: Any) -> None:
+    task = await start_and_cancel(vault, vault.barrier.keyring.rekey(OTHER_ROOT))
     vault.barrier.seal()
     vault.log.release()
     with pytest.raises(asyncio.CancelledError):
@@ -110,7 +110,7 @@ async def test_a_barrier_sealed_during_a_rekey_keeps_no_key(vault: Any) -> None:
     vault.barrier.unseal(OTHER_ROOT)
 
 
-async def test_counts_and_automatic_rotation(vault: Any) -> None:
+async def test_encryption_counts_persist_and_trigger_automatic_rotation(vault: Any) -> None:
     barrier = vault.barrier
     for number in range(3):
         await vault.put(f"k{number}", b"v")
@@ -133,9 +133,9 @@ async def test_counts_and_automatic_rotation(vault: Any) -> None:
 
 
 @pytest.mark.parametrize("order", ["rotate rekey", "rekey rotate", "rekey", "rotate rekey rotate", "rekey rekey"])
-async def test_stolen_keys_open_nothing_that_is_written_after_a_rekey(vault: Any, order: str) -> None:
-    """Whoever has them sees every record of the store, also those that were replaced since."""
-    seen: list[tuple[bytes, bytes]] = []
+async def test_stolen_keys_decrypt_nothing_written_after_a_rekey(vault: Any, order: str) -> None:
+    """The attacker sees every record of the store, including those that were overwritten since."""
+    observed_records: list[tuple[bytes, bytes]] = []
     await vault.barrier.keyring.rotate()
     thief = Thief(vault.barrier)
     for number, change in enumerate(order.split()):
@@ -144,19 +144,19 @@ async def test_stolen_keys_open_nothing_that_is_written_after_a_rekey(vault: Any
             if change == "rotate"
             else vault.barrier.keyring.rekey(bytes([number]) * 32, None, {"k": b"r"})
         )
-        seen += vault.records().items()
+        observed_records += vault.records().items()
     assert vault.barrier.view("").get("k") == b"r"
     assert thief.reads(b"k", vault.backend.get(b"k")) is None
     await vault.put("after", b"v")
-    seen += vault.records().items()
-    thief.learn(seen)
+    observed_records += vault.records().items()
+    thief.learn(observed_records)
     assert vault.barrier.keys.root_key() not in thief.roots
-    assert [thief.reads(key, record) for key, record in seen if key in {b"after", b"k"}] == [None] * sum(
-        key in {b"after", b"k"} for key, _ in seen
+    assert [thief.reads(key, record) for key, record in observed_records if key in {b"after", b"k"}] == [None] * sum(
+        key in {b"after", b"k"} for key, _ in observed_records
     )
 
 
-async def test_the_successor_for_older_nodes_is_out_of_reach_and_goes_with_them(vault: Any) -> None:
+async def test_successor_root_key_record_is_inaccessible_and_deleted_without_older_nodes(vault: Any) -> None:
     vault.has_older_nodes = True
     await vault.barrier.keyring.rekey(OTHER_ROOT)
     with pytest.raises(KeyInvalid):
@@ -172,25 +172,25 @@ async def test_the_successor_for_older_nodes_is_out_of_reach_and_goes_with_them(
 
 
 @pytest.mark.parametrize("change", ["rotate", "rekey"])
-async def test_keys_that_a_replaced_store_does_not_hold_are_not_used(vault: Any, change: str) -> None:
+async def test_new_keys_are_discarded_if_the_store_is_replaced(vault: Any, change: str) -> None:
     await vault.put("a/k", b"1")
     old = vault.records()
     vault.log.is_held = True
-    changing = asyncio.ensure_future(
+    change_task = asyncio.ensure_future(
         vault.barrier.keyring.rotate() if change == "rotate" else vault.barrier.keyring.rekey(OTHER_ROOT)
     )
     await asyncio.sleep(0)
     vault.log.release()
-    vault.put_back(old)
+    vault.replace_records(old)
     vault.barrier.on_store_replaced()
     with pytest.raises(CommitUnknown):
-        await changing
+        await change_task
     assert vault.barrier.keyring.status().term == 1
     assert vault.barrier.keys.is_root_key(ROOT)
 
 
-async def test_a_newer_keyring_of_another_node_stays_in_use(vault: Any) -> None:
-    """It may be applied between a rotation here and its caller's next turn."""
+async def test_local_rotation_does_not_override_a_newer_keyring_of_another_node(vault: Any) -> None:
+    """The newer keyring can be applied after the local rotation commits and before its caller resumes."""
     vault.log.is_held = True
     rotation = asyncio.ensure_future(vault.barrier.keyring.rotate())
     await asyncio.sleep(0)

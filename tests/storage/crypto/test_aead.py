@@ -1,4 +1,4 @@
-"""The cipher: a published vector, limits, refusals."""
+"""The AEAD cipher: a published test vector, usage limits and invalid input."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.errors import FrameInvalid, KeyTermExhausted
 
 
-def test_opens_a_published_vector() -> None:
+def test_published_test_vector_decrypts() -> None:
     """McGrew and Viega, "The Galois/Counter Mode of Operation", test case 16."""
     key = bytes.fromhex("feffe9928665731c6d6a8f9467308308" * 2)
     nonce = bytes.fromhex("cafebabefacedbaddecaf888")
@@ -24,7 +24,7 @@ def test_opens_a_published_vector() -> None:
     assert AEAD(key).open(nonce + ciphertext + tag, associated) == plaintext
 
 
-def test_counts_and_stops_at_the_limit() -> None:
+def test_key_is_exhausted_at_the_message_limit() -> None:
     key = AEAD(bytes(32), sealed=aead.MESSAGES_MAX - 1)
     key.seal(b"", b"")
     assert key.sealed == aead.MESSAGES_MAX
@@ -32,18 +32,18 @@ def test_counts_and_stops_at_the_limit() -> None:
         key.seal(b"", b"")
 
 
-def test_never_seals_alike() -> None:
+def test_nonces_are_unique() -> None:
     key = AEAD(bytes(32))
     assert len({key.seal(b"same", b"")[: aead.NONCE_BYTES] for _ in range(1000)}) == 1000
 
 
 @pytest.mark.parametrize("size", range(aead.NONCE_BYTES + aead.TAG_BYTES))
-def test_short_input_is_refused(size: int) -> None:
+def test_short_ciphertext_is_rejected(size: int) -> None:
     with pytest.raises(FrameInvalid):
         AEAD(bytes(32)).open(bytes(size), b"")
 
 
-def test_key_length_and_silence() -> None:
+def test_short_key_is_rejected_and_repr_hides_the_key() -> None:
     with pytest.raises(ValueError, match="32 bytes"):
         AEAD(bytes(16))
     assert repr(AEAD(bytes(32))) == "<AEAD>"

@@ -1,4 +1,4 @@
-"""Secrets do not show, compare safely, and can be wiped."""
+"""`SecretBytes` hides its content, compares safely, and can be wiped."""
 
 import copy
 
@@ -7,7 +7,7 @@ import pytest
 from strongroom_storage.crypto.secret import SecretBytes
 
 
-def test_does_not_show() -> None:
+def test_secret_cannot_be_printed_copied_or_hashed() -> None:
     secret = SecretBytes(b"hunter2")
     assert "hunter2" not in f"{secret} {secret!r} {[secret]}"
     with pytest.raises(TypeError):
@@ -16,13 +16,13 @@ def test_does_not_show() -> None:
         hash(secret)
 
 
-def test_compares_with_its_like_only() -> None:
+def test_secret_equals_only_another_secret() -> None:
     assert SecretBytes(b"a") == SecretBytes(b"a")
     assert SecretBytes(b"a") != SecretBytes(b"b")
     assert SecretBytes(b"a") != b"a"
 
 
-def test_wipes() -> None:
+def test_secret_is_wiped_on_context_exit() -> None:
     source = bytearray(b"key")
     with SecretBytes(source) as secret:
         source[0] = 0

@@ -1,4 +1,4 @@
-"""Envelopes open with their key and with nothing else."""
+"""An envelope decrypts only with its own key."""
 
 import pytest
 from hypothesis import given
@@ -12,14 +12,14 @@ KEY = bytes(range(32))
 
 @pytest.mark.integration
 @given(st.binary(max_size=64), st.text(max_size=40))
-def test_what_was_sealed_comes_back_with_the_name_of_its_key(plaintext, key_id):
+def test_envelope_round_trips_with_its_key_id(plaintext, key_id):
     envelope = seal_envelope(KEY, key_id, plaintext)
     assert read_envelope_key_id(envelope) == key_id
     assert open_envelope(KEY, envelope) == plaintext
 
 
 @given(st.data())
-def test_every_flipped_bit_is_noticed(data):
+def test_every_flipped_bit_is_detected(data):
     envelope = bytearray(seal_envelope(KEY, "k1", b"root key"))
     position = data.draw(st.integers(0, len(envelope) * 8 - 1))
     envelope[position // 8] ^= 1 << position % 8
@@ -28,17 +28,17 @@ def test_every_flipped_bit_is_noticed(data):
 
 
 @given(st.binary(max_size=80))
-def test_any_bytes_are_refused_cleanly(junk):
+def test_arbitrary_bytes_raise_unwrap_failed(junk):
     for blob in (junk, b"SRK\x01" + junk):
         with pytest.raises(UnwrapFailed):
             open_envelope(KEY, blob)
 
 
-def test_another_key_does_not_open_it():
+def test_envelope_does_not_decrypt_with_another_key():
     with pytest.raises(UnwrapFailed, match="message authentication failed"):
         open_envelope(bytes(32), seal_envelope(KEY, "k1", b"root key"))
 
 
-def test_a_key_id_has_a_limit():
+def test_overlong_key_id_is_rejected():
     with pytest.raises(SealConfigInvalid):
         seal_envelope(KEY, "x" * 256, b"")

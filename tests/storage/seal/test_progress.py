@@ -1,4 +1,4 @@
-"""Ceremony state: order, repetition, forgetting."""
+"""Progress of unseal, rekey and root generation: nonces, duplicate shares and reset."""
 
 import pytest
 from hypothesis import given
@@ -16,10 +16,10 @@ from strongroom_storage.seal.progress import (
 )
 from strongroom_storage.seal.shares import SharePlan
 
-ORDER = RekeyParameters(SharePlan(3, 2), is_verified=True)
+REKEY_PARAMETERS = RekeyParameters(SharePlan(3, 2), is_verified=True)
 
 
-def test_an_unseal_attempt_has_one_nonce_and_ends_with_all_shares():
+def test_unseal_attempt_keeps_its_first_nonce_and_completes_at_the_threshold():
     progress = UnsealProgress()
     assert progress.offer(b"a" * 33, 3, "one") is None
     assert progress.offer(b"b" * 33, 3, "two") is None
@@ -28,14 +28,14 @@ def test_an_unseal_attempt_has_one_nonce_and_ends_with_all_shares():
     assert (progress.nonce, progress.count) == ("", 0)
 
 
-def test_a_repeated_share_is_not_counted():
+def test_duplicate_share_is_not_counted():
     progress = UnsealProgress()
     for _ in range(5):
         assert progress.offer(b"a" * 33, 2, "n") is None
     assert progress.count == 1
 
 
-def test_reset_forgets_shares_and_nonce():
+def test_reset_discards_shares_and_nonce():
     progress = UnsealProgress()
     progress.offer(b"a" * 33, 3, "n")
     progress.reset()
@@ -44,40 +44,40 @@ def test_reset_forgets_shares_and_nonce():
 
 @pytest.mark.integration
 @given(st.lists(st.binary(min_size=16, max_size=33), max_size=30), st.integers(1, 6))
-def test_unsealing_never_ends_before_the_threshold_of_different_shares(shares, threshold):
+def test_unseal_completes_exactly_at_the_threshold_of_distinct_shares(shares, threshold):
     progress = UnsealProgress()
     seen = set()
     for share in shares:
         seen.add(share)
-        whole = progress.offer(share, threshold, "n")
-        assert (whole is not None) == (len(seen) == threshold)
-        if whole is not None:
-            assert set(whole) == seen
+        collected = progress.offer(share, threshold, "n")
+        assert (collected is not None) == (len(seen) == threshold)
+        if collected is not None:
+            assert set(collected) == seen
             seen = set()
         assert progress.count == len(seen)
 
 
-def test_no_share_is_printed():
+def test_repr_hides_shares_and_keys():
     collector = ShareCollector()
     collector.add(b"very secret share")
-    progress = RekeyProgress(ORDER, "n", given=collector)
+    progress = RekeyProgress(REKEY_PARAMETERS, "n", given=collector)
     progress.begin_verification(b"very secret new key", "v")
     generation = RootGeneration("n", otp="very secret otp", pgp_key="very secret too")
-    for thing in (collector, progress, generation, UnsealProgress("n", collector)):
-        assert "secret share" not in repr(thing)
-        assert "very secret" not in repr(thing)
+    for state in (collector, progress, generation, UnsealProgress("n", collector)):
+        assert "secret share" not in repr(state)
+        assert "very secret" not in repr(state)
 
 
-def test_a_rekey_wants_its_own_nonce():
-    progress = RekeyProgress(ORDER, "mine")
+def test_rekey_rejects_a_wrong_nonce():
+    progress = RekeyProgress(REKEY_PARAMETERS, "mine")
     for nonce in ("", "other", "mine ", "é"):
         with pytest.raises(CeremonyRejected, match='nonce for this rekey operation is "mine"'):
             progress.offer(nonce, b"a" * 33, 2)
     assert len(progress.given) == 0
 
 
-def test_a_rekey_refuses_a_repeated_share():
-    progress = RekeyProgress(ORDER, "n")
+def test_rekey_rejects_a_duplicate_share():
+    progress = RekeyProgress(REKEY_PARAMETERS, "n")
     assert progress.offer("n", b"a" * 33, 2) is None
     with pytest.raises(CeremonyRejected, match="already been provided during this generation operation"):
         progress.offer("n", b"a" * 33, 2)
@@ -85,8 +85,8 @@ def test_a_rekey_refuses_a_repeated_share():
     assert len(progress.given) == 0
 
 
-def test_verification_holds_the_new_key_until_its_shares_come_back():
-    progress = RekeyProgress(ORDER, "n")
+def test_rekey_verification_holds_the_new_key_until_new_shares_are_submitted():
+    progress = RekeyProgress(REKEY_PARAMETERS, "n")
     with pytest.raises(CeremonyRejected, match="no rekey verification in progress"):
         progress.offer_verification("v", b"a" * 33)
     progress.begin_verification(b"new" * 8, "v")
@@ -109,7 +109,7 @@ def test_verification_holds_the_new_key_until_its_shares_come_back():
     assert not progress.matches(b"")
 
 
-def test_a_root_generation_wants_its_nonce_and_different_shares():
+def test_root_generation_rejects_a_wrong_nonce_and_duplicate_shares():
     generation = RootGeneration("n", otp="x")
     with pytest.raises(CeremonyRejected, match='root generation operation is "n"'):
         generation.offer("m", b"a" * 33, 2)
@@ -120,7 +120,7 @@ def test_a_root_generation_wants_its_nonce_and_different_shares():
     assert (generation.otp, len(generation.given)) == ("", 0)
 
 
-def test_masking_is_undone_by_masking():
+def test_token_is_xored_with_an_otp_of_the_same_length():
     token, otp = "hvs.abcdefghijklmnopqrstuvwx", "0123456789abcdefghijklmnopqr"
     masked = mask_token(token, otp)
     assert bytes(left ^ right for left, right in zip(masked, otp.encode(), strict=True)).decode() == token
@@ -128,5 +128,5 @@ def test_masking_is_undone_by_masking():
         mask_token(token, otp[:-1])
 
 
-def test_a_backup_keeps_every_share_of_a_person_with_several():
+def test_backup_groups_shares_by_pgp_fingerprint():
     assert group_by_fingerprint(["f", "g", "f"], [b"\x01", b"\x02", b"\x03"]) == {"f": ["01", "03"], "g": ["02"]}

@@ -1,4 +1,4 @@
-"""Splitting and combining: the field, the format, and who cannot open what."""
+"""Shamir's secret sharing: field arithmetic, the share format and the threshold."""
 
 import itertools
 import json
@@ -16,8 +16,8 @@ from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
 VECTORS = json.loads(Path(__file__, "../../../vectors/shamir.json").resolve().read_text())["cases"]
 
 
-def slow_product(left, right):
-    """Schoolbook: multiply the polynomials, then divide by 0x11b."""
+def multiply_naively(left, right):
+    """Multiply the polynomials by the schoolbook method, then reduce modulo 0x11b."""
     product = 0
     for bit in range(8):
         if right >> bit & 1:
@@ -29,9 +29,9 @@ def slow_product(left, right):
 
 
 @pytest.mark.integration
-def test_products_equal_schoolbook():
+def test_multiplication_matches_the_schoolbook_method():
     assert all(
-        shamir.multiply(left, right) == slow_product(left, right)
+        shamir.multiply(left, right) == multiply_naively(left, right)
         for left, right in itertools.product(range(0, 256, 3), range(256))
     )
 
@@ -44,13 +44,13 @@ def test_every_element_but_zero_has_an_inverse():
 @pytest.mark.integration
 @given(st.data())
 @settings(max_examples=60)
-def test_any_threshold_of_shares_opens_and_fewer_do_not(data):
-    shares = data.draw(st.integers(2, 12))
-    threshold = data.draw(st.integers(2, shares))
+def test_secret_is_recovered_with_the_threshold_of_shares_but_not_fewer(data):
+    share_count = data.draw(st.integers(2, 12))
+    threshold = data.draw(st.integers(2, share_count))
     secret = data.draw(st.binary(min_size=16, max_size=40))
-    made = shamir.split(secret, shares, threshold, random_bytes)
-    assert {len(share) for share in made} == {len(secret) + 1}
-    chosen = data.draw(st.permutations(made))
+    shares = shamir.split(secret, share_count, threshold, random_bytes)
+    assert {len(share) for share in shares} == {len(secret) + 1}
+    chosen = data.draw(st.permutations(shares))
     assert shamir.combine(chosen[:threshold]) == secret
     assert shamir.combine(chosen) == secret
     if threshold > 2:
@@ -60,18 +60,18 @@ def test_any_threshold_of_shares_opens_and_fewer_do_not(data):
 @pytest.mark.integration
 @given(st.binary(min_size=1, max_size=40), st.integers(2, 8), st.integers(0, 4))
 @settings(max_examples=30)
-def test_the_oracle_opens_ours_and_we_open_the_oracles(secret, threshold, spare):
-    ours = shamir.split(secret, threshold + spare, threshold, random_bytes)
-    assert pyshamir.combine([bytearray(share) for share in ours[:threshold]]) == secret
-    theirs = [bytes(part) for part in pyshamir.split(secret, threshold + spare, threshold)]
-    assert shamir.combine(theirs[spare:]) == secret
+def test_shares_interoperate_with_pyshamir(secret, threshold, spare):
+    our_shares = shamir.split(secret, threshold + spare, threshold, random_bytes)
+    assert pyshamir.combine([bytearray(share) for share in our_shares[:threshold]]) == secret
+    pyshamir_shares = [bytes(part) for part in pyshamir.split(secret, threshold + spare, threshold)]
+    assert shamir.combine(pyshamir_shares[spare:]) == secret
 
 
 @pytest.mark.parametrize("case", [case for case in VECTORS if case["shares"] > 1], ids=lambda case: str(case["shares"]))
-def test_shares_of_a_real_server_open(case):
-    parts = [bytes.fromhex(share) for share in case["keys"]]
+def test_shares_recorded_from_a_real_server_combine(case):
+    shares = [bytes.fromhex(share) for share in case["keys"]]
     key = bytes.fromhex(case["key"])
-    for subset in itertools.islice(itertools.combinations(parts, case["threshold"]), 12):
+    for subset in itertools.islice(itertools.combinations(shares, case["threshold"]), 12):
         assert shamir.combine(subset) == key
     assert shamir.combine([bytes.fromhex(share) for share in case["refused"]]) != key
 
@@ -84,20 +84,20 @@ def test_k_minus_one_shares_leave_every_secret_possible():
 
 
 def test_coordinates_are_distinct_and_never_zero():
-    made = shamir.split(b"key", 255, 2, random_bytes)
-    assert {share[-1] for share in made} == set(range(1, 256))
+    shares = shamir.split(b"key", 255, 2, random_bytes)
+    assert {share[-1] for share in shares} == set(range(1, 256))
 
 
-def test_entropy_without_variety_still_ends():
-    made = shamir.split(b"key", 5, 2, bytes)
-    assert len({share[-1] for share in made}) == 5
+def test_split_terminates_with_a_constant_entropy_source():
+    shares = shamir.split(b"key", 5, 2, bytes)
+    assert len({share[-1] for share in shares}) == 5
 
 
 @pytest.mark.parametrize(
     ("secret", "shares", "threshold"),
     [(b"", 3, 2), (b"x", 256, 2), (b"x", 3, 1), (b"x", 3, 0), (b"x", 2, 3), (b"x", 1, 1), (b"x", -1, -1)],
 )
-def test_plans_that_cannot_work_are_refused(secret, shares, threshold):
+def test_invalid_split_parameters_are_rejected(secret, shares, threshold):
     with pytest.raises(SharePlanInvalid):
         shamir.split(secret, shares, threshold, random_bytes)
 
@@ -115,13 +115,13 @@ def test_plans_that_cannot_work_are_refused(secret, shares, threshold):
         ([b"a\x01", b"b\x00"], "zero coordinate"),
     ],
 )
-def test_shares_that_cannot_belong_together_are_refused(shares, message):
+def test_inconsistent_shares_are_rejected(shares, message):
     with pytest.raises(ShareInvalid, match=message):
         shamir.combine(shares)
 
 
-def test_a_forged_share_at_zero_does_not_choose_the_key():
-    """At x = 0 lies the secret: a share that claims to be there would replace the key by its own bytes."""
-    real = shamir.split(bytes(32), 5, 3, random_bytes)[:2]
+def test_forged_share_at_coordinate_zero_is_rejected():
+    """The secret is the value at x = 0, so a share with that coordinate would replace the key with its own bytes."""
+    valid_shares = shamir.split(bytes(32), 5, 3, random_bytes)[:2]
     with pytest.raises(ShareInvalid):
-        shamir.combine([*real, b"\xff" * 32 + b"\x00"])
+        shamir.combine([*valid_shares, b"\xff" * 32 + b"\x00"])

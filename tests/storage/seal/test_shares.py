@@ -1,4 +1,4 @@
-"""Plans, and shares as people type them."""
+"""Validation of share counts and thresholds, and parsing of shares that operators enter."""
 
 import base64
 import contextlib
@@ -14,9 +14,9 @@ from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
 from strongroom_storage.seal.shares import SharePlan, check_share, combine_shares, decode_share, split_key
 
 
-def read_share(typed: str) -> bytes:
-    """What every ceremony does with a share: read it, then look at its length."""
-    share = decode_share(typed)
+def read_share(encoded: str) -> bytes:
+    """Decode a share and check its length, as every ceremony does."""
+    share = decode_share(encoded)
     check_share(share)
     return share
 
@@ -36,52 +36,52 @@ VECTORS = json.loads(Path(__file__, "../../../vectors/shamir.json").resolve().re
         (3, 300, "threshold must be less than 256"),
     ],
 )
-def test_plans_are_refused_in_known_words(shares, threshold, message):
+def test_invalid_share_plan_is_rejected_with_vaults_message(shares, threshold, message):
     with pytest.raises(SharePlanInvalid, match=f"^{message}$"):
         SharePlan(shares, threshold).check()
 
 
 @pytest.mark.integration
 @given(st.integers(1, 255), st.integers(1, 255))
-def test_a_plan_is_good_exactly_when_it_can_be_split(shares, threshold):
-    good = threshold <= shares and (threshold > 1 or shares == 1)
-    if good:
+def test_share_plan_is_valid_exactly_when_it_can_be_split(shares, threshold):
+    is_valid = threshold <= shares and (threshold > 1 or shares == 1)
+    if is_valid:
         SharePlan(shares, threshold).check()
     else:
         with pytest.raises(SharePlanInvalid):
             SharePlan(shares, threshold).check()
 
 
-def test_one_share_is_the_key_itself():
+def test_single_share_is_the_key_itself():
     assert split_key(b"k" * 32, SharePlan(1, 1), random_bytes) == [b"k" * 32]
     assert combine_shares([b"k" * 32], 1) == b"k" * 32
 
 
 @pytest.mark.parametrize("case", VECTORS, ids=lambda case: str(case["shares"]))
-def test_keys_of_a_real_server_are_read_and_joined(case):
-    read = [read_share(text) for text in case["keys_base64"]]
-    assert read == [read_share(text) for text in case["keys"]]
-    assert combine_shares(read[: case["threshold"]], case["threshold"]).hex() == case["key"]
+def test_keys_recorded_from_a_real_server_are_decoded_and_combined(case):
+    shares = [read_share(text) for text in case["keys_base64"]]
+    assert shares == [read_share(text) for text in case["keys"]]
+    assert combine_shares(shares[: case["threshold"]], case["threshold"]).hex() == case["key"]
 
 
 @pytest.mark.integration
 @given(st.binary(min_size=16, max_size=33))
-def test_both_spellings_are_read(share):
+def test_hex_and_base64_shares_are_accepted(share):
     assert read_share(share.hex()) == share
     assert read_share(share.hex().upper()) == share
     assert read_share(base64.b64encode(share).decode()) == share
 
 
-def test_a_base64_text_that_looks_like_hexadecimal_is_base64():
+def test_ambiguous_share_is_decoded_as_hex_only_if_the_length_is_valid():
     text = "abcdef0123456789" * 2 + "abcdef012345"  # 44 characters: 22 bytes as hexadecimal
     assert read_share(text) == bytes.fromhex(text)
-    long = "abcdef0123456789" * 5 + "abcdef01"  # 88 characters: 44 bytes as hexadecimal, 66 as base64
+    long_text = "abcdef0123456789" * 5 + "abcdef01"  # 88 characters: 44 bytes as hexadecimal, 66 as base64
     with pytest.raises(ShareInvalid, match="longer than maximum 33 bytes"):
-        read_share(long)
+        read_share(long_text)
 
 
 @pytest.mark.parametrize(
-    ("typed", "message"),
+    ("encoded", "message"),
     [
         ("zz", "must be a valid hex or base64 string"),
         ("00", "must be a valid hex or base64 string"),
@@ -96,13 +96,13 @@ def test_a_base64_text_that_looks_like_hexadecimal_is_base64():
         ("00" * 10_000_000, "longer than maximum 33 bytes"),
     ],
 )
-def test_what_is_no_share_is_refused(typed, message):
+def test_malformed_share_is_rejected(encoded, message):
     with pytest.raises(ShareInvalid, match=message):
-        read_share(typed)
+        read_share(encoded)
 
 
 @pytest.mark.integration
 @given(st.text(max_size=80))
-def test_any_text_gives_a_share_or_a_clean_refusal(typed):
+def test_arbitrary_text_decodes_or_raises_share_invalid(encoded):
     with contextlib.suppress(ShareInvalid):
-        assert 16 <= len(read_share(typed)) <= 33
+        assert 16 <= len(read_share(encoded)) <= 33

@@ -1,4 +1,4 @@
-"""Envelopes with a wrapped data key: they open with that key and with nothing else."""
+"""An envelope with a wrapped data key decrypts only with that key."""
 
 import pytest
 from hypothesis import given
@@ -19,7 +19,7 @@ KEY = bytes(range(32))
 
 
 @given(st.binary(max_size=64), st.text(max_size=40), st.binary(max_size=200))
-def test_what_was_sealed_comes_back_with_its_wrapped_key(plaintext, key_id, ciphertext):
+def test_envelope_round_trips_with_its_wrapped_key(plaintext, key_id, ciphertext):
     wrapped = WrappedKey(key_id, ciphertext)
     envelope = seal_wrapped(KEY, wrapped, plaintext)
     assert read_wrapped_key(envelope) == wrapped
@@ -27,7 +27,7 @@ def test_what_was_sealed_comes_back_with_its_wrapped_key(plaintext, key_id, ciph
 
 
 @given(st.data())
-def test_every_flipped_bit_is_noticed(data):
+def test_every_flipped_bit_is_detected(data):
     envelope = bytearray(seal_wrapped(KEY, WrappedKey("k1", b"wrapped"), b"root key"))
     position = data.draw(st.integers(0, len(envelope) * 8 - 1))
     envelope[position // 8] ^= 1 << position % 8
@@ -36,19 +36,19 @@ def test_every_flipped_bit_is_noticed(data):
 
 
 @given(st.binary(max_size=80))
-def test_any_bytes_are_refused_cleanly(junk):
+def test_arbitrary_bytes_raise_unwrap_failed(junk):
     for blob in (junk, b"SRK\x02" + junk, b"SRK\x02\x01k\x00\x02" + junk):
         with pytest.raises(UnwrapFailed):
             open_wrapped(KEY, blob)
 
 
 @pytest.mark.parametrize("key", [b"", bytes(31), bytes(32), bytes(33)])
-def test_another_key_does_not_open_it(key):
+def test_envelope_does_not_decrypt_with_another_key(key):
     with pytest.raises(UnwrapFailed):
         open_wrapped(key, seal_wrapped(KEY, WrappedKey("k1", b"wrapped"), b"root key"))
 
 
 @pytest.mark.parametrize("wrapped", [WrappedKey("x" * 256, b""), WrappedKey("k", bytes(WRAPPED_KEY_BYTES_MAX + 1))])
-def test_names_and_wrapped_keys_have_a_limit(wrapped):
+def test_overlong_key_id_or_wrapped_key_is_rejected(wrapped):
     with pytest.raises(SealConfigInvalid):
         seal_wrapped(KEY, wrapped, b"")

@@ -1,4 +1,4 @@
-"""Full disks in a cluster: nothing is acknowledged that is not durable, reads go on, and writes when there is space."""
+"""Full disks in a cluster: only durable writes are acknowledged, reads continue, and writes resume when space is free."""
 
 import msgpack
 import pytest
@@ -21,18 +21,18 @@ from strongroom_cluster.raft.disk.space import (
 COMMAND = msgpack.packb(("r", 1))
 
 
-def leader(world: World) -> SimNode | None:
-    settled = [node for node in world.nodes.values() if node.core and node.core.raft.is_established_leader]
-    return max(settled, key=lambda node: node.core.raft.term, default=None)
+def find_leader(world: World) -> SimNode | None:
+    leaders = [node for node in world.nodes.values() if node.core and node.core.raft.is_established_leader]
+    return max(leaders, key=lambda node: node.core.raft.term, default=None)
 
 
-def elected(world: World) -> SimNode:
-    assert world.run_for(5, lambda: leader(world) is not None)
+def wait_for_leader(world: World) -> SimNode:
+    assert world.run_for(5, lambda: find_leader(world) is not None)
     world.run_for(0.3)
-    return leader(world)
+    return find_leader(world)
 
 
-def others(world: World, *nodes: SimNode) -> list[SimNode]:
+def list_other_nodes(world: World, *nodes: SimNode) -> list[SimNode]:
     return [node for node in world.nodes.values() if node not in nodes]
 
 
@@ -41,25 +41,25 @@ def fill(node: SimNode, *parts: str) -> None:
 
 
 def write(node: SimNode) -> list[int | None]:
-    """Propose something; what becomes of it."""
-    fates: list[int | None] = []
-    node.core.propose(COMMAND, fates.append)
-    return fates
+    """Propose a command, and return the list that will receive its result."""
+    results: list[int | None] = []
+    node.core.propose(COMMAND, results.append)
+    return results
 
 
-def readable(world: World) -> list[str]:
-    """The nodes that answer a read."""
-    found: list[str] = []
+def list_readable_nodes(world: World) -> list[str]:
+    """Return the names of the nodes that can serve a read."""
+    names: list[str] = []
     for node in world.nodes.values():
         if node.core is not None:
             node.core.request_read_index(
-                lambda index, name=node.name: found.append(name) if index is not None else None
+                lambda index, name=node.name: names.append(name) if index is not None else None
             )
     world.run_for(6)
-    return sorted(found)
+    return sorted(names)
 
 
-def test_what_is_full_is_tried_again_in_time() -> None:
+def test_full_disk_is_retried_after_a_delay() -> None:
     space = DiskSpace()
     assert not space.is_full
     assert space.record_write_result(DiskConsumer.JOURNAL, 10.0, is_full=True)
@@ -76,14 +76,14 @@ def test_what_is_full_is_tried_again_in_time() -> None:
 PLENTY, LOW, NONE = DiskStatus
 
 
-def test_the_reserve() -> None:
+def test_disk_status_follows_the_reserve_with_hysteresis() -> None:
     space = DiskSpace(reserve_bytes=100 << 20)
     assert space.room is PLENTY
     assert not space.record_free_space(100 << 20)
     assert space.record_free_space(99 << 20)
     assert space.room is LOW
     assert not space.is_full
-    assert not space.record_free_space(110 << 20)  # as much as a segment comes and goes
+    assert not space.record_free_space(110 << 20)  # free space fluctuates by up to one segment
     space.record_write_result(DiskConsumer.STORE, 1.0, is_full=True)
     assert space.room is NONE
     space.record_write_result(DiskConsumer.STORE, 1.0, is_full=False)
@@ -93,8 +93,8 @@ def test_the_reserve() -> None:
     assert [DiskStatus.from_wire(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, NONE, NONE, NONE]
 
 
-def test_a_small_disk_has_a_small_reserve() -> None:
-    """On 160 MB, the size of a small volume, writes begin again; a large disk keeps what it had."""
+def test_reserve_scales_down_on_a_small_disk() -> None:
+    """Writes must be able to resume on a 160 MB volume. A large disk keeps the default reserve."""
     small = DiskSpace(compute_reserve(160 << 20))
     assert small.record_free_space(31 << 20)
     assert small.record_free_space(40 << 20)
@@ -103,16 +103,16 @@ def test_a_small_disk_has_a_small_reserve() -> None:
     assert DiskSpace(compute_reserve(1 << 40)).needed_bytes == 80 << 20
 
 
-def test_the_refusal_says_how_much_must_be_free_and_where() -> None:
+def test_shortage_message_names_the_nodes_and_the_required_space() -> None:
     space = DiskSpace(compute_reserve(160 << 20))
     space.record_free_space(5 << 20)
     assert describe_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, 5 MiB are"
-    told = describe_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
-    assert told == "with 80 MiB free on n2 and n3 they go on"
+    message = describe_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
+    assert message == "with 80 MiB free on n2 and n3 they go on"
 
 
 @pytest.mark.parametrize(
-    ("voters", "own", "others", "is_short", "can_do_without"),
+    ("voters", "own_status", "list_other_nodes", "is_short", "can_do_without"),
     [
         (1, PLENTY, [], False, False),
         (1, LOW, [], True, False),
@@ -120,8 +120,8 @@ def test_the_refusal_says_how_much_must_be_free_and_where() -> None:
         (2, NONE, [PLENTY], True, False),
         (3, PLENTY, [NONE, PLENTY], False, False),
         (3, PLENTY, [NONE, LOW], True, False),
-        (3, PLENTY, [LOW], True, False),  # the third is away
-        (3, PLENTY, [], False, False),  # no majority at all: that is another matter
+        (3, PLENTY, [LOW], True, False),  # the third voter is unreachable
+        (3, PLENTY, [], False, False),  # loss of quorum is not a disk shortage
         (3, LOW, [PLENTY, PLENTY], True, True),
         (3, NONE, [PLENTY, PLENTY], True, True),
         (3, NONE, [PLENTY, LOW], True, False),
@@ -131,257 +131,259 @@ def test_the_refusal_says_how_much_must_be_free_and_where() -> None:
         (4, PLENTY, [PLENTY, NONE, NONE], True, False),
     ],
 )
-def test_the_outlook_of_a_leader(
-    voters: int, own: DiskStatus, others: list[DiskStatus], is_short: bool, can_do_without: bool
+def test_leader_assesses_whether_a_quorum_has_disk_space(
+    voters: int, own_status: DiskStatus, list_other_nodes: list[DiskStatus], is_short: bool, can_do_without: bool
 ) -> None:
-    assert assess_outlook(voters, own, others) == DiskOutlook(is_short, can_do_without)
+    assert assess_outlook(voters, own_status, list_other_nodes) == DiskOutlook(is_short, can_do_without)
 
 
 @pytest.mark.parametrize("part", ["journal", "store"])
-def test_a_full_leader_acknowledges_nothing_and_hands_over(part: str) -> None:
+def test_leader_with_a_full_disk_acknowledges_nothing_and_transfers_leadership(part: str) -> None:
     world = calm()
-    first = elected(world)
-    fill(first, part)
-    fates = write(first)
+    old_leader = wait_for_leader(world)
+    fill(old_leader, part)
+    results = write(old_leader)
     world.run_for(0.03)
-    assert not fates
+    assert not results
     with pytest.raises(ProposalRejected):
-        write(first)
+        write(old_leader)
     with pytest.raises(ProposalRejected):
-        first.core.change_members(first.core.configuration.members.with_learner("n9", "h:1"), lambda _index: None)
+        old_leader.core.change_members(
+            old_leader.core.configuration.members.with_learner("n9", "h:1"), lambda _index: None
+        )
     world.run_for(1)
-    second = leader(world)
-    assert second is not first
-    assert write(second) is not None
+    new_leader = find_leader(world)
+    assert new_leader is not old_leader
+    assert write(new_leader) is not None
     world.run_for(0.2)
-    assert second.machine.applied_index > first.machine.applied_index
-    assert first.core.space.is_full
-    assert not fates  # it is committed, but not applied here
-    assert readable(world) == sorted(node.name for node in others(world, first))
-    first.full.clear()
+    assert new_leader.machine.applied_index > old_leader.machine.applied_index
+    assert old_leader.core.space.is_full
+    assert not results  # it is committed, but not applied here
+    assert list_readable_nodes(world) == sorted(node.name for node in list_other_nodes(world, old_leader))
+    old_leader.full.clear()
     world.run_for(2)
-    assert fates[0] is not None
-    assert first.machine.applied_index == second.machine.applied_index
-    assert readable(world) == sorted(world.nodes)
-    assert leader(world) is second
+    assert results[0] is not None
+    assert old_leader.machine.applied_index == new_leader.machine.applied_index
+    assert list_readable_nodes(world) == sorted(world.nodes)
+    assert find_leader(world) is new_leader
 
 
 @pytest.mark.integration
-def test_a_leader_whose_disk_is_nearly_full_finishes_what_is_on_its_way() -> None:
+def test_leader_with_low_disk_space_completes_writes_in_flight() -> None:
     world = calm()
-    first = elected(world)
+    old_leader = wait_for_leader(world)
     for node in world.nodes.values():
         fill(node, "low")
-    fates = write(first)
+    results = write(old_leader)
     world.run_for(0.2)
-    assert fates[0] is not None
+    assert results[0] is not None
     with pytest.raises(ProposalDiskFull, match="this node"):
-        write(first)
+        write(old_leader)
     world.run_for(15)
-    assert leader(world) is first  # the others are no better
-    assert readable(world) == sorted(world.nodes)
-    for node in others(world, first):
+    assert find_leader(world) is old_leader  # the other nodes are low on space too
+    assert list_readable_nodes(world) == sorted(world.nodes)
+    for node in list_other_nodes(world, old_leader):
         node.full.clear()
     world.run_for(15)
-    second = leader(world)
-    assert second is not first
-    assert write(second) is not None
+    new_leader = find_leader(world)
+    assert new_leader is not old_leader
+    assert write(new_leader) is not None
     world.run_for(1)
-    assert first.machine.applied_index == second.machine.applied_index
+    assert old_leader.machine.applied_index == new_leader.machine.applied_index
 
 
 @pytest.mark.integration
-def test_a_leader_that_nobody_can_replace_stays_for_the_reads() -> None:
+def test_leader_keeps_serving_reads_when_all_disks_are_full() -> None:
     world = calm()
-    first = elected(world)
+    leader = wait_for_leader(world)
     for node in world.nodes.values():
         fill(node, "journal", "store", "ballot", "snapshot")
-    fates = write(first)
+    results = write(leader)
     world.run_for(3)
-    assert leader(world) is first
-    assert first.core.lacks_space
-    assert readable(world) == sorted(world.nodes)
-    first.core.abandon_proposal(next(iter(first.core.entries.pending)))  # as a client that waited too long
-    assert leader(world) is first
-    assert readable(world) == sorted(world.nodes)
+    assert find_leader(world) is leader
+    assert leader.core.lacks_space
+    assert list_readable_nodes(world) == sorted(world.nodes)
+    leader.core.abandon_proposal(next(iter(leader.core.entries.pending)))  # as after a commit timeout
+    assert find_leader(world) is leader
+    assert list_readable_nodes(world) == sorted(world.nodes)
     for node in world.nodes.values():
         node.full.clear()
     world.run_for(2)
-    assert not fates  # nobody waits, but it was not lost
-    assert msgpack.unpackb(COMMAND) == ["r", first.machine.registers["r"][0]]
-    assert not first.core.lacks_space
-    kept = write(first)
+    assert not results  # the caller is gone, but the write was applied
+    assert msgpack.unpackb(COMMAND) == ["r", leader.machine.registers["r"][0]]
+    assert not leader.core.lacks_space
+    later_results = write(leader)
     world.run_for(0.2)
-    assert kept[0] is not None
+    assert later_results[0] is not None
 
 
-def test_nothing_follows_what_was_given_up_before_it_is_decided() -> None:
-    """A transaction opened in between could not see it, and would happen after it."""
+def test_no_write_is_accepted_until_an_abandoned_proposal_is_applied() -> None:
+    """A transaction opened in between could not see the abandoned write, but would be ordered after it."""
     world = calm(1)
-    only = elected(world)
-    fill(only)
-    write(only)
+    node = wait_for_leader(world)
+    fill(node)
+    write(node)
     world.run_for(0.1)
-    index = only.core.journal.last_index
-    only.core.abandon_proposal(index)
-    only.full.clear()
-    while only.core.raft.applied_index < index:
+    index = node.core.journal.last_index
+    node.core.abandon_proposal(index)
+    node.full.clear()
+    while node.core.raft.applied_index < index:
         with pytest.raises(ProposalDiskFull):
-            write(only)
+            write(node)
         world.run_for(0.01)
-    assert write(only) is not None
+    assert write(node) is not None
 
 
-def test_when_too_many_followers_are_full_the_leader_says_so_and_stays() -> None:
+def test_leader_rejects_writes_but_stays_when_too_many_followers_are_full() -> None:
     world = calm()
-    first = elected(world)
-    for node in others(world, first):
+    leader = wait_for_leader(world)
+    for node in list_other_nodes(world, leader):
         fill(node)
-    fates = write(first)
+    results = write(leader)
     world.run_for(1)
-    assert not fates
+    assert not results
     with pytest.raises(ProposalDiskFull, match="too many nodes"):
-        write(first)
-    first.core.abandon_proposal(first.core.journal.last_index)
-    assert leader(world) is first
-    assert first.name in readable(world)
+        write(leader)
+    leader.core.abandon_proposal(leader.core.journal.last_index)
+    assert find_leader(world) is leader
+    assert leader.name in list_readable_nodes(world)
     with pytest.raises(ProposalRejected, match="has space"):
-        first.core.start_leadership_transfer()
-    others(world, first)[0].full.clear()
+        leader.core.start_leadership_transfer()
+    list_other_nodes(world, leader)[0].full.clear()
     world.run_for(2)
-    kept = write(first)
+    later_results = write(leader)
     world.run_for(0.2)
-    assert kept[0] is not None
-    assert leader(world) is first
+    assert later_results[0] is not None
+    assert find_leader(world) is leader
 
 
 @pytest.mark.integration
-def test_a_full_follower_does_not_hold_the_others_up_and_catches_up() -> None:
+def test_full_follower_does_not_block_commits_and_catches_up() -> None:
     world = calm()
-    first = elected(world)
-    full = others(world, first)[0]
+    leader = wait_for_leader(world)
+    full = list_other_nodes(world, leader)[0]
     fill(full)
     for _ in range(50):
-        write(first)
+        write(leader)
         world.run_for(0.05)
-    held = full.core.journal.last_index
-    assert full.core.journal.durable_index < first.core.raft.commit_index - 40
-    assert held < first.core.raft.commit_index - 40  # it does not pile up what it cannot keep
-    assert first.core.configuration.progress[full.name].acked == full.core.journal.durable_index
-    assert first.core.configuration.progress[full.name].is_full
-    term = first.core.raft.term
+    last_index = full.core.journal.last_index
+    assert full.core.journal.durable_index < leader.core.raft.commit_index - 40
+    assert last_index < leader.core.raft.commit_index - 40  # it does not buffer entries that it cannot store
+    assert leader.core.configuration.progress[full.name].acked == full.core.journal.durable_index
+    assert leader.core.configuration.progress[full.name].is_full
+    term = leader.core.raft.term
     world.run_for(3)
-    assert (leader(world), first.core.raft.term) == (first, term)
+    assert (find_leader(world), leader.core.raft.term) == (leader, term)
     full.full.clear()
     world.run_for(2)
-    assert full.machine.applied_index == first.machine.applied_index
-    assert not first.core.configuration.progress[full.name].is_full
+    assert full.machine.applied_index == leader.machine.applied_index
+    assert not leader.core.configuration.progress[full.name].is_full
 
 
-def test_a_full_follower_takes_no_leadership() -> None:
+def test_full_follower_does_not_become_leader() -> None:
     world = calm()
-    first = elected(world)
-    full, other = others(world, first)
+    old_leader = wait_for_leader(world)
+    full, other = list_other_nodes(world, old_leader)
     fill(full)
-    write(first)
+    write(old_leader)
     world.run_for(0.2)
     with pytest.raises(ProposalRejected, match="has space"):
-        first.core.start_leadership_transfer(full.name)
-    full.core.receive(first.name, messages.TimeoutNow(first.core.raft.term))
+        old_leader.core.start_leadership_transfer(full.name)
+    full.core.receive(old_leader.name, messages.TimeoutNow(old_leader.core.raft.term))
     world.run_for(0.3)
-    assert leader(world) is first
-    first.crash(is_power_cut=False)
-    assert world.run_for(5, lambda: other.core.raft.is_leader)  # though nothing can be committed by these two
+    assert find_leader(world) is old_leader
+    old_leader.crash(is_power_cut=False)
+    assert world.run_for(5, lambda: other.core.raft.is_leader)  # although these two nodes cannot commit anything
     assert not other.core.raft.is_established_leader
     full.full.clear()
-    assert elected(world) is other
+    assert wait_for_leader(world) is other
 
 
-def test_a_leader_that_cannot_write_its_first_entry_leaves() -> None:
+def test_leader_that_cannot_write_its_first_entry_steps_down() -> None:
     world = calm(full_seconds_max=9)
-    first = elected(world)
-    second, third = others(world, first)
+    old_leader = wait_for_leader(world)
+    second, third = list_other_nodes(world, old_leader)
     fill(second)
-    first.core.start_leadership_transfer(second.name)
-    assert world.run_for(2, lambda: leader(world) is third or leader(world) is first)
+    old_leader.core.start_leadership_transfer(second.name)
+    assert world.run_for(2, lambda: find_leader(world) is third or find_leader(world) is old_leader)
     assert not second.core.raft.is_leader
     assert second.core.space.is_full
 
 
-def test_what_a_full_node_could_not_write_is_in_nobodys_way() -> None:
-    """The leader dies; one follower has its last entries in memory only, the other one not at all."""
+def test_unwritten_entries_of_a_full_node_do_not_block_an_election() -> None:
+    """The leader crashes. One follower has its last entries only in memory, and the other does not have them."""
     world = calm()
-    first = elected(world)
-    full, behind = others(world, first)
-    world._cut = {(first.name, behind.name)}
+    old_leader = wait_for_leader(world)
+    full, behind = list_other_nodes(world, old_leader)
+    world._cut = {(old_leader.name, behind.name)}
     fill(full)
     for _ in range(3):
-        write(first)
+        write(old_leader)
     world.run_for(0.1)
     assert full.core.journal.last_index > behind.core.journal.last_index
-    first.crash(is_power_cut=True)
-    assert elected_by_vote(world, behind)
+    old_leader.crash(is_power_cut=True)
+    assert wait_until_leader(world, behind)
     assert full.core.journal.last_index <= behind.core.journal.last_index
     full.full.clear()
-    first.start()
+    old_leader.start()
     world._cut.clear()
     world.run_for(3)
     world.heal()
     world.check()
 
 
-def elected_by_vote(world: World, node: SimNode) -> bool:
+def wait_until_leader(world: World, node: SimNode) -> bool:
     return world.run_for(5, lambda: node.core.raft.is_leader)
 
 
-def test_a_vote_that_cannot_be_saved_is_not_given() -> None:
+def test_vote_is_not_granted_if_it_cannot_be_persisted() -> None:
     world = calm()
-    first = elected(world)
-    second, third = others(world, first)
+    old_leader = wait_for_leader(world)
+    second, third = list_other_nodes(world, old_leader)
     for node in (second, third):
         fill(node, "ballot")
-    ballots = [node.disk.ballot for node in (second, third)]
-    first.crash(is_power_cut=False)
+    saved_votes = [node.disk.ballot for node in (second, third)]
+    old_leader.crash(is_power_cut=False)
     world.run_for(3)
-    assert [node.disk.ballot for node in (second, third)] == ballots
-    assert [node.core.raft.term for node in (second, third)] == [ballot[0] for ballot in ballots]
+    assert [node.disk.ballot for node in (second, third)] == saved_votes
+    assert [node.core.raft.term for node in (second, third)] == [term_and_vote[0] for term_and_vote in saved_votes]
     assert not second.core.raft.is_leader
     assert not third.core.raft.is_leader
     second.full.clear()
     world.run_for(2)
     assert not second.core.raft.is_leader  # the other one still cannot vote
-    assert third.disk.ballot == ballots[1]
+    assert third.disk.ballot == saved_votes[1]
     third.full.clear()
-    assert elected(world) in (second, third)
+    assert wait_for_leader(world) in (second, third)
 
 
-def test_a_term_that_cannot_be_saved_is_not_entered_but_leading_ends() -> None:
+def test_leader_steps_down_even_if_the_higher_term_cannot_be_persisted() -> None:
     world = calm()
-    first = elected(world)
-    term = first.core.raft.term
-    fill(first, "ballot")
-    second = others(world, first)[0]
-    first.core.receive(second.name, messages.AppendEntries(term + 3, 0, 1, 1, (), 1))
-    assert first.core.raft.term == first.disk.ballot[0] == term
-    assert not first.core.raft.is_leader
-    first.full.clear()
+    old_leader = wait_for_leader(world)
+    term = old_leader.core.raft.term
+    fill(old_leader, "ballot")
+    second = list_other_nodes(world, old_leader)[0]
+    old_leader.core.receive(second.name, messages.AppendEntries(term + 3, 0, 1, 1, (), 1))
+    assert old_leader.core.raft.term == old_leader.disk.ballot[0] == term
+    assert not old_leader.core.raft.is_leader
+    old_leader.full.clear()
     world.run_for(3)
     world.heal()
     world.check()
 
 
 @pytest.mark.integration
-def test_a_snapshot_waits_for_space_without_being_sent_all_the_time() -> None:
+def test_snapshot_is_not_resent_continuously_to_a_full_follower() -> None:
     world = calm(trailing=5)
-    first = elected(world)
-    away = others(world, first)[0]
-    away.crash(is_power_cut=False)
+    leader = wait_for_leader(world)
+    follower = list_other_nodes(world, leader)[0]
+    follower.crash(is_power_cut=False)
     for _ in range(60):
-        write(first)
+        write(leader)
         world.run_for(0.02)
-    assert first.core.journal.base_index > away.machine.applied_index + 1
-    fill(away, "snapshot")
-    away.start()
+    assert leader.core.journal.base_index > follower.machine.applied_index + 1
+    fill(follower, "snapshot")
+    follower.start()
     sent: list[messages.SnapshotPart] = []
     post = world.post
 
@@ -393,27 +395,28 @@ def test_a_snapshot_waits_for_space_without_being_sent_all_the_time() -> None:
     world.post = count
     world.run_for(8)
     assert 0 < len(sent) < 100
-    assert first.core.configuration.progress[away.name].is_full
-    assert first.core.configuration.progress[away.name].snapshot is None  # nor is a moment of the store held for it
-    assert leader(world) is first
-    away.full.clear()
+    assert leader.core.configuration.progress[follower.name].is_full
+    # the leader holds no read view for it either
+    assert leader.core.configuration.progress[follower.name].snapshot is None
+    assert find_leader(world) is leader
+    follower.full.clear()
     world.run_for(8)
-    assert away.machine.applied_index == first.machine.applied_index
-    assert not first.core.configuration.progress[away.name].is_full
+    assert follower.machine.applied_index == leader.machine.applied_index
+    assert not leader.core.configuration.progress[follower.name].is_full
 
 
-def test_a_cluster_does_not_begin_without_space() -> None:
+def test_bootstrap_fails_on_a_full_disk() -> None:
     world = calm(1)
-    only = world.nodes["n0"]
-    only.crash(is_power_cut=True)
-    only.disk.__init__(only.crash_point, only._has_room)
-    only.machine.restore(type(only.machine)(None).checkpoint)
-    only.start()
-    fill(only)
+    node = world.nodes["n0"]
+    node.crash(is_power_cut=True)
+    node.disk.__init__(node.crash_point, node._has_room)
+    node.machine.restore(type(node.machine)(None).checkpoint)
+    node.start()
+    fill(node)
     members = Members({"n0": "n0:1"})
     with pytest.raises(ProposalDiskFull):
-        only.core.bootstrap(members)
-    assert not only.core.configuration.members.voters
-    only.full.clear()
-    only.core.bootstrap(members)
-    assert elected(world) is only
+        node.core.bootstrap(members)
+    assert not node.core.configuration.members.voters
+    node.full.clear()
+    node.core.bootstrap(members)
+    assert wait_for_leader(world) is node

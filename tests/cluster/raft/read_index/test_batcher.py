@@ -1,4 +1,4 @@
-"""Requests that come together share a question; one that has left, or never will, is not for those who come later."""
+"""Concurrent reads share one read index request, and never join a request that was already sent or cancelled."""
 
 import asyncio
 from types import SimpleNamespace
@@ -9,47 +9,47 @@ from strongroom_cluster.raft.stats import RaftStats
 
 
 class FakeCore:
-    """Notes who wants an index, and when others are asked for it."""
+    """Records the read index callbacks, and counts the requests sent to other nodes."""
 
     def __init__(self) -> None:
-        self.answers: list[Any] = []
-        self.asked = 0
+        self.callbacks: list[Any] = []
+        self.send_count = 0
 
-    def request_read_index(self, answer: Any) -> None:
-        self.answers.append(answer)
+    def request_read_index(self, callback: Any) -> None:
+        self.callbacks.append(callback)
 
     def send_read_requests(self) -> None:
-        self.asked += 1
+        self.send_count += 1
 
 
-def made() -> tuple[ReadIndexBatcher, FakeCore, RaftStats]:
+def create_batcher() -> tuple[ReadIndexBatcher, FakeCore, RaftStats]:
     core, stats = FakeCore(), RaftStats()
     return ReadIndexBatcher(SimpleNamespace(stats=stats), core), core, stats
 
 
-async def test_all_of_one_pass_of_the_loop_share_a_question() -> None:
-    questions, core, stats = made()
-    early = [questions.request_read_index() for _ in range(3)]
+async def test_reads_in_one_loop_iteration_share_a_request() -> None:
+    batcher, core, stats = create_batcher()
+    early = [batcher.request_read_index() for _ in range(3)]
     await asyncio.sleep(0)
-    late = questions.request_read_index()
+    late = batcher.request_read_index()
     await asyncio.sleep(0)
-    assert (core.asked, len(core.answers)) == (2, 2)
-    core.answers[0](7)
-    assert [answer.result() for answer in early] == [7, 7, 7]
+    assert (core.send_count, len(core.callbacks)) == (2, 2)
+    core.callbacks[0](7)
+    assert [future.result() for future in early] == [7, 7, 7]
     assert not late.done()
-    core.answers[1](None)
+    core.callbacks[1](None)
     assert late.result() is None
     assert stats.reads_refused == 1
 
 
-async def test_a_question_that_a_stopped_node_did_not_ask_is_nobodys_later() -> None:
-    questions, core, _ = made()
-    lost = questions.request_read_index()
-    questions.cancel_pending()
+async def test_cancelled_batch_is_not_reused_by_later_reads() -> None:
+    batcher, core, _ = create_batcher()
+    cancelled = batcher.request_read_index()
+    batcher.cancel_pending()
     await asyncio.sleep(0)
-    assert core.asked == 0
-    again = questions.request_read_index()
-    core.answers[0](None)
-    core.answers[1](9)
+    assert core.send_count == 0
+    later = batcher.request_read_index()
+    core.callbacks[0](None)
+    core.callbacks[1](9)
     await asyncio.sleep(0)
-    assert (lost.result(), again.result(), core.asked) == (None, 9, 1)
+    assert (cancelled.result(), later.result(), core.send_count) == (None, 9, 1)

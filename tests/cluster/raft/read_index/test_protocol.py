@@ -1,4 +1,4 @@
-"""Who is asked before a node reads, and how often."""
+"""Which nodes are contacted to confirm a read index, and how often."""
 
 import asyncio
 
@@ -9,95 +9,98 @@ from sim.world import SimNode, World
 from strongroom_cluster.raft import messages
 
 
-def rounds_of(core, world: World) -> dict[str, list[int]]:
-    """From here on, the rounds that each follower is sent while the test runs."""
-    seen: dict[str, list[int]] = {name: [] for name in world.nodes if name != core.name}
+def record_rounds(core, world: World) -> dict[str, list[int]]:
+    """Start recording the round numbers sent to each follower."""
+    sent_rounds: dict[str, list[int]] = {name: [] for name in world.nodes if name != core.name}
     send = core.network.send
 
-    def noting(peer: str, message: messages.Message) -> None:
+    def record(peer: str, message: messages.Message) -> None:
         if isinstance(message, messages.AppendEntries):
-            seen[peer].append(message.round)
+            sent_rounds[peer].append(message.round)
         send(peer, message)
 
-    core.network.send = noting
-    return seen
+    core.network.send = record
+    return sent_rounds
 
 
-def test_a_read_asks_as_few_followers_as_decide_with_the_leader_and_one_proof_at_a_time() -> None:
+def test_read_contacts_a_minimal_quorum_with_one_round_in_flight() -> None:
     world = calm()
-    first = elected(world)
+    leader = elected(world)
     world.run_for(0.1)
-    seen, answers = rounds_of(first, world), []
-    first.request_read_index(answers.append)
-    first.pump()
-    assert sorted(map(len, seen.values())) == [0, 1]
-    first.request_read_index(answers.append)
-    first.pump()
-    assert sorted(map(len, seen.values())) == [0, 1]  # it waits for the answer, and shares the next proof
-    assert world.run_for(0.04, lambda: len(answers) == 2)
-    assert answers == [first.raft.commit_index] * 2
+    sent_rounds, results = record_rounds(leader, world), []
+    leader.request_read_index(results.append)
+    leader.pump()
+    assert sorted(map(len, sent_rounds.values())) == [0, 1]
+    leader.request_read_index(results.append)
+    leader.pump()
+    assert sorted(map(len, sent_rounds.values())) == [
+        0,
+        1,
+    ]  # the second read waits for the response and uses the next round
+    assert world.run_for(0.04, lambda: len(results) == 2)
+    assert results == [leader.raft.commit_index] * 2
 
 
-def test_a_read_whose_witness_is_silent_is_proved_by_the_next_heartbeat() -> None:
+def test_read_is_confirmed_by_the_next_heartbeat_if_the_chosen_follower_is_silent() -> None:
     world = calm()
-    first = elected(world)
+    leader = elected(world)
     world.run_for(0.1)
-    seen, answers = rounds_of(first, world), []
-    first.request_read_index(answers.append)
-    first.pump()
-    (witness,) = [name for name, rounds in seen.items() if rounds]
-    world._cut = {(witness, first.name), (first.name, witness)}
-    assert world.run_for(0.15, lambda: bool(answers))
-    assert answers == [first.raft.commit_index]
+    sent_rounds, results = record_rounds(leader, world), []
+    leader.request_read_index(results.append)
+    leader.pump()
+    (chosen,) = [name for name, rounds in sent_rounds.items() if rounds]
+    world._cut = {(chosen, leader.name), (leader.name, chosen)}
+    assert world.run_for(0.15, lambda: bool(results))
+    assert results == [leader.raft.commit_index]
 
 
-def test_five_voters_need_two_witnesses() -> None:
+def test_read_with_five_voters_contacts_two_followers() -> None:
     world = calm(5)
-    first = elected(world)
+    leader = elected(world)
     world.run_for(0.1)
-    seen = rounds_of(first, world)
-    first.request_read_index([].append)
-    first.pump()
-    assert sorted(map(len, seen.values())) == [0, 0, 1, 1]
+    sent_rounds = record_rounds(leader, world)
+    leader.request_read_index([].append)
+    leader.pump()
+    assert sorted(map(len, sent_rounds.values())) == [0, 0, 1, 1]
 
 
-def test_a_heartbeat_that_says_nothing_new_puts_off_an_election_and_is_answered(monkeypatch) -> None:
+def test_idle_heartbeats_prevent_an_election_without_waking_any_node(monkeypatch) -> None:
     woken: list[str] = []
     wake = SimNode.wake
 
-    def noting(node: SimNode) -> None:
+    def record(node: SimNode) -> None:
         woken.append(node.name)
         wake(node)
 
-    monkeypatch.setattr(SimNode, "wake", noting)
+    monkeypatch.setattr(SimNode, "wake", record)
     world = calm()
-    first = elected(world)
+    leader = elected(world)
     world.run_for(0.3)
-    seen = rounds_of(first, world)
+    sent_rounds = record_rounds(leader, world)
     assert set(woken) == set(world.nodes)
     woken.clear()
     world.run_for(3)
-    assert leader_is(world, first)
-    assert all(len(rounds) > 20 for rounds in seen.values())
+    assert is_current_leader(world, leader)
+    assert all(len(rounds) > 20 for rounds in sent_rounds.values())
     assert not woken
 
 
-def leader_is(world: World, core) -> bool:
+def is_current_leader(world: World, core) -> bool:
     return core.raft.is_leader and core.raft.term == max(node.core.raft.term for node in world.nodes.values())
 
 
 @pytest.mark.integration
-async def test_who_asks_after_the_question_has_left_waits_for_the_next(cluster, until) -> None:
-    """What is acknowledged between both must not be missed."""
+async def test_read_does_not_join_a_read_index_request_in_flight(cluster, until) -> None:
+    """The later read must see writes that were acknowledged after the first request was sent."""
     for name in list(cluster.addresses):
         await cluster.start(name)
     leader = await cluster.leader()
     standby = next(store for store in cluster.stores.values() if store is not leader)
-    questions = []
+    sent_messages = []
     send = standby.log.core.network.send
-    standby.log.core.network.send = lambda peer, message: (questions.append(message), send(peer, message))
+    standby.log.core.network.send = lambda peer, message: (sent_messages.append(message), send(peer, message))
     early = asyncio.ensure_future(standby.log.read_index())
-    await until(lambda: any(isinstance(message, messages.ReadRequest) for message in questions))
+    await until(lambda: any(isinstance(message, messages.ReadRequest) for message in sent_messages))
     late = asyncio.ensure_future(standby.log.read_index())
     await asyncio.gather(early, late)
-    assert sum(isinstance(message, messages.ReadRequest) for message in questions) == 2
+    assert sum(isinstance(message, messages.ReadRequest) for message in sent_messages) == 2

@@ -1,4 +1,4 @@
-"""How a message of a leader fits a follower's log."""
+"""Log matching: how a follower reconciles `AppendEntries` with its own log."""
 
 import pytest
 from hypothesis import given
@@ -12,45 +12,45 @@ from strongroom_cluster.raft.replication.log_matching import match_entries
 LOG = [1, 1, 2, 2, 2]  # terms of entries 1 to 5
 
 
-def journal(terms: list[int], commit: int = 0) -> RaftJournal:
+def build_journal(terms: list[int], commit: int = 0) -> RaftJournal:
     disk = SimDisk(lambda _where: None)
-    made = RaftJournal(disk, disk)
+    log = RaftJournal(disk, disk)
     for index, term in enumerate(terms, 1):
-        made.add(b"\x00x", index, term)
-    made.setRaftCommitIndex(commit)
-    return made
+        log.add(b"\x00x", index, term)
+    log.setRaftCommitIndex(commit)
+    return log
 
 
-def append(previous: int, previous_term: int, terms: list[int]) -> AppendEntries:
+def build_append_entries(previous: int, previous_term: int, terms: list[int]) -> AppendEntries:
     entries = tuple((b"\x00x", previous + step, term) for step, term in enumerate(terms, 1))
     return AppendEntries(9, 0, previous, previous_term, entries, 1)
 
 
-def test_what_matches_is_kept_whatever_follows_it() -> None:
-    verdict = match_entries(journal(LOG), append(1, 1, [1, 2]))
-    assert (verdict.verified, verdict.entries, verdict.truncates) == (3, (), False)
-    verdict = match_entries(journal(LOG), append(2, 1, [2, 2, 2, 3]))
-    assert (verdict.verified, [entry[1] for entry in verdict.entries], verdict.truncates) == (6, [6], False)
+def test_matching_entries_are_not_truncated() -> None:
+    result = match_entries(build_journal(LOG), build_append_entries(1, 1, [1, 2]))
+    assert (result.verified, result.entries, result.truncates) == (3, (), False)
+    result = match_entries(build_journal(LOG), build_append_entries(2, 1, [2, 2, 2, 3]))
+    assert (result.verified, [entry[1] for entry in result.entries], result.truncates) == (6, [6], False)
 
 
-def test_a_conflict_truncates() -> None:
-    verdict = match_entries(journal(LOG), append(2, 1, [2, 3]))
-    assert (verdict.verified, verdict.previous_index, [entry[1] for entry in verdict.entries]) == (4, 3, [4])
-    assert verdict.truncates
+def test_conflicting_entry_truncates_the_log() -> None:
+    result = match_entries(build_journal(LOG), build_append_entries(2, 1, [2, 3]))
+    assert (result.verified, result.previous_index, [entry[1] for entry in result.entries]) == (4, 3, [4])
+    assert result.truncates
 
 
-def test_a_gap_or_another_past_is_refused_with_where_to_go_on() -> None:
-    assert match_entries(journal(LOG), append(9, 2, [2]))[:2] == (None, 6)
-    assert match_entries(journal(LOG), append(5, 3, [3]))[:2] == (None, 3)
-    assert match_entries(journal(LOG, commit=4), append(5, 3, [3]))[:2] == (None, 5)
+def test_gap_or_term_mismatch_is_rejected_with_a_retry_index() -> None:
+    assert match_entries(build_journal(LOG), build_append_entries(9, 2, [2]))[:2] == (None, 6)
+    assert match_entries(build_journal(LOG), build_append_entries(5, 3, [3]))[:2] == (None, 3)
+    assert match_entries(build_journal(LOG, commit=4), build_append_entries(5, 3, [3]))[:2] == (None, 5)
 
 
-def test_what_lies_below_a_snapshot_is_known() -> None:
-    log = journal(LOG, commit=5)
+def test_entries_covered_by_a_snapshot_count_as_matching() -> None:
+    log = build_journal(LOG, commit=5)
     log.deleteEntriesTo(3)
-    assert match_entries(log, append(0, 0, [1, 1, 2])).verified == 3
-    verdict = match_entries(log, append(1, 1, [1, 2, 2, 2, 3]))
-    assert (verdict.verified, [entry[1] for entry in verdict.entries]) == (6, [6])
+    assert match_entries(log, build_append_entries(0, 0, [1, 1, 2])).verified == 3
+    result = match_entries(log, build_append_entries(1, 1, [1, 2, 2, 2, 3]))
+    assert (result.verified, [entry[1] for entry in result.entries]) == (6, [6])
 
 
 @pytest.mark.integration
@@ -60,18 +60,18 @@ def test_what_lies_below_a_snapshot_is_known() -> None:
     st.integers(0, 6),
     st.integers(0, 6),
 )
-def test_afterwards_the_log_equals_the_leader_s_up_to_what_is_verified(own, leaders, start, count) -> None:
-    own, leaders = sorted(own), sorted(leaders)
-    start = min(start, len(leaders))
-    log = journal(own)
-    terms = leaders[start : start + count]
-    verdict = match_entries(log, append(start, leaders[start - 1] if start else 0, terms))
-    if verdict.verified is None:
+def test_follower_log_matches_the_leader_up_to_the_verified_index(follower_terms, leader_terms, start, count) -> None:
+    follower_terms, leader_terms = sorted(follower_terms), sorted(leader_terms)
+    start = min(start, len(leader_terms))
+    log = build_journal(follower_terms)
+    terms = leader_terms[start : start + count]
+    result = match_entries(log, build_append_entries(start, leader_terms[start - 1] if start else 0, terms))
+    if result.verified is None:
         return
-    if verdict.truncates:
-        log.deleteEntriesFrom(verdict.previous_index + 1 - log.base_index)
-    for data, index, term in verdict.entries:
+    if result.truncates:
+        log.deleteEntriesFrom(result.previous_index + 1 - log.base_index)
+    for data, index, term in result.entries:
         log.add(data, index, term)
-    assert verdict.verified == start + len(terms)
-    found = [log.term_at(index) for index in range(start + 1, verdict.verified + 1)]
-    assert found == terms
+    assert result.verified == start + len(terms)
+    stored_terms = [log.term_at(index) for index in range(start + 1, result.verified + 1)]
+    assert stored_terms == terms

@@ -1,4 +1,4 @@
-"""Receiving a snapshot: when it is installed, what is asked for meanwhile, and what is said of it."""
+"""Receiving a snapshot: flow control, installation, full disks and progress logging."""
 
 from collections.abc import Callable, Iterator
 
@@ -26,7 +26,7 @@ class Writer:
         self.events: list[str] = []
         self.waiting: list[Callable[[], None]] = []
         self.done: Callable[[BaseException | None], None] | None = None
-        self.cannot: BaseException | None = None
+        self.install_error: BaseException | None = None
 
     def write(self, data: bytes, stored: Callable[[], None]) -> None:
         self.offset += len(data)
@@ -44,8 +44,8 @@ class Writer:
         self.done = done
 
     def install(self) -> None:
-        if self.cannot is not None:
-            raise self.cannot
+        if self.install_error is not None:
+            raise self.install_error
         self.events.append("install")
 
     def clear(self) -> None:
@@ -83,7 +83,7 @@ class Machine:
 
 
 class Node:
-    """A node, its journal, its network and its configuration in one."""
+    """A fake that acts as the node, its journal, its network and its configuration."""
 
     term = 3
     commit_index = durable_index = 10
@@ -132,48 +132,49 @@ def clock() -> Iterator[list[float]]:
 
 
 @pytest.fixture
-def parts(clock) -> tuple[Node, Machine, SnapshotCatchup]:
+def catchup_setup(clock) -> tuple[Node, Machine, SnapshotCatchup]:
     machine = Machine()
     node = Node(machine)
     return node, machine, SnapshotCatchup(node, node, node, node)
 
 
-def part(
+def build_part(
     offset: int, data: bytes = PART, *, is_last: bool = False, index: int = 50, term: int = 3
 ) -> wire.SnapshotPart:
     return wire.SnapshotPart(term, index, 2, offset, data, is_last, 7)
 
 
-def test_it_asks_on_from_what_is_written(parts) -> None:
-    """A slow disk slows the leader; what it has not written would pile up in memory."""
-    node, machine, catchup = parts
-    catchup.on_part("n2", part(0))
-    catchup.on_part("n2", part(100))
+def test_follower_acknowledges_only_stored_bytes(catchup_setup) -> None:
+    """A slow disk must slow down the leader, or unwritten parts would accumulate in memory."""
+    node, machine, catchup = catchup_setup
+    catchup.on_part("n2", build_part(0))
+    catchup.on_part("n2", build_part(100))
     assert not node.sent
     machine.writers[0].store_one()
     assert node.sent == [wire.SnapshotAck(3, 50, 100, 7)]
-    catchup.on_part("n2", part(300))  # one was lost
+    catchup.on_part("n2", build_part(300))  # a part was lost
     assert node.sent[1:] == [wire.SnapshotAck(3, 50, 100, 7)]
     machine.writers[0].store_one()
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 200, 7)
 
 
-def test_an_installation_waits_for_the_journal(parts) -> None:
-    node, machine, catchup = parts
-    catchup.on_part("n2", part(0, is_last=True))
+def test_installation_waits_for_the_journal_write(catchup_setup) -> None:
+    node, machine, catchup = catchup_setup
+    catchup.on_part("n2", build_part(0, is_last=True))
     writer = machine.writers[0]
     writer.store_one()
     node.is_writing = True
     writer.done(None)
     assert writer.events == []
-    catchup.on_part("n2", part(0, b""))
-    catchup.on_part("n2", part(0, index=60))  # the leader has begun anew; this one is not thrown away for that
+    catchup.on_part("n2", build_part(0, b""))
+    # the leader starts a newer snapshot, which must not discard the complete one
+    catchup.on_part("n2", build_part(0, index=60))
     assert [type(message) for message in node.sent] == [wire.SnapshotAck] * 3
     assert len(machine.writers) == 1
     catchup.install_if_ready()
     assert writer.events == []
     node.is_writing = False
-    node.term = 4  # a snapshot is of what is committed, whoever leads
+    node.term = 4  # a snapshot holds committed state, so a new term does not invalidate it
     catchup.install_if_ready()
     catchup.install_if_ready()
     assert writer.events == ["install", "clear"]
@@ -181,18 +182,18 @@ def test_an_installation_waits_for_the_journal(parts) -> None:
     assert node.failure is None
 
 
-def test_what_is_known_meanwhile_is_not_installed(parts) -> None:
-    node, machine, catchup = parts
-    catchup.on_part("n2", part(0, is_last=True))
+def test_snapshot_is_discarded_if_the_log_has_caught_up(catchup_setup) -> None:
+    node, machine, catchup = catchup_setup
+    catchup.on_part("n2", build_part(0, is_last=True))
     node.commit_index = node.durable_index = 50
     machine.writers[0].done(None)
     assert machine.writers[0].events == ["close"]
     assert node.sent[-1] == wire.AppendResponse(3, 51, True, 7)
 
 
-def test_a_node_that_stops_taking_part_installs_nothing(parts) -> None:
-    node, machine, catchup = parts
-    catchup.on_part("n2", part(0, is_last=True))
+def test_discarded_snapshot_is_not_installed(catchup_setup) -> None:
+    node, machine, catchup = catchup_setup
+    catchup.on_part("n2", build_part(0, is_last=True))
     writer = machine.writers[0]
     catchup.discard_incoming()
     catchup.discard_incoming()
@@ -200,7 +201,7 @@ def test_a_node_that_stops_taking_part_installs_nothing(parts) -> None:
     writer.done(None)
     assert writer.events == ["close"]
     assert not node.sent
-    catchup.on_part("n2", part(0, is_last=True))
+    catchup.on_part("n2", build_part(0, is_last=True))
     node.is_writing = True
     machine.writers[1].done(None)
     catchup.discard_incoming()
@@ -209,53 +210,53 @@ def test_a_node_that_stops_taking_part_installs_nothing(parts) -> None:
     assert machine.writers[1].events == ["close"]
 
 
-def test_half_an_installation_stops_the_node(parts) -> None:
-    node, machine, catchup = parts
-    catchup.on_part("n2", part(0, is_last=True))
-    machine.writers[0].cannot = PermissionError()
+def test_failed_installation_stops_the_node(catchup_setup) -> None:
+    node, machine, catchup = catchup_setup
+    catchup.on_part("n2", build_part(0, is_last=True))
+    machine.writers[0].install_error = PermissionError()
     machine.writers[0].done(None)
     assert isinstance(node.failure, PermissionError)
 
 
-@pytest.mark.parametrize("when", ["written", "checked", "prepared", "installed"])
-def test_want_of_space_is_said_and_waited_for(parts, clock, when: str) -> None:
-    node, machine, catchup = parts
-    catchup.on_part("n2", part(0, is_last=when != "written"))
+@pytest.mark.parametrize("stage", ["written", "checked", "prepared", "installed"])
+def test_full_disk_is_reported_to_the_leader_and_retried(catchup_setup, clock, stage: str) -> None:
+    node, machine, catchup = catchup_setup
+    catchup.on_part("n2", build_part(0, is_last=stage != "written"))
     writer = machine.writers[0]
     writer.store_one()
-    if when == "written":
+    if stage == "written":
         writer.failure = StoreFull()
-        catchup.on_part("n2", part(100))
-    elif when == "checked":
+        catchup.on_part("n2", build_part(100))
+    elif stage == "checked":
         writer.done(StoreFull())
-    elif when == "prepared":
-        writer.done(JournalFull())  # for the journal that begins behind it
+    elif stage == "prepared":
+        writer.done(JournalFull())  # no space for the journal that starts after the snapshot
     else:
-        writer.cannot = StoreFull()
+        writer.install_error = StoreFull()
         writer.done(None)
     assert writer.events[-1] == "close"
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.NONE)
-    catchup.on_part("n2", part(0))
+    catchup.on_part("n2", build_part(0))
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.NONE)
     assert len(machine.writers) == 1
     clock[0] += DISK_FULL_RETRY_SECONDS
-    catchup.on_part("n2", part(0, b""))  # the leader only asks
+    catchup.on_part("n2", build_part(0, b""))  # an empty part is a probe
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7)
     assert len(machine.writers) == 1
-    catchup.on_part("n2", part(0))
+    catchup.on_part("n2", build_part(0))
     assert len(machine.writers) == 2
     assert node.failure is None
 
 
-def test_a_long_transfer_says_how_far_it_is(parts, clock) -> None:
-    node, machine, catchup = parts
+def test_long_transfer_logs_its_progress(catchup_setup, clock) -> None:
+    node, machine, catchup = catchup_setup
     with capture_logs() as logs:
         for number in range(8):
-            catchup.on_part("n2", part(100 * number))
+            catchup.on_part("n2", build_part(100 * number))
             machine.writers[0].store_one()
             clock[0] += PROGRESS_INTERVAL_SECONDS / 2
-    told = [(entry["event"], entry["bytes"], entry["seconds"]) for entry in logs]
-    assert told == [("receiving snapshot", size, seconds) for size, seconds in ((300, 5.0), (500, 10.0), (700, 15.0))]
+    logged = [(entry["event"], entry["bytes"], entry["seconds"]) for entry in logs]
+    assert logged == [("receiving snapshot", size, seconds) for size, seconds in ((300, 5.0), (500, 10.0), (700, 15.0))]
     progress = node.configuration.progress["n2"]
     with capture_logs() as logs:
         catchup.send("n2", progress, 1)

@@ -1,4 +1,4 @@
-"""Restores in a cluster whose clock, network and disks the test holds: everywhere or nowhere, and nobody is left behind."""
+"""Restores in a simulated cluster: they apply on all nodes or on none, and every node catches up."""
 
 from dataclasses import replace
 
@@ -18,31 +18,31 @@ STAGE = bytes(range(16))
 ARCHIVE = {"r0": 1000, "r1": 1001}
 
 
-def leader(world: World, among: list[str] | None = None):
+def find_leader(world: World, among: list[str] | None = None):
     names = among or list(world.nodes)
-    settled = [
+    leaders = [
         world.nodes[name]
         for name in names
         if world.nodes[name].core and world.nodes[name].core.raft.is_established_leader
     ]
-    return max(settled, key=lambda node: node.core.raft.term, default=None)
+    return max(leaders, key=lambda node: node.core.raft.term, default=None)
 
 
-def elected(world: World, among: list[str] | None = None):
-    assert world.run_for(5, lambda: leader(world, among) is not None)
-    return leader(world, among)
+def wait_for_leader(world: World, among: list[str] | None = None):
+    assert world.run_for(5, lambda: find_leader(world, among) is not None)
+    return find_leader(world, among)
 
 
-class Asked:
-    """A restore that a test asks for."""
+class RestoreRequest:
+    """Starts a restore and records its outcome."""
 
     def __init__(self, world: World, node, stage: bytes = STAGE) -> None:
-        self.fates: list[int | None] = []
+        self.results: list[int | None] = []
         self.index = 0
         self.reason = ""
         world._archives[stage] = ARCHIVE
         node.disk.stages[stage] = msgpack.packb({**ARCHIVE, "large": "x" * 30})
-        node.core.restoration.begin(stage, self.fates.append, self.appended, self.failed)
+        node.core.restoration.begin(stage, self.results.append, self.appended, self.failed)
 
     def appended(self, index: int) -> None:
         self.index = index
@@ -52,219 +52,221 @@ class Asked:
 
 
 def write(node, value: int, register: str = "r0") -> list[int | None]:
-    fates: list[int | None] = []
-    node.core.propose(msgpack.packb((register, value)), fates.append)
-    return fates
+    results: list[int | None] = []
+    node.core.propose(msgpack.packb((register, value)), results.append)
+    return results
 
 
-def registers(node) -> dict[str, int]:
+def read_registers(node) -> dict[str, int]:
     return {name: value for name, (value, _) in node.machine.registers.items()}
 
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
-def test_a_restore_replaces_everything_everywhere_at_one_index(nodes: int) -> None:
+def test_restore_replaces_the_state_on_every_node_at_one_index(nodes: int) -> None:
     world = calm(nodes)
-    first = elected(world)
-    write(first, 5)
-    write(first, 6, "other")
+    leader_node = wait_for_leader(world)
+    write(leader_node, 5)
+    write(leader_node, 6, "other")
     world.run_for(0.1)
-    asked = Asked(world, first)
+    restore = RestoreRequest(world, leader_node)
     world.run_for(3)
-    assert asked.fates == [asked.index]
-    assert not asked.reason
+    assert restore.results == [restore.index]
+    assert not restore.reason
     for node in world.nodes.values():
-        assert registers(node) == ARCHIVE
-        assert {index for _, index in node.machine.registers.values()} == {asked.index}
+        assert read_registers(node) == ARCHIVE
+        assert {index for _, index in node.machine.registers.values()} == {restore.index}
         assert not node.disk.stages
         assert not node.core.restoration.is_in_progress
-    assert write(first, 7) == []
+    assert write(leader_node, 7) == []
     world.run_for(0.2)
-    assert all(registers(node) == {**ARCHIVE, "r0": 7} for node in world.nodes.values())
+    assert all(read_registers(node) == {**ARCHIVE, "r0": 7} for node in world.nodes.values())
     world.heal()
     world.check()
 
 
-def test_writing_goes_on_until_the_entry_is_there_and_after_it_is_applied() -> None:
+def test_writes_are_rejected_only_between_append_and_apply_of_the_restore_entry() -> None:
     world = calm()
-    first = elected(world)
-    asked = Asked(world, first)
-    assert first.core.may_propose
-    fates = write(first, 5)
-    while not asked.index:
+    leader_node = wait_for_leader(world)
+    restore = RestoreRequest(world, leader_node)
+    assert leader_node.core.may_propose
+    results = write(leader_node, 5)
+    while not restore.index:
         world.run_for(0.001)
-    # Whoever reads now reads what the entry will replace; what they would write would come after it.
-    assert not first.core.may_propose
+    # A transaction would now read state that the entry replaces, but its writes would be ordered after the entry.
+    assert not leader_node.core.may_propose
     with pytest.raises(ProposalRejected):
-        write(first, 6)
+        write(leader_node, 6)
     world.run_for(0.2)
-    assert fates[0] < asked.index
-    assert first.core.may_propose
-    assert registers(first) == ARCHIVE
+    assert results[0] < restore.index
+    assert leader_node.core.may_propose
+    assert read_registers(leader_node) == ARCHIVE
 
 
-def test_one_at_a_time_and_only_on_the_leader() -> None:
+def test_restore_needs_the_leader_a_staged_state_and_no_other_restore() -> None:
     world = calm()
-    first = elected(world)
+    leader_node = wait_for_leader(world)
     with pytest.raises(ProposalRejected, match="nothing is staged"):
-        first.core.restoration.begin(STAGE, print, print, print)
-    Asked(world, first)
+        leader_node.core.restoration.begin(STAGE, print, print, print)
+    RestoreRequest(world, leader_node)
     with pytest.raises(ProposalRejected, match="another"):
-        Asked(world, first, STAGE[::-1])
-    follower = next(node for node in world.nodes.values() if node is not first)
+        RestoreRequest(world, leader_node, STAGE[::-1])
+    follower = next(node for node in world.nodes.values() if node is not leader_node)
     with pytest.raises(ProposalRejected, match="lead"):
-        Asked(world, follower)
+        RestoreRequest(world, follower)
 
 
-def test_a_leader_that_dies_before_a_majority_has_it_leaves_nothing() -> None:
+def test_leader_crash_before_a_majority_has_staged_cancels_the_restore() -> None:
     world = calm()
-    first = elected(world)
-    write(first, 5)
+    leader_node = wait_for_leader(world)
+    write(leader_node, 5)
     world.run_for(0.1)
-    asked = Asked(world, first)
+    restore = RestoreRequest(world, leader_node)
     world.run_for(0.003)
-    assert not asked.index
-    first.crash(is_power_cut=False)
-    others = [name for name in world.nodes if name != first.name]
-    second = elected(world, others)
-    assert registers(second) == {"r0": 5}
-    first.life += 1
-    first.start()
-    assert not first.disk.stages  # nobody will ever ask for it
-    write(second, 6)
+    assert not restore.index
+    leader_node.crash(is_power_cut=False)
+    others = [name for name in world.nodes if name != leader_node.name]
+    new_leader = wait_for_leader(world, others)
+    assert read_registers(new_leader) == {"r0": 5}
+    leader_node.life += 1
+    leader_node.start()
+    assert not leader_node.disk.stages  # an orphaned staged state is deleted
+    write(new_leader, 6)
     world.heal()
     world.check()
-    assert all(registers(node) == {"r0": 6} for node in world.nodes.values())
+    assert all(read_registers(node) == {"r0": 6} for node in world.nodes.values())
 
 
-@pytest.mark.parametrize("reaches", [0, 1, 2])
-def test_a_leader_that_dies_with_the_entry_in_its_log_wedges_nobody(reaches: int) -> None:
-    """Whether it happened, who leads next decides; all follow, the one that died too."""
+@pytest.mark.parametrize("reached_count", [0, 1, 2])
+def test_nodes_converge_after_a_leader_crash_with_the_restore_entry_in_its_log(reached_count: int) -> None:
+    """The next leader decides whether the restore happened. All nodes follow, including the one that crashed."""
     world = calm()
-    first = elected(world)
-    write(first, 5)
+    leader_node = wait_for_leader(world)
+    write(leader_node, 5)
     world.run_for(0.1)
-    asked = Asked(world, first)
-    others = [name for name in world.nodes if name != first.name]
-    while not asked.index:
+    restore = RestoreRequest(world, leader_node)
+    others = [name for name in world.nodes if name != leader_node.name]
+    while not restore.index:
         world.run_for(0.0002)
-    world._cut = {(first.name, name) for name in others[reaches:]}
+    world._cut = {(leader_node.name, name) for name in others[reached_count:]}
     world.run_for(0.02)
-    first.crash(is_power_cut=True)
+    leader_node.crash(is_power_cut=True)
     world._cut.clear()
-    second = elected(world, others)
+    new_leader = wait_for_leader(world, others)
     world.run_for(0.5)
-    assert registers(second) in ({"r0": 5}, ARCHIVE)
-    first.life += 1
-    first.start()
-    write(second, 6)
+    assert read_registers(new_leader) in ({"r0": 5}, ARCHIVE)
+    leader_node.life += 1
+    leader_node.start()
+    write(new_leader, 6)
     world.heal()
     world.check()
-    assert len({str(registers(node)) for node in world.nodes.values()}) == 1
+    assert len({str(read_registers(node)) for node in world.nodes.values()}) == 1
 
 
-def test_a_node_that_was_away_is_sent_the_restored_state() -> None:
+def test_node_that_was_down_receives_the_restored_state() -> None:
     world = calm()
-    first = elected(world)
-    write(first, 5)
+    leader_node = wait_for_leader(world)
+    write(leader_node, 5)
     world.run_for(0.1)
-    away = next(node for node in world.nodes.values() if node is not first)
-    away.crash(is_power_cut=False)
-    asked = Asked(world, first)
+    offline = next(node for node in world.nodes.values() if node is not leader_node)
+    offline.crash(is_power_cut=False)
+    restore = RestoreRequest(world, leader_node)
     world.run_for(3)
-    assert asked.fates == [asked.index]
-    write(first, 8)
-    away.life += 1
-    away.start()
+    assert restore.results == [restore.index]
+    write(leader_node, 8)
+    offline.life += 1
+    offline.start()
     world.run_for(4)
-    assert registers(away) == {**ARCHIVE, "r0": 8}
+    assert read_registers(offline) == {**ARCHIVE, "r0": 8}
     assert world.counts["snapshots"] > 0
     world.heal()
     world.check()
 
 
-def test_a_node_that_loses_what_it_staged_asks_for_it_again() -> None:
+def test_node_that_loses_its_staged_state_receives_it_again() -> None:
     world = calm()
-    first = elected(world)
-    victim = next(node for node in world.nodes.values() if node is not first)
-    asked = Asked(world, first)
-    while STAGE not in victim.disk.stages or not asked.index:
+    leader_node = wait_for_leader(world)
+    victim = next(node for node in world.nodes.values() if node is not leader_node)
+    restore = RestoreRequest(world, leader_node)
+    while STAGE not in victim.disk.stages or not restore.index:
         world.run_for(0.0002)
-        if STAGE in victim.disk.stages and not asked.index:
+        if STAGE in victim.disk.stages and not restore.index:
             del victim.disk.stages[STAGE]  # the leader believes that it is there
             break
     world.run_for(4)
-    assert registers(victim) == ARCHIVE
+    assert read_registers(victim) == ARCHIVE
     world.heal()
     world.check()
 
 
-def test_a_leader_that_is_cut_off_gives_up_and_says_so() -> None:
+def test_partitioned_leader_aborts_the_restore_with_a_reason() -> None:
     world = calm()
-    first = elected(world)
-    others = set(world.nodes) - {first.name}
-    world._cut = {(a, b) for a in [first.name] for b in others} | {(b, a) for a in [first.name] for b in others}
-    asked = Asked(world, first)
+    leader_node = wait_for_leader(world)
+    others = set(world.nodes) - {leader_node.name}
+    world._cut = {(a, b) for a in [leader_node.name] for b in others} | {
+        (b, a) for a in [leader_node.name] for b in others
+    }
+    restore = RestoreRequest(world, leader_node)
     world.run_for(4)
-    assert (asked.index, asked.fates) == (0, [])
-    assert "the leader" in asked.reason
-    assert not first.disk.stages
+    assert (restore.index, restore.results) == (0, [])
+    assert "the leader" in restore.reason
+    assert not leader_node.disk.stages
     world.heal()
     world.check()
 
 
 @pytest.mark.integration
-def test_without_progress_it_is_given_up() -> None:
+def test_restore_without_progress_times_out() -> None:
     world = calm()
-    first = elected(world)
+    leader_node = wait_for_leader(world)
 
     def post(source: str, target: str, message: wire.Message) -> None:
         if not isinstance(message, wire.StagePart):
             World.post(world, source, target, message)
 
     world.post = post
-    asked = Asked(world, first)
+    restore = RestoreRequest(world, leader_node)
     world.run_for(coordinator.IDLE_TIMEOUT_SECONDS + 1)
-    assert "no majority took the snapshot in time" in asked.reason
-    assert all(name in asked.reason for name in world.nodes if name != first.name)
-    assert not asked.index
-    write(first, 5)
+    assert "no majority took the snapshot in time" in restore.reason
+    assert all(name in restore.reason for name in world.nodes if name != leader_node.name)
+    assert not restore.index
+    write(leader_node, 5)
     world.run_for(0.2)
-    assert registers(first) == {"r0": 5}
+    assert read_registers(leader_node) == {"r0": 5}
 
 
-def test_nodes_that_cannot_keep_it_are_named() -> None:
+def test_restore_fails_if_no_follower_can_store_the_snapshot() -> None:
     world = calm(stage_fails=1.0)
-    first = elected(world)
-    asked = Asked(world, first)
+    leader_node = wait_for_leader(world)
+    restore = RestoreRequest(world, leader_node)
     world.run_for(4)
-    assert "cannot store the snapshot" in asked.reason
-    assert not asked.index
+    assert "cannot store the snapshot" in restore.reason
+    assert not restore.index
     assert not any(node.disk.stages for node in world.nodes.values())
 
 
-def test_one_node_that_cannot_keep_it_gets_the_state_in_the_end() -> None:
+def test_follower_that_cannot_stage_the_snapshot_still_catches_up() -> None:
     world = calm()
-    first = elected(world)
-    full = next(node for node in world.nodes.values() if node is not first)
+    leader_node = wait_for_leader(world)
+    full = next(node for node in world.nodes.values() if node is not leader_node)
     full.machine.fails = lambda: True
-    asked = Asked(world, first)
+    restore = RestoreRequest(world, leader_node)
     world.run_for(4)
-    assert asked.fates == [asked.index]
-    assert registers(full) == ARCHIVE
+    assert restore.results == [restore.index]
+    assert read_registers(full) == ARCHIVE
 
 
 @pytest.mark.integration
-def test_what_was_staged_for_nothing_is_thrown_away(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unused_staged_state_is_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(coordinator, "STAGED_TTL_SECONDS", 20.0)
     world = calm()
-    first = elected(world)
-    asked = Asked(world, first)
-    follower = next(node for node in world.nodes.values() if node is not first)
+    leader_node = wait_for_leader(world)
+    restore = RestoreRequest(world, leader_node)
+    follower = next(node for node in world.nodes.values() if node is not leader_node)
     while STAGE not in follower.disk.stages:
         world.run_for(0.0002)
-    first.core.restoration.abort("an operator changed her mind")
-    assert asked.reason == "an operator changed her mind" or asked.index
-    if not asked.index:
+    leader_node.core.restoration.abort("an operator changed her mind")
+    assert restore.reason == "an operator changed her mind" or restore.index
+    if not restore.index:
         world.run_for(0.1)
         assert not follower.disk.stages
     follower.disk.stages[STAGE[::-1]] = b""
@@ -272,32 +274,32 @@ def test_what_was_staged_for_nothing_is_thrown_away(monkeypatch: pytest.MonkeyPa
     assert not follower.disk.stages
 
 
-def test_members_may_change_meanwhile() -> None:
+def test_membership_can_change_during_a_restore() -> None:
     world = calm()
-    first = elected(world)
-    Asked(world, first)
-    gone = next(name for name in world.nodes if name != first.name)
-    first.core.change_members(first.core.configuration.members.without(gone), lambda _index: None)
+    leader_node = wait_for_leader(world)
+    RestoreRequest(world, leader_node)
+    removed = next(name for name in world.nodes if name != leader_node.name)
+    leader_node.core.change_members(leader_node.core.configuration.members.without(removed), lambda _index: None)
     world.run_for(3)
-    assert registers(first) == ARCHIVE
-    assert gone not in first.core.configuration.members
-    assert msgpack.unpackb(first.machine.config) is not None
+    assert read_registers(leader_node) == ARCHIVE
+    assert removed not in leader_node.core.configuration.members
+    assert msgpack.unpackb(leader_node.machine.config) is not None
     world.check()
 
 
-def test_an_old_leaders_parts_are_ignored() -> None:
+def test_stage_messages_of_another_term_or_node_are_ignored() -> None:
     world = calm()
-    first = elected(world)
-    follower = next(node for node in world.nodes.values() if node is not first)
-    term = first.core.raft.term
+    leader_node = wait_for_leader(world)
+    follower = next(node for node in world.nodes.values() if node is not leader_node)
+    term = leader_node.core.raft.term
     for message in (
         wire.StagePart(term - 1, STAGE, 0, b"x", False, 1),
         wire.StagePart(term + 1, STAGE, 0, b"x", False, 1),
         wire.StageEnd(term - 1, STAGE),
         wire.StageAck(term, STAGE, 0, True, False, 1),
     ):
-        follower.core.receive(first.name, message)
-    other = next(node for node in world.nodes.values() if node not in (first, follower))
+        follower.core.receive(leader_node.name, message)
+    other = next(node for node in world.nodes.values() if node not in (leader_node, follower))
     follower.core.receive(other.name, wire.StagePart(term, STAGE, 0, b"x", False, 1))
     assert follower.core.restoration._incoming is None
     assert follower.core.failure is None
@@ -316,7 +318,7 @@ def is_violated(seeds: int) -> bool:
 
 
 @pytest.mark.integration
-def test_a_log_that_takes_a_restore_without_its_state_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulator_detects_a_restore_entry_without_its_staged_state(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RestoreCoordinator, "truncate_unstaged", lambda _self, _peer, message: message)
     monkeypatch.setattr(RestoreCoordinator, "filter_sendable", lambda _self, _peer, entries: entries)
     monkeypatch.setattr(RestoreCoordinator, "may_send", lambda *_arguments: True)
@@ -324,7 +326,7 @@ def test_a_log_that_takes_a_restore_without_its_state_is_found(monkeypatch: pyte
 
 
 @pytest.mark.integration
-def test_a_log_that_leads_through_a_restore_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulator_detects_log_replication_across_a_restore(monkeypatch: pytest.MonkeyPatch) -> None:
     def restored_at(self: RaftJournal, index: int) -> None:
         self.restores = [pair for pair in self.restores if pair[0] > index]
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.integration
 
 ROOT_KEY = bytes(range(32))
 STAGE = bytes(range(16))
-FACTS = ArchiveOrigin("1", "now", 1, "id", "name", {}, 1)
+ORIGIN = ArchiveOrigin("1", "now", 1, "id", "name", {}, 1)
 
 
 async def put(store, path, value):
@@ -32,15 +32,15 @@ def get(store, path):
     return store.barrier.view("a/").get(path)
 
 
-def archive(store, root=ROOT_KEY):
-    moment, index, term = store.open_read_view()
-    data = b"".join(ArchiveWriter(moment, (index, term), store.log.members, FACTS, SumsSealer(root)).iter_chunks())
-    moment.close()
+def build_archive(store, root=ROOT_KEY):
+    read_view, index, term = store.open_read_view()
+    data = b"".join(ArchiveWriter(read_view, (index, term), store.log.members, ORIGIN, SumsSealer(root)).iter_chunks())
+    read_view.close()
     return data
 
 
 async def stage(store, data, name=STAGE):
-    """On a thread, as a node does it: whoever leads must be heard meanwhile."""
+    """Stage an archive on a thread, as a node does, so that heartbeats continue."""
 
     def build():
         file = store.stages.folder / staging.UPLOAD
@@ -53,12 +53,12 @@ async def stage(store, data, name=STAGE):
     store.stages.adopt(await asyncio.to_thread(build), name)
 
 
-def watched(store):
-    """Barriers follow, as the node has them do."""
-    seen = []
+def watch_replacements(store):
+    """Make the barrier follow store replacements, as a node does, and return the list of their epochs."""
+    replacements = []
 
-    def replaced():
-        seen.append(store.backend.epoch)
+    def on_replaced():
+        replacements.append(store.backend.epoch)
         if store.barrier.is_sealed:
             return
         try:
@@ -66,11 +66,11 @@ def watched(store):
         except RootKeyInvalid:
             store.barrier.seal()
 
-    store.on_replaced.append(replaced)
-    return seen
+    store.on_replaced.append(on_replaced)
+    return replacements
 
 
-async def begun(cluster):
+async def start_cluster(cluster):
     for name in list(cluster.addresses):
         await cluster.start(name)
     leader = await cluster.leader()
@@ -79,13 +79,13 @@ async def begun(cluster):
     return leader
 
 
-async def test_a_restore_reaches_every_node_at_once(cluster, until):
-    leader = await begun(cluster)
+async def test_restore_replaces_the_state_on_every_node(cluster, until):
+    leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
-    data = archive(leader)
+    data = build_archive(leader)
     await until(lambda: all(store.applied_index == leader.applied_index for store in cluster.stores.values()))
     assert all(get(store, "k") == b"saved" for store in cluster.stores.values())
-    seen = {name: watched(store) for name, store in cluster.stores.items()}
+    replacements = {name: watch_replacements(store) for name, store in cluster.stores.items()}
     await put(leader, "k", b"later")
     await put(leader, "more", b"later")
     await leader.barrier.keyring.rotate()
@@ -100,40 +100,40 @@ async def test_a_restore_reaches_every_node_at_once(cluster, until):
         assert store.barrier.keyring.status().term == 1
         assert store.log.members == members
         assert store.log.era == 1
-    assert [len(times) for times in seen.values()] == [1, 1, 1]
+    assert [len(epochs) for epochs in replacements.values()] == [1, 1, 1]
     await put(leader, "k", b"after")
     await until(lambda: all(get(store, "k") == b"after" for store in cluster.stores.values()))
     for name in list(cluster.stores):
         await cluster.stores.pop(name).close()
-        again = await cluster.start(name)
-        await until(lambda again=again: again.log.leader is not None)
-        assert get(again, "k") == b"after"
-        assert get(again, "more") is None
+        restarted = await cluster.start(name)
+        await until(lambda restarted=restarted: restarted.log.leader is not None)
+        assert get(restarted, "k") == b"after"
+        assert get(restarted, "more") is None
     assert not cluster.failures
 
 
-async def test_a_node_that_was_down_gets_the_state_as_a_snapshot(cluster, until):
-    leader = await begun(cluster)
+async def test_node_that_was_down_receives_the_state_as_a_snapshot(cluster, until):
+    leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
-    data = archive(leader)
+    data = build_archive(leader)
     await put(leader, "k", b"later")
-    away = next(name for name, store in cluster.stores.items() if store is not leader)
-    await cluster.kill(away)
+    offline = next(name for name, store in cluster.stores.items() if store is not leader)
+    await cluster.kill(offline)
     await stage(leader, data)
     await leader.log.restore(STAGE)
-    back = await cluster.start(away)
-    seen = watched(back)
-    await until(lambda: back.applied_index >= leader.applied_index)
-    assert get(back, "k") == b"saved"
-    assert len(seen) == 1
-    assert back.barrier.generation("keys") == leader.barrier.generation("keys")
+    restarted = await cluster.start(offline)
+    replacements = watch_replacements(restarted)
+    await until(lambda: restarted.applied_index >= leader.applied_index)
+    assert get(restarted, "k") == b"saved"
+    assert len(replacements) == 1
+    assert restarted.barrier.generation("keys") == leader.barrier.generation("keys")
 
 
-async def test_counters_of_changes_only_grow(cluster, until):
-    leader = await begun(cluster)
+async def test_generations_increase_across_restores(cluster, until):
+    leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
-    data = archive(leader)
-    watched(leader)
+    data = build_archive(leader)
+    watch_replacements(leader)
     names = ("policy", "mounts", "identity", "quota", "config", "keys")
     with leader.barrier.view("sys/policy/").transaction() as tx:
         tx.put("x", b"later")
@@ -147,15 +147,15 @@ async def test_counters_of_changes_only_grow(cluster, until):
         before = after
 
 
-async def test_what_waited_to_be_written_is_refused(cluster):
-    leader = await begun(cluster)
+async def test_writes_based_on_the_replaced_state_are_rejected(cluster):
+    leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
-    data = archive(leader)
-    watched(leader)
+    data = build_archive(leader)
+    watch_replacements(leader)
     await put(leader, "k", b"later")
     await stage(leader, data)
-    began = RequestWrites(era=leader.log.era)
-    restoring = asyncio.ensure_future(leader.log.restore(STAGE))
+    earlier_request = RequestWrites(era=leader.log.era)
+    restore_task = asyncio.ensure_future(leader.log.restore(STAGE))
     outcomes = {"written": 0, "refused": 0}
 
     async def write(number):
@@ -166,18 +166,18 @@ async def test_what_waited_to_be_written_is_refused(cluster):
             outcomes["refused"] += 1
 
     number = 0
-    while not restoring.done():
+    while not restore_task.done():
         number += 1
-        await asyncio.gather(*(write(number * 100 + more) for more in range(20)))
-    index = await restoring
-    # What was acknowledged before the restore is gone with it, what came after it is there: nothing is mixed.
-    left = leader.barrier.view("a/").walk()
+        await asyncio.gather(*(write(number * 100 + offset) for offset in range(20)))
+    index = await restore_task
+    # Writes acknowledged before the restore are gone, and later ones are present. The two states are never mixed.
+    remaining_keys = leader.barrier.view("a/").walk()
     view = leader.barrier.view("a/")
-    assert all(view.index_of(name) > index for name in left if name != "k")
+    assert all(view.index_of(name) > index for name in remaining_keys if name != "k")
     assert view.get("k") == b"saved"
     assert outcomes["written"] > 0
-    # A request that has read what is gone may write nothing.
-    token = CURRENT_WRITES.set(began)
+    # A request that read the replaced state must not write.
+    token = CURRENT_WRITES.set(earlier_request)
     try:
         with pytest.raises(LogBusy, match="restored"):
             leader.barrier.view("a/").transaction()
@@ -187,51 +187,51 @@ async def test_what_waited_to_be_written_is_refused(cluster):
     await leader.group.drain()
 
 
-async def test_other_keys_close_every_barrier(cluster, until):
-    leader = await begun(cluster)
+async def test_restore_with_another_root_key_seals_every_barrier(cluster, until):
+    leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
-    data = archive(leader)
+    data = build_archive(leader)
     for store in cluster.stores.values():
         await until(lambda store=store: store.applied_index == leader.applied_index)
         get(store, "k")
-        watched(store)
+        watch_replacements(store)
     for store in cluster.stores.values():
         store.barrier.keys.import_root_key(
             leader.barrier.keys.export_root_key(ROOT_KEY[::-1])
-        )  # as the node has them do
+        )  # as a node does before a rekey
     await leader.barrier.keyring.rekey(ROOT_KEY[::-1])
     for store in cluster.stores.values():
         await until(lambda store=store: store.applied_index == leader.applied_index)
         store.barrier.keys.refresh()
-    await stage(leader, data)  # as forced: it is of the root key before
+    await stage(leader, data)  # like a forced restore: the archive has the previous root key
     await leader.log.restore(STAGE)
     await until(lambda: all(store.barrier.is_sealed for store in cluster.stores.values()))
     assert all(get(store, "k") == b"saved" for store in cluster.stores.values())
 
 
-async def test_only_the_leader_restores(cluster, until):
-    leader = await begun(cluster)
+async def test_restore_is_rejected_on_a_follower_or_without_a_staged_state(cluster, until):
+    leader = await start_cluster(cluster)
     follower = next(store for store in cluster.stores.values() if store is not leader)
     await put(leader, "k", b"saved")
     await until(lambda: follower.applied_index == leader.applied_index)
-    await stage(leader, archive(leader))
+    await stage(leader, build_archive(leader))
     with pytest.raises(ProposalRejected):
         await follower.log.restore(STAGE)
     with pytest.raises(ProposalRejected):
         await leader.log.restore(STAGE[::-1])
 
 
-async def test_a_restore_ends_when_the_node_leaves(cluster):
-    leader = await begun(cluster)
+async def test_restore_is_aborted_when_the_leader_leaves(cluster):
+    leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
-    await stage(leader, archive(leader))
+    await stage(leader, build_archive(leader))
     for name, store in list(cluster.stores.items()):
         if store is not leader:
             await cluster.kill(name)
-    restoring = asyncio.ensure_future(leader.log.restore(STAGE))
+    restore_task = asyncio.ensure_future(leader.log.restore(STAGE))
     await asyncio.sleep(0)
     await leader.leave()
     with pytest.raises(ProposalRejected):
-        await restoring
+        await restore_task
     assert not leader.stages.has(STAGE)
     assert get(leader, "k") == b"saved"

@@ -42,9 +42,9 @@ async def test_binds_and_searches(connection):
     assert not await connection.search(look_for("(cn=nobody)"))
     (base,) = await connection.search(look_for("(objectClass=*)", scope=Scope.BASE))
     assert base.dn == BASE
-    with pytest.raises(DirectoryErrorResult) as refused:
+    with pytest.raises(DirectoryErrorResult) as raised:
         await connection.bind(ANN, "wrong")
-    assert refused.value.code == 49
+    assert raised.value.code == 49
     with pytest.raises(DirectoryErrorResult):
         await connection.search(look_for("(cn=a)", base="dc=elsewhere"))
     await connection.bind_anonymously()
@@ -62,9 +62,9 @@ async def test_pages(connection, monkeypatch):
     wanted = look_for("(member=*)", page_size=7, base=f"ou=more,{BASE}")
     assert len({found.dn for found in await connection.search(wanted)}) == 30
     assert len(await connection.search(look_for("(member=*)", base=f"ou=more,{BASE}"))) == 30
-    with pytest.raises(DirectoryErrorResult) as refused:
+    with pytest.raises(DirectoryErrorResult) as raised:
         await connection.search(look_for("(member=*)", entries_max=2))
-    assert refused.value.code == 4
+    assert raised.value.code == 4
     monkeypatch.setattr(module, "ENTRIES_MAX", 8)
     with pytest.raises(DirectoryFailed, match="more than 8"):
         await connection.search(wanted)
@@ -105,9 +105,9 @@ async def test_long_lists_of_values_are_read_to_their_end(scripted, monkeypatch)
 async def test_references_to_other_servers_are_not_followed(connection):
     found = await connection.search(look_for("(|(ou=away)(ou=more))", "ou"))
     assert [entry.texts("ou") for entry in found] == [["more"]]
-    with pytest.raises(DirectoryErrorResult) as refused:
+    with pytest.raises(DirectoryErrorResult) as raised:
         await connection.search(look_for("(cn=*)", base=f"ou=away,ou=more,{BASE}"))
-    assert refused.value.code == 10
+    assert raised.value.code == 10
 
 
 async def test_passwords_are_changed(slapd, connection):
@@ -126,7 +126,7 @@ async def test_passwords_are_changed(slapd, connection):
 async def test_tls(slapd, starts_tls):
     port = urlsplit(slapd.url if starts_tls else slapd.tls_url).port
     for context, works in (
-        (ssl.create_default_context(cadata=slapd.authority), True),
+        (ssl.create_default_context(cadata=slapd.ca), True),
         (ssl.create_default_context(), False),
     ):
         if works:

@@ -83,7 +83,7 @@ async def test_the_next_server_is_tried(make, slapd):
 
 @pytest.mark.parametrize("url", ["url", "tls_url"])
 async def test_tls(make, slapd, url):
-    encrypted = make(url=getattr(slapd, url), starttls=url == "url", certificate=slapd.authority)
+    encrypted = make(url=getattr(slapd, url), starttls=url == "url", certificate=slapd.ca)
     assert (await encrypted.run(same))._transport.get_extra_info("ssl_object") is not None
 
 
