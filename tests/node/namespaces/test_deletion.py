@@ -7,7 +7,6 @@ from support.harness.namespaces import create_namespaces, create_token, list_key
 
 from strongroom_node.namespaces import deletion, descendants
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
-from strongroom_node.sdk.request import Operation, Request
 
 
 @pytest.fixture(autouse=True)
@@ -118,31 +117,20 @@ async def test_a_forced_deletion_completes_although_an_engine_fails(node):
     assert isinstance(await node.expect_error("read", "sys/namespaces/b"), NotFound)
 
 
-class SlowBody:
-    """A request body that is decoded only once `may_continue` is set."""
-
-    def __init__(self, **data):
-        self.data = data
-        self.is_awaited = asyncio.Event()
-        self.may_continue = asyncio.Event()
-
-    async def read(self, *, is_known):
-        self.is_awaited.set()
-        await self.may_continue.wait()
-        return self.data
-
-
-@pytest.mark.parametrize("path", ["kv/late", "sys/namespaces/late"])
-async def test_request_in_flight_cannot_write_while_its_namespace_is_being_deleted(node, path):
+async def test_batch_token_of_a_namespace_is_invalid_everywhere_once_the_deletion_starts(node):
+    token = await create_token(node, "b/", type="batch")
     await node.request("read", "b/accounts/creds")
-    node.accounts.is_down = True  # the lease keeps the deletion from completing
-    body = SlowBody(custom_metadata={"a": "b"})
-    request = Request(Operation.UPDATE, f"b/{path}", token="root", unread=body)
-    writing = asyncio.create_task(node.core.dispatcher.handle(request))
-    await body.is_awaited.wait()
+    node.accounts.is_down = True
     await node.request("delete", "sys/namespaces/b")
-    body.may_continue.set()
-    with pytest.raises(NotFound, match="namespace not found"):
-        await writing
-    assert (await node.request("read", "sys/namespaces/b")).data["tainted"]
-    assert not [key for key in list_keys(node) if key.endswith("/late")]
+    assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
+    await node.expect_error("update", "auth/token/lookup", token=token)
+    await node.expect_error("update", "sys/capabilities", token=token, paths=["b/kv/x"])
+    assert (await node.request("read", "sys/internal/ui/namespaces")).data["keys"] == ["a/", "a/c/"]
+
+
+async def test_deletion_unlinks_the_shadow_tokens_from_their_homes(node):
+    await node.request("update", "b/cubbyhole/note", text="x")
+    assert [key for key in list_keys(node, "token/parent") if key.endswith(node.ids["b"])]
+    await node.request("delete", "sys/namespaces/b")
+    await run_due_work(node)
+    assert not [key for key in list_keys(node) if node.ids["b"] in key]

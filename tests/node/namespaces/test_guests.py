@@ -110,3 +110,53 @@ async def test_a_tenants_group_gives_a_member_from_root_no_authority_of_root(nod
     )
     operator = await create_token(node, "")
     await node.request("update", "a/sys/namespaces/api-lock/unlock", operator)
+
+
+async def test_lock_of_a_guest_has_the_authority_of_the_namespace_whose_policy_allows_it(node):
+    ann, admin = await log_in(node), await create_token(node, "a/")
+    await write_group(node, "a/", "admins", EVERYTHING, member_entity_ids=[ann.entity_id])
+    await node.request("update", "a/sys/namespaces/api-lock/lock/c", ann.client_token)
+    await node.request("update", "a/sys/namespaces/api-lock/unlock/c", admin)
+    await node.request("update", "sys/namespaces/api-lock/lock/a/c")
+    assert "has locked it" in str(await node.expect_error("delete", "a/sys/namespaces/c", ann.client_token))
+
+
+async def test_sudo_counts_only_in_a_namespace_whose_policies_also_allow_the_request(node):
+    ann, path = await log_in(node), "sys/auth/userpass"
+    member = {"member_entity_ids": [ann.entity_id]}
+    await write_group(node, "", "sudo", f'path "a/{path}" {{ capabilities = ["sudo"] }}', **member)
+    await write_group(node, "a/", "update", f'path "{path}" {{ capabilities = ["update"] }}', **member)
+    error = await node.expect_error("update", f"a/{path}", ann.client_token, type="userpass")
+    assert isinstance(error, PermissionDenied)
+
+
+async def test_groups_of_descendants_apply_to_a_guest_whose_policies_are_slow_to_compile(node):
+    ann = await log_in(node)
+    member = {"member_entity_ids": [ann.entity_id]}
+    padding = "".join(f'path "other/{number}" {{ capabilities = ["read"] }}' for number in range(600))
+    await write_group(node, "", "readers", padding + 'path "a/*" { capabilities = ["read"] }', **member)
+    await write_group(node, "a/", "denied", 'path "c/*" { capabilities = ["deny"] }', **member)
+    assert isinstance(await node.expect_error("read", "a/c/kv/x", ann.client_token), PermissionDenied)
+    assert await list_readable(node, ann.client_token) == ["a/"]
+
+
+async def test_denial_of_a_group_hides_a_name_that_the_home_may_list(node):
+    ann = await log_in(node)
+    member = {"member_entity_ids": [ann.entity_id]}
+    await node.request("update", "a/kv/hidden", owner="a/")
+    await write_group(node, "", "all", EVERYTHING + 'path "a/kv/hidden" { capabilities = ["read"] }', **member)
+    await write_group(node, "a/", "denied", 'path "kv/hidden" { capabilities = ["deny"] }', **member)
+    resultant = (await node.request("read", "a/sys/internal/ui/resultant-acl", ann.client_token)).data
+    assert resultant["exact_paths"]["a/kv/hidden"]["capabilities"] == ["deny"]
+    for root_rules in (EVERYTHING + 'path "a/kv/hidden" { capabilities = ["read"] }', EVERYTHING):
+        await node.policy("all", root_rules)
+        results = (await node.request("update", "a/sys/search", ann.client_token)).data["results"]
+        assert [result["path"] for result in results] == ["kv/x"]
+
+
+@pytest.mark.parametrize("denial", ["", 'path "a/sys/*" { capabilities = ["deny"] }'], ids=["no rule", "denied"])
+async def test_self_path_of_a_descendant_needs_a_rule_in_the_home_and_no_denial(node, denial):
+    await node.policy("guest", READ_KV + denial)
+    created = await node.request("update", "auth/token/create", policies=["guest"], no_default_policy=not denial)
+    error = await node.expect_error("update", "a/sys/capabilities-self", created.auth.client_token, paths=["kv/x"])
+    assert isinstance(error, PermissionDenied)

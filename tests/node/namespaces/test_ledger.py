@@ -192,3 +192,11 @@ async def test_a_rate_limit_of_root_reaches_descendants_if_it_is_inheritable(nod
         except TooManyRequests:
             rejected.append(prefix)
     assert rejected == limited
+
+
+async def test_tenant_at_its_byte_limit_can_delete_a_version_although_that_adds_bytes(node):
+    await node.request("update", "a/sys/mounts/v2", type="kv-v2")
+    await node.request("update", "a/v2/data/x", data={"v": "1"})
+    await node.request("update", "sys/quotas/namespace/a", max_bytes=1)
+    await node.request("delete", "a/v2/data/x")
+    assert (await node.request("read", "a/v2/metadata/x")).data["versions"]["1"]["deletion_time"]

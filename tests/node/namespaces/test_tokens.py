@@ -93,3 +93,22 @@ async def test_a_new_batch_key_of_root_invalidates_the_batch_tokens_of_all_names
             tx.put(key, value)
     await tx.commit()
     assert isinstance(await node.expect_error("read", "a/c/kv/x", token), PermissionDenied)
+
+
+async def test_cubbyhole_in_a_descendant_is_deleted_with_a_token_that_owns_nothing_else_there(node):
+    owner = await create_token(node, "a/")
+    await node.request("update", "a/c/cubbyhole/note", owner, text="mine")
+    await node.request("update", "auth/token/revoke-self", owner)
+    await run_due_work(node)
+    assert not list_keys(node, f"ns/{node.ids['a/c']}/cubbyhole")
+
+
+@pytest.mark.parametrize("home", ["", "a/"])
+async def test_batch_token_is_invalid_as_soon_as_its_parent_in_an_ancestor_expires(node, home):
+    parent = await create_token(node, home, ttl="5m")
+    await node.request("update", "a/c/cubbyhole/note", parent, text="creates a shadow, which has no expiry")
+    batch = (await node.request("update", "a/c/auth/token/create", parent, type="batch", ttl="1h")).auth.client_token
+    node.time += 299
+    await node.request("read", "auth/token/lookup-self", batch)
+    node.time += 2
+    assert isinstance(await node.expect_error("read", "auth/token/lookup-self", batch), PermissionDenied)
