@@ -246,3 +246,26 @@ async def test_importing_a_deleted_entity_again_does_not_revive_its_tokens(node)
     await import_and_log_in()
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self", old), PermissionDenied)
     assert (await node.request("read", "auth/token/lookup-self", new)).data["entity_id"] == FIRST
+
+
+async def test_import_of_an_auth_method_needs_sudo_on_its_ordinary_path(node):
+    await node.policy("importer", SUDO + 'path "sys/auth/people" { capabilities = ["create", "update"] }')
+    token = await node.token("importer")
+    with pytest.raises(PermissionDenied):
+        await node.request("update", "sys/import/auth/people", token, type="userpass", accessor="auth_userpass_1")
+    assert "people/" not in (await node.request("read", "sys/auth")).data
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "message"),
+    [
+        ("auth/people", {"type": "token", "accessor": "auth_token_1"}, "is not mountable"),
+        ("auth/people", {"type": "userpass", "accessor": "auth_userpass_1/x"}, "accessor must look like"),
+        ("secret/plain/app", {"history": HISTORY}, "not in a KV version 2 mount"),
+        ("secret/secret/app/", {"history": HISTORY}, "ending in '/'"),
+    ],
+)
+async def test_import_to_an_unsuitable_target_is_rejected(node, path, fields, message):
+    await node.request("update", "sys/mounts/plain", type="kv")
+    with pytest.raises(BadRequest, match=message):
+        await node.request("update", f"sys/import/{path}", **fields)

@@ -194,8 +194,18 @@ async def test_a_restore_at_another_path_needs_the_right_to_remount(node):
     elsewhere = (
         'path "sys/remount" { capabilities = ["update", "sudo"] allowed_parameters = { from = [] to = ["x*"] } }'
     )
-    for token in (await create_token(node, rules), await create_token(node, rules, elsewhere)):
+    without_sudo = await create_token(node, rules | {"sys/remount": "update"})
+    for token in (await create_token(node, rules), await create_token(node, rules, elsewhere), without_sudo):
         assert "sys/remount" in (await node.expect_error("update", f"{TRASH}/secret", token, to="mine")).messages[0]
     token = await create_token(node, rules | {"sys/remount": "update sudo"})
     await node.request("update", f"{TRASH}/secret", token, to="mine")
     assert await get(node, "mine/api") == "key"
+
+
+@pytest.mark.parametrize("operation", ["update", "delete"])
+async def test_disabled_mount_is_neither_restored_nor_erased_through_another_path(node, operation):
+    mount = await disable(node)
+    with pytest.raises(NotFound, match="the trash has no such mount from secre/"):
+        await node.request(operation, f"{TRASH}/secre", accessor=mount.accessor)
+    await node.request("update", f"{TRASH}/secret")
+    assert await get(node, "secret/api") == "key"

@@ -8,7 +8,7 @@ from support.harness.kv_tools import create_token, dump_folder, get, put
 from support.harness.raft_node import Body, running_raft_node
 from support.samples.snapshot import save_snapshot
 
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, PermissionDenied
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.kv_tools import undo_snapshot
@@ -135,3 +135,16 @@ async def test_a_root_operator_restores_the_secrets_of_a_tenant(node, is_recreat
     assert [change["path"] for change in result["changes"]] == ["secret/team/same"]
     assert b"tenant" in msgspec.json.encode((await node.request("read", "a/secret/data/team/same")).data)
     assert await get(node, "secret/team/same") == in_root
+
+
+async def test_undo_from_a_snapshot_changes_nothing_in_a_locked_namespace(node):
+    await node.request("update", "sys/namespaces/a")
+    await node.request("update", "a/sys/mounts/secret", type="kv-v2")
+    await node.request("update", "a/secret/data/db", data={"value": "right"})
+    archive = await save_snapshot(node)
+    await node.request("update", "a/secret/data/db", data={"value": "wrong"})
+    unlock_key = (await node.request("update", "sys/namespaces/api-lock/lock/a")).data["unlock_key"]
+    with pytest.raises(NamespaceLocked):
+        await undo(node, archive, "a/secret/db")
+    await node.request("update", "sys/namespaces/api-lock/unlock/a", unlock_key=unlock_key)
+    assert (await node.request("read", "a/secret/metadata/db")).data["current_version"] == 2

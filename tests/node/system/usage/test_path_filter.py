@@ -1,0 +1,37 @@
+"""Reports show a path outside of KV only to a caller who may list it, and a `deny` wins."""
+
+import pytest
+from support.harness.kv_tools import create_token
+
+from strongroom_node.system.usage.path_filter import PathFilter
+
+USERS = "auth/userpass/users/"
+
+
+async def build_filter(node, rules):
+    components = node.core.components
+    entry = components.tokens.lookup(await create_token(node, rules))
+    return PathFilter(components, await components.acl_resolver.load_acl(entry, ()))
+
+
+@pytest.mark.parametrize(
+    ("rules", "is_visible"),
+    [
+        ({USERS: "list"}, True),
+        ({f"{USERS}alice": "read"}, True),
+        ({f"{USERS}alice": "read", USERS: "deny"}, False),
+        ({f"{USERS}alice": "deny", USERS: "list"}, False),
+    ],
+)
+@pytest.mark.parametrize("name", ["alice", "Alice"])
+async def test_denial_of_a_path_or_its_listing_hides_every_spelling_of_the_path(node, rules, is_visible, name):
+    await node.request("update", "sys/auth/userpass", type="userpass")
+    path_filter = await build_filter(node, rules)
+    assert path_filter.is_named_visible(USERS + name) == is_visible
+    assert path_filter.is_denied(USERS + name) != is_visible
+
+
+async def test_prefix_of_a_disabled_mount_is_visible_only_with_access_to_it(node):
+    path_filter = await build_filter(node, {"former/*": "read"})
+    assert path_filter.is_mount_visible("former/")
+    assert not path_filter.is_mount_visible("forme/")
