@@ -38,6 +38,16 @@ async def test_use_auto_auth_token_selects_the_token_of_a_request(app, block, wi
         assert await identify(Authorization=f"Bearer {app.root_token}") == with_own
 
 
+async def test_forced_auto_auth_token_replaces_a_bearer_token(app, upstream):
+    upstream.script(f"auth/{app.name}/login", respond(200, {"auth": {"client_token": "auto"}}))
+    upstream.script("a", respond())
+    async with running_proxy(app, FORCE, address=upstream.address) as proxy:
+        await proxy.get("a", Authorization="Bearer own")
+    (request,) = upstream.sent_to("a")
+    assert request.get_header("X-Vault-Token") == "auto"
+    assert not request.get_header("Authorization")
+
+
 async def test_the_auto_auth_token_appears_in_no_response(app):
     async with running_proxy(app, AUTO_TOKEN, "cache {}") as proxy:
         await proxy.running.wait_for(lambda: app.read("token"))

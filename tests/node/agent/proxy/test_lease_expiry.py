@@ -1,0 +1,75 @@
+"""The lease cache drops what has expired or lost its token, also before a renewal or a watch has noticed."""
+
+import json
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+from support.harness.clocks import ManualClock
+
+from strongroom_node.agent.proxy.eviction import Eviction
+from strongroom_node.agent.proxy.lease_cache import LeaseCache
+from strongroom_node.agent.proxy.messages import ProxyRequest, build_response
+
+TTL_SECONDS = 300
+LEASE = {"lease_id": "db/creds/a/1", "lease_duration": TTL_SECONDS, "renewable": True}
+ORPHAN = {"auth": {"client_token": "orphan", "lease_duration": TTL_SECONDS, "renewable": True, "orphan": True}}
+
+
+def create_cache(clock):
+    """Return a cache whose renewals never run and whose watches report nothing."""
+    jobs = SimpleNamespace(start=lambda _job: lambda: None)
+    watcher = SimpleNamespace(watch_lease=lambda *_arguments, **_options: nullcontext())
+    watchers = SimpleNamespace(acquire=lambda _token, _namespace: nullcontext(watcher))
+    cache = LeaseCache(SimpleNamespace(clock=clock), jobs, watchers)
+    cache.set_auto_auth_token("auto")
+    return cache
+
+
+async def issue(cache, path, envelope, meanwhile=lambda: None):
+    async def forward():
+        meanwhile()
+        return build_response(200, [("Content-Type", "application/json")], json.dumps(envelope).encode())
+
+    await cache.fetch("key", ProxyRequest("PUT", f"/v1/{path}", (("X-Vault-Token", "auto"),)), forward)
+
+
+@pytest.fixture
+def clock():
+    return ManualClock()
+
+
+@pytest.fixture
+async def cache(clock):
+    """A cache with one lease of the auto-auth token."""
+    cache = create_cache(clock)
+    await issue(cache, "db/creds/a", LEASE)
+    return cache
+
+
+async def test_lease_is_served_only_until_it_expires(cache, clock):
+    clock.advance(TTL_SECONDS - 1)
+    assert cache.look_up("key") is not None
+    clock.advance(2)
+    assert cache.look_up("key") is None
+
+
+@pytest.mark.parametrize(("age_seconds", "count"), [(TTL_SECONDS - 1, 1), (TTL_SECONDS + 1, 0)])
+async def test_lease_of_an_earlier_process_is_restored_only_until_it_expires(cache, clock, age_seconds, count):
+    clock.advance(age_seconds)
+    restarted = create_cache(clock)
+    restarted.restore(cache.list_records())
+    assert len(restarted.list_records()) == count
+
+
+@pytest.mark.parametrize(("token", "count"), [("auto", 1), ("next", 0)])
+async def test_leases_are_evicted_when_the_auto_auth_token_is_replaced(cache, token, count):
+    cache.set_auto_auth_token(token)
+    assert len(cache.list_records()) == count
+
+
+async def test_orphan_is_renewed_but_not_served_if_its_creator_is_revoked_during_the_request(clock):
+    cache = create_cache(clock)
+    await issue(cache, "auth/token/create-orphan", ORPHAN, lambda: cache.evict(Eviction("token", "auto")))
+    assert cache.look_up("key") is None
+    assert [record.token for record in cache.list_records()] == ["orphan"]
