@@ -30,20 +30,23 @@ class RecordCache:
     `absences` is the negative cache: it maps paths without a record to the epoch of that lookup.
     """
 
-    __slots__ = ("_budget", "absences", "entries", "find_tenant")
+    __slots__ = ("_budget", "_find_tenant", "absences", "entries")
 
     def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self.entries: dict[str, tuple[int, int, Callable[[bytes], Any], Any]] = {}
         self.absences: dict[str, int] = {}
-        self.find_tenant: Callable[[str], str] | None = None
-        """Returns the tenant that is charged for a path's entry, or "" for the root namespace."""
+        self._find_tenant: Callable[[str], str] | None = None
         self._budget = CacheBudget(bytes_max)
+
+    def add_tenant_shares(self, find_tenant: Callable[[str], str]) -> None:
+        """Divide the cache among tenants. `find_tenant` returns the one to charge for a path, or "" for root."""
+        self._find_tenant = find_tenant
 
     def store(
         self, key: str, epoch: int, index: int, decode: Callable[[bytes], Any], value: Any, record_bytes: int
     ) -> None:
         """Cache an object, replacing any previous entry for the key."""
-        tenant = "" if self.find_tenant is None else self.find_tenant(key)
+        tenant = "" if self._find_tenant is None else self._find_tenant(key)
         size_bytes = _ENTRY_BYTES + _DECODED_BYTES_PER_BYTE * record_bytes
         self._budget.put(self.entries, key, (epoch, index, decode, value), size_bytes, tenant)
 

@@ -84,7 +84,7 @@ class Transaction:
     def _complete_tenant_write(self) -> None:
         """Let the barrier's hook add its records, or reject the whole transaction."""
         try:
-            self._barrier.on_tenant_write(Transaction(self._barrier, "", self._work))
+            self._barrier.run_tenant_write_hooks(Transaction(self._barrier, "", self._work))
         except BaseException:
             self._work.is_open = False
             self._work.writes.clear()

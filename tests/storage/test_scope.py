@@ -37,7 +37,7 @@ async def test_each_scope_has_its_own_keys_and_generations(barrier):
 
 async def test_hook_sees_size_changes_of_tenant_writes_including_those_in_flight(barrier):
     size_changes = []
-    barrier.on_tenant_write = lambda tx: size_changes.append(tx.list_size_changes())
+    barrier.add_tenant_write_hook(lambda tx: size_changes.append(tx.list_size_changes()))
     for key, value, should_commit in (
         ("x", b"1", True),
         ("ns/a/x", b"12", True),
@@ -52,7 +52,7 @@ async def test_hook_sees_size_changes_of_tenant_writes_including_those_in_flight
 
 
 async def test_a_hook_that_raises_discards_the_whole_transaction(barrier):
-    barrier.on_tenant_write = lambda tx: 1 / 0
+    barrier.add_tenant_write_hook(lambda tx: 1 / 0)
     tx = barrier.whole.transaction()
     with pytest.raises(ZeroDivisionError), tx:  # noqa: PT012
         tx.put("x", b"")

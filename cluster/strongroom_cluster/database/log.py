@@ -70,8 +70,7 @@ class DatabaseLog(NotifyingLog):
         """The members and their addresses, as last set by the layer that can decrypt the store."""
         self.peer_addresses: Collection[str] = ()
         """The addresses of all nodes that could take over, as last set by that layer. They get stall notices."""
-        self.may_try: Callable[[], bool] = lambda: True
-        """Whether this node may compete for leadership. It does not affect a leadership that is already held."""
+        self._campaign_conditions: list[Callable[[], bool]] = []
         self.reads_refused = 0
         """The number of reads rejected because the database did not respond."""
         self._database = database
@@ -215,6 +214,10 @@ class DatabaseLog(NotifyingLog):
             self._record_leader_row(await self._follower.apply_new_entries())
             self._running = asyncio.get_running_loop().create_task(self._run(), name="database log")
 
+    def add_campaign_condition(self, is_met: Callable[[], bool]) -> None:
+        """Compete for leadership only while a condition holds. It does not affect a leadership that is already held."""
+        self._campaign_conditions.append(is_met)
+
     def start_campaigning(self) -> None:
         """Start competing for leadership."""
         self._may_lead = True
@@ -312,7 +315,7 @@ class DatabaseLog(NotifyingLog):
         return now - self._missed[1]
 
     def _may_campaign(self) -> bool:
-        is_ready = self._may_lead and self._leading is None and self.may_try()
+        is_ready = self._may_lead and self._leading is None and all(is_met() for is_met in self._campaign_conditions)
         return is_ready and asyncio.get_running_loop().time() >= self._yields_until
 
     async def _prove_leadership(self) -> int | None:

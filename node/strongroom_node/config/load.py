@@ -1,6 +1,6 @@
 """Loading of a `ServerConfig`: merge the sources in order, apply the environment, then validate."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -20,7 +20,6 @@ from strongroom_node.config.sources import ConfigSource, read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_login
 from strongroom_node.config.telemetry import decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
-from strongroom_node.storages import registry as storages
 
 LISTENERS_MAX: Final = 64
 SEALS_MAX: Final = 8
@@ -66,13 +65,14 @@ def load_config(
     base: ServerConfig | None = None,
     *,
     is_reload: bool = False,
+    storage_types: Collection[str] | None = None,
 ) -> LoadedConfig:
     """Load files, directories and the environment, on top of `base` (the dev server's configuration) if provided.
 
     On a reload, the log level in the files takes precedence over the environment, as in Vault; otherwise it could not
-    be changed on a running server. Raises ConfigInvalid.
+    be changed on a running server. The storage must be one of `storage_types`, if given. Raises ConfigInvalid.
     """
-    return merge_sources(read_sources(paths, environ), environ, base, is_reload=is_reload)
+    return merge_sources(read_sources(paths, environ), environ, base, is_reload=is_reload, storage_types=storage_types)
 
 
 def load_seal_stanzas(paths: Sequence[str | Path], environ: Mapping[str, str]) -> tuple[SealConfig, ...]:
@@ -91,6 +91,7 @@ def merge_sources(
     base: ServerConfig | None = None,
     *,
     is_reload: bool = False,
+    storage_types: Collection[str] | None = None,
 ) -> LoadedConfig:
     """Merge sources into one configuration; later sources take precedence. Raises ConfigInvalid."""
     base = base or ServerConfig()
@@ -99,7 +100,7 @@ def merge_sources(
     try:
         for source in sources:
             _add_source(state, source)
-        return _finalize_config(state, base, environ, is_reload=is_reload)
+        return _finalize_config(state, base, environ, is_reload=is_reload, storage_types=storage_types)
     except ConfigInvalid as error:
         read = [f"read: {source}" for source in sources]
         error.details = (*read, *(f"warning: {notice}" for notice in state.notices))
@@ -107,7 +108,12 @@ def merge_sources(
 
 
 def _finalize_config(
-    state: _MergedSettings, base: ServerConfig, environ: Mapping[str, str], *, is_reload: bool
+    state: _MergedSettings,
+    base: ServerConfig,
+    environ: Mapping[str, str],
+    *,
+    is_reload: bool,
+    storage_types: Collection[str] | None,
 ) -> LoadedConfig:
     """Apply the environment to the merged settings and validate the result. Raises ConfigInvalid."""
     config = replace(
@@ -120,7 +126,7 @@ def _finalize_config(
     )
     passed_over = {"log_level"} if is_reload and "log_level" in state.given else set()
     config = _resolve_lease_ttls(_resolve_addresses(apply_environment(config, environ, passed_over)), state.given)
-    _check_config(config)
+    _check_config(config, storage_types)
     config = with_default_copy_path(config, environ)
     state.notices += collect_notices(config, state.given)
     return LoadedConfig(config, tuple(state.notices), state.given)
@@ -224,11 +230,11 @@ def _resolve_lease_ttls(config: ServerConfig, locations: Mapping[str, SourceLoca
     return replace(config, default_lease_ttl=default, max_lease_ttl=longest)
 
 
-def _check_config(config: ServerConfig) -> None:
+def _check_config(config: ServerConfig, storage_types: Collection[str] | None) -> None:
     """Raise ConfigInvalid if the configuration is invalid or needs a feature that this version lacks."""
     if config.storage is None:
         raise ConfigInvalid("A storage backend must be specified")
-    _check_storage(config.storage)
+    _check_storage(config.storage, storage_types)
     if not config.listeners:
         raise ConfigInvalid("at least one listener must be configured")
     _check_seals(config.seals)
@@ -260,9 +266,9 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
         )
 
 
-def _check_storage(storage: StorageConfig) -> None:
-    if storage.type not in storages.BUILTIN:
-        known = ", ".join(sorted(storages.BUILTIN))
+def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None) -> None:
+    if storage_types is not None and storage.type not in storage_types:
+        known = ", ".join(sorted(storage_types))
         reason = f"unknown storage type {storage.type}"
         if storage.type in availability.KNOWN_STORAGE_TYPES:
             reason = f'storage "{storage.type}" is not available in this version'

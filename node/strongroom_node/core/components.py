@@ -2,13 +2,13 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.leased_secrets import LeasedSecrets
+from strongroom_node.core.links import DescendantAccess, NamespaceLinks
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
@@ -39,10 +39,6 @@ from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.scope import Scope
 
-if TYPE_CHECKING:
-    from strongroom_node.namespaces.descendants import Descendants
-    from strongroom_node.namespaces.links import NamespaceLinks
-
 
 @dataclass(frozen=True, slots=True)
 class Components:
@@ -53,7 +49,7 @@ class Components:
 
     namespace: Namespace
     scope: Scope
-    descendants: "Descendants"
+    descendants: DescendantAccess
     config: CoreConfig
     now: Callable[[], float]
     metrics: Metrics
@@ -102,7 +98,7 @@ class Components:
         return self.node.quotas
 
 
-def build_components(node: NodeServices, links: "NamespaceLinks") -> Components:
+def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     """Construct a namespace's components without reading or starting anything. `links` lead to other namespaces."""
     namespace, scope, config, now = links.namespace, links.scope, node.config, node.now
     mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), links.child_names)
@@ -119,7 +115,7 @@ def build_components(node: NodeServices, links: "NamespaceLinks") -> Components:
     secrets = LeasedSecrets(mounts, router)
     leases = LeaseStore(scope, index, tokens, now, secrets)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic)
-    expiration = ExpirationWorker(leases, tokens, index, task_runner, now)
+    expiration = ExpirationWorker(leases, tokens, index, task_runner, now, links.request_round)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
     plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))

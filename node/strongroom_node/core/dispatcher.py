@@ -23,8 +23,9 @@ _log = structlog.get_logger("http")
 class RequestDispatcher:
     """The entry point for requests from clients and from other nodes.
 
-    `run` is the pipeline. `gateway` selects the node that handles a request, and is None for a standalone node.
-    `elsewhere` returns the in-flight requests of this node's other processes.
+    `run` handles a request on this node. `gateway` selects the node that handles a request, and is None for a
+    standalone node. `translate_fenced` returns the error for a write that the site's fence rejected.
+    `list_other_requests` returns the in-flight requests of this node's other processes.
     """
 
     def __init__(
@@ -33,27 +34,29 @@ class RequestDispatcher:
         log: OrderedLog,
         run: RequestRunner,
         gateway: Gateway | None,
-        elsewhere: Callable[[], dict[str, Any]] = dict,
+        translate_fenced: Callable[[Request, WriteFenced], Exception],
+        list_other_requests: Callable[[], dict[str, Any]],
     ) -> None:
         self._components = components
         self._barrier = components.barrier
         self._log = log
         self._run = run
-        self._gateway = gateway
-        self._elsewhere = elsewhere
+        self.gateway = gateway
+        self._translate_fenced = translate_fenced
+        self._list_other_requests = list_other_requests
         self._in_flight: dict[str, tuple[float, Request]] = {}
 
     def handle(self, request: Request) -> Coroutine[Any, Any, Response | None]:
         """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
-        if self._gateway is None or self._barrier.is_sealed:
+        if self.gateway is None or self._barrier.is_sealed:
             return self._track_request(request, self._handle_locally)
-        return self._track_request(request, self._gateway.handle)
+        return self._track_request(request, self.gateway.handle)
 
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected, without any effect, if this node is not active."""
-        if self._gateway is None:
+        if self.gateway is None:
             raise ForwardRejected("this node has no cluster")
-        return await self._track_request(request, self._gateway.handle_forwarded)
+        return await self._track_request(request, self.gateway.handle_forwarded)
 
     def list_in_flight(self) -> dict[str, Any]:
         """Return the in-flight requests by ID."""
@@ -66,7 +69,7 @@ class RequestDispatcher:
                 "client_id": "",
             }
             for request_id, (started, request) in self._in_flight.items()
-        } | self._elsewhere()
+        } | self._list_other_requests()
 
     async def _handle_locally(self, request: Request) -> Response | None:
         """Handle a request on this node, without the gateway."""
@@ -90,7 +93,7 @@ class RequestDispatcher:
         try:
             response = await work(request)
         except WriteFenced as error:
-            raise self._components.node.site.translate_fenced(request, error) from None
+            raise self._translate_fenced(request, error) from None
         except (RequestError, StorageError) as error:
             if not isinstance(error, NotFound):
                 _log.debug(

@@ -62,7 +62,6 @@ class Pipeline:
         self._logins = logins
         self._boundary = boundary
         self._is_tenant = not components.namespace.is_root
-        self._site = node.site
         self._require_active = node.require_active
         self._check_quotas = node.quotas.check
 
@@ -146,7 +145,7 @@ class Pipeline:
                 request.auth = entry
                 self._resolve_identity(request)
             return
-        if entry is None and (entry := self._site.find_operation_entry(request)) is None:
+        if entry is None and (entry := request.operation_token) is None:
             raise self._build_token_error(request.token)
         if entry.bound_cidrs and not is_address_allowed(request.remote_address, entry.bound_cidrs):
             raise PermissionDenied

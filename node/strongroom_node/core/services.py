@@ -18,9 +18,8 @@ from strongroom_node.policy.acl_cache import PolicyCacheBudgets
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
-from strongroom_node.sites.gate import SiteGate
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.usage.counting import ProcessCounters
+from strongroom_node.usage.counting import Coverage, ProcessCounters
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.cache_budget import CacheBudget
@@ -39,19 +38,18 @@ class NodeServices:
         buckets: RateLimitBuckets,
         require_active: Callable[[], Awaitable[None]],
         now: Callable[[], float] = time.time,
-        site: SiteGate | None = None,
         monotonic: Callable[[], float] = time.monotonic,
+        flush_usage: Callable[[], Awaitable[Coverage]] | None = None,
     ) -> None:
         """Construct the services without reading or starting anything.
 
         `buckets` count requests for all processes of the node. `require_active` raises NotActive unless this node is
-        confirmed as the active node.
+        confirmed as the active node. `flush_usage` stores the usage counters of all nodes, and is None in a worker.
         """
         self.barrier, self.config, self.settings = barrier, config, settings
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
         self.require_active, self.now = require_active, now
         self.monotonic = monotonic
-        self.site = site or SiteGate(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_work = ThreadPool("engine", ENGINE_THREADS)
         self.long_work = ThreadPool("long", ENGINE_THREADS)
@@ -66,7 +64,7 @@ class NodeServices:
         self.policy_budgets = PolicyCacheBudgets()
         self.entity_budget = CacheBudget(ENTITY_CACHE_BYTES_MAX)
         self.watchers = WatchRegistry()
-        self.counters = ProcessCounters(now, is_enabled=config.tracks_usage)
+        self.counters = ProcessCounters(now, flush_usage, is_enabled=config.tracks_usage)
 
     async def require_primary(self) -> None:
         """Raise NotActive or WriteFenced unless this node may change external systems: the primary's active node."""

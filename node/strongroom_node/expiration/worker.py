@@ -42,8 +42,15 @@ class ExpirationWorker:
     """Runs the revocation rounds on the active node. `now` returns Unix seconds."""
 
     def __init__(
-        self, leases: LeaseStore, tokens: TokenStore, index: LeaseIndex, tasks: TaskRunner, now: Callable[[], float]
+        self,
+        leases: LeaseStore,
+        tokens: TokenStore,
+        index: LeaseIndex,
+        tasks: TaskRunner,
+        now: Callable[[], float],
+        request_round: Callable[[], None] | None = None,
     ) -> None:
+        """Construct the worker. A namespace without a loop of its own passes `request_round`."""
         self._leases = leases
         self._tokens = tokens
         self._index = index
@@ -55,8 +62,8 @@ class ExpirationWorker:
         self._sleeps_until = float("-inf")
         self._earliest = float("inf")
         self._tidying: dict[str, None] = {}
-        self.wake: Callable[[], None] = self._wake.set
-        """Starts a round. A namespace without a loop of its own replaces it."""
+        self.wake = request_round or self._wake.set
+        """Starts a round."""
 
     async def run(self) -> None:
         """Run until canceled. After a storage error, the round is retried a second later."""

@@ -11,7 +11,7 @@ from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.traces import RequestTraces
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster_ca import ClusterCAStore
-from strongroom_node.ha.gateway import ForwardFunction, Gateway, RequestRunner
+from strongroom_node.ha.gateway import ForwardFunction, Gateway, GatewayHooks
 from strongroom_node.ha.join.admission import JoinSealInfo
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
@@ -22,8 +22,6 @@ from strongroom_node.ha.snapshots.directory import AllowedDirectories
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotSource, SnapshotStreamer
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
-from strongroom_node.sdk.path import Where
-from strongroom_node.sdk.request import Request
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,12 +37,9 @@ class ClusterNodeInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CoreHooks:
-    """What the components need from the core. `Gateway` describes the first four."""
+    """What the components need from the core."""
 
-    run: RequestRunner
-    where: Callable[[Request], Where]
-    answers_again: Callable[[Request], bool]
-    cluster_id: Callable[[], str]
+    gateway: GatewayHooks
     seal_facts: JoinSealInfo
     origin: Callable[[], SnapshotSource]
     """Returns the metadata that identifies the source of a snapshot."""
@@ -89,16 +84,7 @@ class ClusterComponents(ABC):
         self.roster = Roster(store.barrier, monotonic)
         self.statuses = StatusTracker(facts.node_id, self._read_status, monotonic)
         self.succession = RootKeyDistributor(store, self._lock_out)
-        self.gateway = Gateway(
-            store.log,
-            hooks.run,
-            hooks.where,
-            forward,
-            self.get_active_address,
-            hooks.cluster_id,
-            store.traces,
-            hooks.answers_again,
-        )
+        self.gateway = Gateway(store.log, hooks.gateway, forward, self.get_active_address, store.traces)
         self.snapshots = SnapshotStreamer(store, hooks.origin, now)
         self.verifier = SnapshotVerifier(store.folder, "upload", hooks.seal_facts)
         auto_verifier = SnapshotVerifier(store.folder, "auto", hooks.seal_facts)

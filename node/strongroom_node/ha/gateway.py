@@ -8,6 +8,7 @@ written nothing at that point, and is forwarded in full.
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from strongroom_cluster.errors import ProposalRejected
@@ -66,8 +67,19 @@ ForeignIndexWaiter = Callable[[ForeignIndex, Callable[[], Awaitable[int]]], Awai
 """Waits until this node has a write of another site. It receives the function that obtains a read index."""
 
 
-async def _reject_foreign_index(foreign: ForeignIndex, _catch_up: Callable[[], Awaitable[int]]) -> None:
-    raise foreign
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewayHooks:
+    """What a gateway needs from the layers above it."""
+
+    run: RequestRunner
+    """Handles a request on this node."""
+    select_node: Callable[[Request], Where]
+    """Returns the routing that a request's path declares."""
+    is_replayable: Callable[[Request], bool]
+    """Returns whether a request's response can be rebuilt from what it has written to the log."""
+    cluster_id: Callable[[], str]
+    """Returns an empty string if the ID is unknown."""
+    wait_for_foreign_index: ForeignIndexWaiter
 
 
 class _NothingWritten(ForwardRejected):
@@ -77,32 +89,27 @@ class _NothingWritten(ForwardRejected):
 class Gateway:
     """Handles requests from clients (`handle`) and from other nodes (`handle_forwarded`).
 
-    `run` is the pipeline, `where` returns the routing that a request's path declares, and `forward` sends to the active
-    node. `active_address` and `cluster_id` return an empty string if the value is unknown. `traces` records what
-    forwarded requests have written to the log, and `answers_again` reports whether a request's response can be rebuilt
-    from that.
+    `forward` sends to the active node. `active_address` returns an empty string if that is unknown. `traces` records
+    what forwarded requests have written to the log.
     """
 
     def __init__(
         self,
         log: GatewayLog,
-        run: RequestRunner,
-        where: Callable[[Request], Where],
+        hooks: GatewayHooks,
         forward: ForwardFunction,
         active_address: Callable[[], str],
-        cluster_id: Callable[[], str],
         traces: RequestTraces | None = None,
-        answers_again: Callable[[Request], bool] = lambda _request: False,
     ) -> None:
         self._log = log
-        self._cluster_id = cluster_id
-        self._run = run
-        self._where = where
+        self._cluster_id = hooks.cluster_id
+        self._run = hooks.run
+        self._select_node = hooks.select_node
+        self._is_replayable = hooks.is_replayable
+        self._wait_for_foreign_index = hooks.wait_for_foreign_index
         self._forward = forward
         self._active_address = active_address
         self._traces = traces or RequestTraces()
-        self._answers_again = answers_again
-        self.wait_for_foreign_index: ForeignIndexWaiter = _reject_foreign_index
         self.forwarded = 0
         self.unknown = 0
 
@@ -114,7 +121,7 @@ class Gateway:
         try:
             required_index = parse_required_index(request.headers, self._cluster_id)
         except ForeignIndex as foreign:
-            await self.wait_for_foreign_index(foreign, self.obtain_read_index)
+            await self._wait_for_foreign_index(foreign, self.obtain_read_index)
             required_index = RequiredIndex()
         active_term = self._log.active_term
         goes = not active_term and self._should_forward(request, required_index)
@@ -283,10 +290,10 @@ class Gateway:
         if request.operation in READ_OPERATIONS:
             if request.wrap_ttl > 0 or request.headers.get(_FORWARD) == "active-node":
                 return True
-            if self._log.is_blocked_by_full_disk and self._where(request) is not Where.OWN:
+            if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.OWN:
                 return True
             return required_index.forwards and required_index.index > self._log.applied_index
-        return self._where(request) in _GOES
+        return self._select_node(request) in _GOES
 
     async def _forward_request(self, request: Request) -> Response | None:
         """Forward a request. Raises ForwardRejected if it had no effect, or CommitUnknown if the outcome is unknown."""
@@ -298,7 +305,7 @@ class Gateway:
             raise BadRequest(str(error)) from error
         request.is_forwarded = True
         active_term = self._log.traceable_term
-        if not (active_term and self._answers_again(request)):
+        if not (active_term and self._is_replayable(request)):
             response, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
             return Response(raw=response)
         self._traces.start_trace(request.id, active_term)

@@ -40,25 +40,12 @@ class Boundary:
         self._tree = tree
         self._store = tree.store
         self._barrier = tree.node.barrier
-        self._site = tree.node.site
 
     def handle(self, request: Request) -> Awaitable[Response | None]:
-        """Handle a request on this node: check the seal and the site's role, select a namespace, and run its pipeline.
+        """Select the namespace of a request, and run its pipeline. Raises RequestError or StorageError.
 
-        Raises RequestError or StorageError. This is no coroutine function, which saves each request a frame.
+        Most requests address an ordinary mount of root. They reach its pipeline without a coroutine in between.
         """
-        if self._barrier.is_sealed:
-            raise Sealed
-        if self._site.is_restricted:
-            return self._admit_and_start(request)
-        return self._start(request)
-
-    async def _admit_and_start(self, request: Request) -> Response | None:
-        await self._site.admit(request)
-        return await self._start(request)
-
-    def _start(self, request: Request) -> Awaitable[Response | None]:
-        """Start the root namespace's pipeline at once, unless another namespace may have to handle the request."""
         if not request.namespace:
             root = self._tree.root
             route = root.components.router.find(request.path)
@@ -85,7 +72,7 @@ class Boundary:
         return home is not None and not namespace.path.startswith(home.namespace.path)
 
     async def _handle_in_namespace(self, request: Request) -> Response | None:
-        """Select the namespace of a request, and run its pipeline. Raises NotFound for an unknown namespace.
+        """Handle a request that may belong to any namespace. Raises NotFound for an unknown one.
 
         The request is rewritten to address that namespace by its header, so it can still be forwarded afterwards.
         """

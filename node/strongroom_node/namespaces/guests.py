@@ -15,7 +15,7 @@ from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.cache_budget import CacheBudget
 
 if TYPE_CHECKING:
-    from strongroom_node.namespaces.links import NamespaceLinks
+    from strongroom_node.namespaces.links import TreeLinks
 
 
 class TenantACLResolver(ACLResolver):
@@ -23,7 +23,7 @@ class TenantACLResolver(ACLResolver):
 
     def __init__(
         self,
-        links: "NamespaceLinks",
+        links: "TreeLinks",
         policies: PolicyStore,
         identity: IdentityStore,
         tokens: TokenStore,
@@ -135,7 +135,7 @@ class TenantACLResolver(ACLResolver):
         return ACLLayer(namespace, self._links.namespace.path[len(namespace.path) :], acl)
 
 
-def _lookup_token(links: "NamespaceLinks", own: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
+def _lookup_token(links: "TreeLinks", own: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
     """Look a token up in its home, if that is this namespace or an ancestor. No other store is ever consulted."""
     if token.endswith(own_suffix):
         return own.lookup(token)

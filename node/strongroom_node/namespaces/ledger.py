@@ -78,8 +78,11 @@ class Ledger:
         self._now = now
         self._entries = barrier.view(PREFIX + "ledger/")
         self._due = barrier.view(PREFIX + "due/")
-        self.on_due: Callable[[float], None] = lambda _at: None
-        """Called with the time of each new entry of the due index."""
+        self._due_listeners: list[Callable[[float], None]] = []
+
+    def add_due_listener(self, listener: Callable[[float], None]) -> None:
+        """Call `listener` with the time of each new entry of the due index."""
+        self._due_listeners.append(listener)
 
     def get(self, namespace_id: str, tx: Transaction | None = None) -> LedgerEntry:
         """Return a namespace's entry, as applied or as a transaction sees it."""
@@ -149,7 +152,8 @@ class Ledger:
             tx.at(self._due).delete(build_due_key(old, name))
         if new != math.inf:
             tx.at(self._due).put(build_due_key(new, name), encode_write_time(self._now()))
-            self.on_due(new)
+            for listener in self._due_listeners:
+                listener(new)
 
     # --- scheduled work
 

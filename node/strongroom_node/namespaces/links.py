@@ -1,5 +1,7 @@
 """The only references from one namespace's components to other namespaces."""
 
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.acl_resolver import ACLResolver
@@ -21,7 +23,7 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 
-class NamespaceLinks:
+class TreeLinks:
     """One namespace's scope, its ancestors and its descendants. No link leads to a sibling, except for unwrapping."""
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
@@ -32,6 +34,9 @@ class NamespaceLinks:
         self.scope = tree.store.create_scope(self.namespace.id)
         self.child_names = tree.store.get_child_names(self.namespace.id)
         self.descendants = Descendants(tree, lineage)
+        self.request_round: Callable[[], None] | None = (
+            None if self.namespace.is_root else partial(tree.scheduler.request_visit, self.namespace.id)
+        )
 
     def open_ancestor(self, ancestor: Namespace) -> Components:
         """Return the components of one of `ancestors`."""

@@ -49,7 +49,7 @@ class NamespaceScheduler:
         self._sleeps_until = math.inf
         self._active_since = -math.inf
         self._clock_steps = ClockStepDetector(self._now, tree.node.monotonic)
-        self._ledger.on_due = self._on_due
+        self._ledger.add_due_listener(self._on_due)
 
     async def run(self) -> None:
         """Run until canceled. Nothing is lost then, because the work stays due."""

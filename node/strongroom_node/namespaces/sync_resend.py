@@ -14,7 +14,7 @@ RESEND_WINDOW_SECONDS: Final = 3600.0
 
 async def resend_synced_secrets(tree: "NamespaceTree") -> None:
     """Start a forced sweep of every destination. Only namespaces that have one are opened."""
-    descendants = tree.root.components.descendants
+    descendants = tree.root.descendants
     await _start_sweeps(tree.root.components.sync)
     async for record in descendants.iter_descendants():
         if tree.store.create_scope(record.id).view(PREFIX).walk("destinations", limit=1):

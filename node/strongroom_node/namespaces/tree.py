@@ -3,7 +3,6 @@
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from typing import Final
 
 from strongroom_node.core.components import build_components
@@ -14,7 +13,7 @@ from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.services import NodeServices
 from strongroom_node.namespaces.boundary import Boundary
 from strongroom_node.namespaces.ledger import Ledger
-from strongroom_node.namespaces.links import NamespaceLinks
+from strongroom_node.namespaces.links import TreeLinks
 from strongroom_node.namespaces.pipeline import TenantGuard, TenantPipeline
 from strongroom_node.namespaces.scheduler import NamespaceScheduler
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, NamespaceStore, build_not_found_error
@@ -31,7 +30,9 @@ class NamespaceRuntime:
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         node = tree.node
-        self.components = components = build_components(node, NamespaceLinks(tree, lineage))
+        links = TreeLinks(tree, lineage)
+        self.descendants = links.descendants
+        self.components = components = build_components(node, links)
         self.mount_manager = MountManager(components, node.move_statuses)
         self.logins = LoginProcessor(components)
         self.periodic = PeriodicRunner(components.mounts, components.router.get_route)
@@ -69,8 +70,8 @@ class NamespaceTree:
         self.node = node
         self.store = NamespaceStore(node.barrier)
         self.ledger = Ledger(node.barrier, self.store, node.now)
-        node.barrier.on_tenant_write = self.ledger.record_write
-        node.barrier.checked.find_tenant = self.store.find_tenant
+        node.barrier.add_tenant_write_hook(self.ledger.record_write)
+        node.barrier.checked.add_tenant_shares(self.store.find_tenant)
         self.boundary = Boundary(self)
         self.scheduler = NamespaceScheduler(self)
         self.root = NamespaceRuntime(self, ROOT_LINEAGE)
@@ -108,7 +109,6 @@ class NamespaceTree:
             raise build_not_found_error()
         self._evict_idle()
         runtime = self._open[namespace_id] = NamespaceRuntime(self, lineage)
-        runtime.components.expiration.wake = partial(self.scheduler.request_visit, namespace_id)
         for declare in self._declarations:
             runtime.components.plugins.register(declare(runtime))
         self.opened_count += 1

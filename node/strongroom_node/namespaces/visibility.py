@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 
 from strongroom_node.core.components import Components
 from strongroom_node.identity.store import ResolvedEntity, list_guest_group_ids
+from strongroom_node.namespaces.descendants import Descendants
 from strongroom_node.namespaces.guests import TenantACLResolver
 from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.policy.acl import ACL
@@ -12,7 +13,7 @@ from strongroom_node.sdk.token import TokenEntry
 
 
 async def list_accessible_paths(
-    components: Components, entry: TokenEntry, identity_policies: tuple[str, ...]
+    components: Components, descendants: Descendants, entry: TokenEntry, identity_policies: tuple[str, ...]
 ) -> list[str]:
     """Return the relative paths of the descendants in which the caller's policies permit anything."""
 
@@ -20,15 +21,13 @@ async def list_accessible_paths(
         parent: NamespaceRecord | None, acl: ACL, base: str, entity: ResolvedEntity | None
     ) -> AsyncIterator[str]:
         """Walk below `parent` with the ACL and the entity of the namespace at the path `base`."""
-        async for child in components.descendants.iter_children(parent=parent):
+        async for child in descendants.iter_children(parent=parent):
             if child.tainted:
                 continue
             child_acl, child_base, child_entity = acl, base, entity
-            if entity is not None and list_guest_group_ids(
-                components.descendants.create_view(child, "identity/"), entity
-            ):
+            if entity is not None and list_guest_group_ids(descendants.create_view(child, "identity/"), entity):
                 try:
-                    with components.descendants.keep_open(child.id) as opened:
+                    with descendants.keep_open(child.id) as opened:
                         child_acl = await opened.acl_resolver.load_acl(entry, identity_policies)
                         child_base, child_entity = child.path, _resolve_entity(opened, entry)
                 except NotFound:  # deleted in the meantime

@@ -18,22 +18,22 @@ from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.bootstrap import write_initial_records
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import Drills
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.gateway import KIND, Gateway, GatewayHooks
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime import status
-from strongroom_node.runtime.cluster.interface import ClusterBackend, StandaloneBackend
+from strongroom_node.runtime.cluster.interface import ClusterBackend, Loop, StandaloneBackend
 from strongroom_node.runtime.host import HostServices
+from strongroom_node.runtime.request_path import build_request_path
 from strongroom_node.runtime.usage_service import UsageService
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
-from strongroom_node.sites.admission import CoreSiteGate
+from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.service import ReplicationService
 from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState
 from strongroom_storage.errors import NotActive, StoreCorrupt
@@ -54,6 +54,8 @@ class Core:
     `components` are those of the root namespace.
     """
 
+    cluster: ClusterBackend
+
     def __init__(
         self,
         store: NodeStore,
@@ -62,7 +64,7 @@ class Core:
         now: Callable[[], float] = time.time,
         old_seal: Seal | None = None,
         host: HostServices | None = None,
-        create_backend: Callable[["Core"], ClusterBackend] = StandaloneBackend,
+        create_backend: Callable[["Core", GatewayHooks], ClusterBackend] = StandaloneBackend,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         """Construct all components without reading or starting anything.
@@ -81,20 +83,7 @@ class Core:
             now,
             host.audit_rules,
         )
-        broker, site = self.auditing.broker, CoreSiteGate(store.barrier)
-        services = NodeServices(
-            store.barrier,
-            config,
-            settings,
-            broker,
-            host.metrics,
-            host.buckets,
-            self.require_active,
-            now,
-            site,
-            monotonic,
-        )
-        self.namespaces = NamespaceTree(services)
+        self.namespaces = NamespaceTree(self._create_services(settings, monotonic))
         root = self.namespaces.root
         self.components = components = root.components
         self.mount_manager, self.logins, self.pipeline, self.periodic = (
@@ -107,20 +96,52 @@ class Core:
         self.duties = LoopSupervisor()  # runs while this node is active
         self.afterwards = LoopSupervisor()  # runs until the node stops
         self.seal_manager = self._create_seal_manager(seal, old_seal)
-        self.cluster = create_backend(self)
-        self.replication = ReplicationService(self, site)
+        self.replication = self._create_replication()
+
+        def create_gateway(hooks: GatewayHooks) -> Gateway | None:
+            self.cluster = create_backend(self, hooks)
+            return self.cluster.gateway
+
+        self.dispatcher = build_request_path(
+            self.namespaces,
+            self.replication.gate,
+            store.log,
+            create_gateway=create_gateway,
+            list_other_requests=host.in_flight,
+        )
         self.usage = UsageService(self, self._open_usage)
         drill_cluster = self.cluster.drill_cluster
         self.drills = (
             None if drill_cluster is None else Drills(drill_cluster, self.mount_manager, components.mounts.get, now)
         )
-        self.dispatcher = RequestDispatcher(
-            components, store.log, self.namespaces.boundary.handle, self.cluster.gateway, host.in_flight
-        )
         self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
         self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
         store.log.after_apply(components.watchers.notify_write)
+
+    def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
+        return NodeServices(
+            self.store.barrier,
+            self.config,
+            settings,
+            self.auditing.broker,
+            self.host.metrics,
+            self.host.buckets,
+            self.require_active,
+            self.now,
+            monotonic,
+            flush_usage=lambda: self.usage.flush_cluster(),  # noqa: PLW0108 -- `usage` is assigned later
+        )
+
+    def _create_replication(self) -> ReplicationService:
+        context = SiteContext(
+            self.store,
+            self.namespaces,
+            now=self.now,
+            get_cluster=lambda: self.cluster,
+            store_usage=lambda namespace_id, chunk: self.usage.store_encoded_chunk(namespace_id, chunk),  # noqa: PLW0108 -- as above
+        )
+        return ReplicationService(context, self.seal_manager, lifecycle=self)
 
     def _create_seal_manager(self, seal: Seal, old_seal: Seal | None) -> SealManager:
         return SealManager(
@@ -245,6 +266,11 @@ class Core:
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)
 
+    def ensure_duty(self, name: str, loop: Loop) -> None:
+        """Start a duty of the active node, unless it is running."""
+        if name not in self.duties:
+            self.duties.start(name, loop)
+
     async def _resend_synced_secrets(self) -> None:
         await resend_synced_secrets(self.namespaces)
         self._resend_until = -math.inf
@@ -324,6 +350,11 @@ class Core:
     def is_active(self) -> bool:
         """Return whether this node is unsealed and is the leader."""
         return not self.store.barrier.is_sealed and self.store.log.is_active
+
+    @property
+    def is_tracking_leadership(self) -> bool:
+        """Return whether this node starts and stops its duties as leadership changes."""
+        return self.activity.is_tracking
 
     async def require_active(self) -> None:
         """Raise NotActive unless this node is confirmed to be the active node now, and not merely believes so."""

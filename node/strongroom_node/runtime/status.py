@@ -1,15 +1,13 @@
 """This node's status, as reported by the health and status endpoints."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
 from strongroom_node.core.components import Components
 from strongroom_node.ha.snapshots.stream import SnapshotSource
-
-if TYPE_CHECKING:
-    from strongroom_node.sites.admission import CoreSiteGate
+from strongroom_node.sites.admission import CoreSiteGate
 
 
 def get_node_info(components: Components, *, is_removed: bool = False) -> NodeInfo:
@@ -35,7 +33,7 @@ def build_snapshot_origin(components: Components, seal_manager: SealManager) -> 
 def build_health_status(
     components: Components,
     auditing: AuditManager,
-    site: "CoreSiteGate",
+    site: CoreSiteGate,
     *,
     is_initialized: bool,
     is_active: bool,

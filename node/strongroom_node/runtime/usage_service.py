@@ -67,7 +67,7 @@ class UsageService:
         self._is_filling = asyncio.Event()
         self._written_namespaces: dict[str, None] = {}
         self._has_written = asyncio.Event()
-        process.on_filling, process.flush_cluster = self._is_filling.set, self.flush_cluster
+        process.add_filling_listener(self._is_filling.set)
 
     # --- on every node
 

@@ -152,6 +152,8 @@ class Request(Call):
     """Set after handling if the request has changed something, or may yet, even though it failed."""
     stores_input: bool = False
     """Set by a revocation that stores what the caller supplied. A namespace's byte limit does not fully exempt it."""
+    operation_token: "TokenEntry | None" = None
+    """On a secondary site: the entry of `token`, if that is the DR operation token and is valid for the path."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

@@ -17,6 +17,7 @@ from strongroom_node.config.sanitize import sanitize_config
 from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
+from strongroom_node.storages import registry as storages
 from strongroom_node.storages.membership import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
 from strongroom_node.telemetry.metrics import MetricsSettings, get_hostname
@@ -42,7 +43,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         base = build_dev_config(options.dev_listen_address) if options.dev else None
     except AddressInvalid as error:
         raise ConfigInvalid(f"-dev-listen-address: {error}") from None
-    loaded = load_config(options.config_paths, environ, base, is_reload=is_reload)
+    loaded = load_config(options.config_paths, environ, base, is_reload=is_reload, storage_types=storages.BUILTIN)
     given = {
         "log_file": options.log_file,
         "log_format": options.log_format,

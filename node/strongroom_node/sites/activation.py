@@ -45,7 +45,7 @@ class PeerAccess:
 
 async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: float, access: PeerAccess) -> str:
     """Create a link that waits for a secondary, and return its activation token. Raises BadRequest."""
-    state, now = context.store.read_latest(), context.core.now()
+    state, now = context.store.read_latest(), context.now()
     require_phase(state, {Phase.RUNNING}, "only a primary issues activation tokens")
     if not _SECONDARY_ID.fullmatch(secondary_id):
         raise BadRequest("id must be 1 to 128 letters, digits, dots, dashes or underscores")
@@ -54,7 +54,7 @@ async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: floa
         raise BadRequest(f'the secondary "{secondary_id}" already exists; choose another id, or revoke it first')
     if len(links) >= LINKS_MAX:
         raise BadRequest(f"the limit of {LINKS_MAX} secondaries has been reached; revoke one first")
-    name, secret = str(context.core.components.settings.read("cluster")["name"]), random_bytes(_SECRET_BYTES)
+    name, secret = str(context.settings.read("cluster")["name"]), random_bytes(_SECRET_BYTES)
     link = replace(
         _create_link(context, secondary_id, name, access),
         secret_hash=hashlib.sha256(secret).digest(),
@@ -175,8 +175,9 @@ async def _activate_link(
 
 def _describe_contents(context: SiteContext) -> str:
     """Name something that an operator has created in this cluster, or return ""."""
-    core = context.core
-    mounts = sorted(core.components.mounts.all().keys() - {mount.path for mount in build_default_mounts(0.0)})
+    mounts = sorted(
+        context.namespaces.root.components.mounts.all().keys() - {mount.path for mount in build_default_mounts(0.0)}
+    )
     if mounts:
         return f'the mount "{mounts[0]}"'
     if context.barrier.view("ns/").list_page(limit=1):

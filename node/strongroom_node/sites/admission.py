@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from strongroom_node.core.ceremonies.access import CeremonyFamily
+from strongroom_node.core.ceremonies.access import CeremonyAccess, CeremonyFamily
 from strongroom_node.core.pipeline import read_body
 from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS, READ_OPERATIONS
 from strongroom_node.sdk.errors import BadRequest, NoActiveNode, RedirectToActive, Unavailable
@@ -38,14 +38,15 @@ TOKEN_UNVERIFIABLE: Final = (
 
 
 class CoreSiteGate(SiteGate):
-    """The gate of the core process. `attach` completes it, once the core that it depends on exists."""
+    """The gate of the core process. `ceremony_access` says whether a rekey needs a token."""
 
-    is_starting = False
-    """Whether this node of a primary has yet to query the other sites after an unseal."""
-
-    def attach(self, context: SiteContext, announcer: Announcer) -> None:
-        """Supply the dependencies."""
-        self._context, self._announcer = context, announcer
+    def __init__(self, context: SiteContext, announcer: Announcer, ceremony_access: CeremonyAccess) -> None:
+        super().__init__(context.store)
+        self._context = context
+        self._announcer = announcer
+        self._ceremony_access = ceremony_access
+        self.is_starting = False
+        """Whether this node of a primary has yet to query the other sites after an unseal."""
 
     def set_starting(self, *, is_starting: bool) -> None:
         """Start or stop holding back requests, and recompute whether they are restricted."""
@@ -72,19 +73,22 @@ class CoreSiteGate(SiteGate):
         mode = "secondary" if self.is_restricted else self.store.state.mode
         return {"replication_dr_mode": mode, "performance_standby": self.can_serve_reads}
 
-    async def admit(self, request: Request) -> None:
-        """Return if this node may handle the request. Raises BadRequest, RedirectToActive or Unavailable."""
+    async def admit(self, request: Request) -> TokenEntry | None:
+        """Return the entry of the request's DR operation token, if it is valid for the path.
+
+        Raises BadRequest, RedirectToActive or Unavailable if this node may not handle the request.
+        """
         while self.is_starting:  # noqa: ASYNC110 -- a few seconds, once after an unseal
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         if not self.is_restricted:
-            return
+            return None
         rule = self._find_rule(request)
         if OnSecondary.LOCAL in rule:
             if OnSecondary.OPERATION_TOKEN in rule:
                 await self._use_operation_token(request)
             if OnSecondary.STALE_TOKENS not in rule:
                 await self._reject_stale_token(request)
-            return
+            return self.find_operation_entry(request)
         if not self._is_read_replica() or OnSecondary.NO_REDIRECT in rule:
             raise BadRequest(PATH_DISABLED)
         if not self._is_read(request):
@@ -93,6 +97,7 @@ class CoreSiteGate(SiteGate):
             await self._wait_for_token(request.token)
         if not self.can_serve_reads:
             raise NoActiveNode("this secondary is further behind its primary than max_staleness allows")
+        return None
 
     def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:
         """Return the error for a request whose write the fence rejected."""
@@ -110,7 +115,7 @@ class CoreSiteGate(SiteGate):
         if self._is_fresh and OnSecondary.OPERATION_TOKEN not in rule:
             return None
         is_valid = hmac.compare_digest(_hash_token(request.token), state.operation_token_hash)
-        if not is_valid or self._context.core.now() >= state.operation_token_expire_time:
+        if not is_valid or self._context.now() >= state.operation_token_expire_time:
             return None
         return TokenEntry(key="", policies=("root",), path="sys/replication/dr", display_name="dr-operation-token")
 
@@ -118,7 +123,7 @@ class CoreSiteGate(SiteGate):
         """Create a DR operation token, which replaces the previous one. Raises BadRequest unless on a secondary."""
         token, state = generate_service_token(), self.store.read_latest()
         require_secondary(state)
-        expire_time = self._context.core.now() + OPERATION_TOKEN_TTL_SECONDS
+        expire_time = self._context.now() + OPERATION_TOKEN_TTL_SECONDS
         await self.store.write(
             replace(state, operation_token_hash=_hash_token(token), operation_token_expire_time=expire_time)
         )
@@ -137,7 +142,7 @@ class CoreSiteGate(SiteGate):
 
     def _find_rule(self, request: Request) -> OnSecondary:
         """Return what the request's path declares for its operation."""
-        declaration = self._context.core.components.router.find_built_in(request.path, request.operation)
+        declaration = self._context.namespaces.root.components.router.find_built_in(request.path, request.operation)
         is_read = request.operation in READ_OPERATIONS
         if declaration is None:
             # A primary with a later version may know the path, and it could be one that must not be redirected.
@@ -165,17 +170,16 @@ class CoreSiteGate(SiteGate):
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         if self._is_fresh or not self.is_restricted:
             return
-        core = self._context.core
-        route, path = core.namespaces.boundary.find_route(request)
+        route, path = self._context.namespaces.boundary.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
-        is_closed = request.path.startswith("sys/rekey") and core.seal_manager.access.needs_token(CeremonyFamily.REKEY)
+        is_closed = request.path.startswith("sys/rekey") and self._ceremony_access.needs_token(CeremonyFamily.REKEY)
         if matched is None or not matched[0].unauthenticated or is_closed:
             raise NoActiveNode(TOKEN_UNVERIFIABLE)
         request.token = ""
 
     def _is_read(self, request: Request) -> bool:
         """Return whether a request is expected to change nothing and to call no external system."""
-        route, path = self._context.core.namespaces.boundary.find_route(request)
+        route, path = self._context.namespaces.boundary.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
         if route is None or matched is None:
             return request.operation in READ_OPERATIONS
@@ -189,7 +193,7 @@ class CoreSiteGate(SiteGate):
 
     async def _wait_for_token(self, token: str) -> None:
         """Wait for a pull that was sent after now if the token is unknown, so that a new login works at once."""
-        tree, arrived_at = self._context.core.namespaces, time.monotonic()
+        tree, arrived_at = self._context.namespaces, time.monotonic()
         while token and self._context.current_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS:
             home = tree.store.find_by_suffix(token)
             if (tree.root if home is None else tree.open(home.namespace.id)).components.tokens.lookup(

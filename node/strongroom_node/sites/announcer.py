@@ -65,7 +65,7 @@ class Announcer:
             if self._store.state.phase in {Phase.RUNNING, Phase.DEMOTED}:
                 await asyncio.gather(*map(self._announce, self._store.state.active_links))
             if self._store.state.needs_resend and self._store.state.phase is Phase.RUNNING:
-                await resend_synced_secrets(self._context.core.namespaces)
+                await resend_synced_secrets(self._context.namespaces)
                 await self._store.write(replace(self._store.read_latest(), needs_resend=False))
             await asyncio.sleep(ANNOUNCE_INTERVAL_SECONDS)
 

@@ -4,25 +4,25 @@ import asyncio
 import hashlib
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.history import ENTRY_OVERHEAD_BYTES
+from strongroom_cluster.port import NodeStore
 from strongroom_cluster.shipping.envelope import LinkKeys
 from strongroom_cluster.shipping.timelines import Position, build_position
+from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.sites.host import SiteCluster
 from strongroom_node.sites.messages import SiteView
 from strongroom_node.sites.state import SiteStore
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.codec import pack
-
-if TYPE_CHECKING:
-    from strongroom_node.runtime.core import Core
 
 T = TypeVar("T")
 
@@ -48,9 +48,31 @@ class Contact(msgspec.Struct):
 class SiteContext:
     """The shared dependencies, and the state that exists only in memory."""
 
-    def __init__(self, core: "Core", store: SiteStore) -> None:
-        self.core, self.store, self.barrier = core, store, store.barrier
-        self.history = core.store.history
+    def __init__(
+        self,
+        node_store: NodeStore,
+        namespaces: NamespaceTree,
+        *,
+        now: Callable[[], float],
+        get_cluster: Callable[[], SiteCluster],
+        store_usage: Callable[[str, bytes], Awaitable[None]],
+    ) -> None:
+        """Construct the context without reading anything.
+
+        The cluster is built later, because its gateway passes requests through this site's gate. `store_usage` takes a
+        namespace's ID and a secondary's encoded usage counters.
+        """
+        self.node_store = node_store
+        self.namespaces = namespaces
+        self.now = now
+        self.store_usage = store_usage
+        self._get_cluster = get_cluster
+        self.barrier = node_store.barrier
+        self.history = node_store.history
+        self.config = namespaces.node.config
+        self.settings = namespaces.node.settings
+        self.require_active = namespaces.node.require_active
+        self.store = SiteStore(self.barrier, is_restoring=self._is_restoring)
         self.contacts: dict[str, Contact] = {}
         self.current_at = -math.inf
         """The monotonic time before which this secondary has all writes that the primary acknowledged."""
@@ -61,13 +83,17 @@ class SiteContext:
         self.load_keys = lru_cache(2 * LINKS_MAX)(LinkKeys)
         self._verified_position = Position()  # an idle secondary repeats its position, whose write may be on disk
         self._reported_encryptions = (0, 0)  # a key term, and its count at the last pull
-        self._cluster_reads = self.barrier.all_read
-        self.barrier.all_read = self._all_sites_read
+        self.barrier.add_format_check(self._other_sites_read)
+
+    @property
+    def cluster(self) -> SiteCluster:
+        """Return the cluster that forms this site."""
+        return self._get_cluster()
 
     @property
     def site_id(self) -> str:
         """Return this site's own cluster ID."""
-        return self.core.components.settings.cluster_id()
+        return self.settings.cluster_id()
 
     @property
     def lag_seconds(self) -> float:
@@ -77,7 +103,7 @@ class SiteContext:
     @property
     def cluster_format(self) -> int:
         """Return the latest format that all nodes of this site read."""
-        return next((number for number in range(LATEST_FORMAT, 1, -1) if self._cluster_reads(number)), 1)
+        return next((number for number in range(LATEST_FORMAT, 1, -1) if self.barrier.cluster_reads(number)), 1)
 
     def get_contact(self, link_id: str) -> Contact:
         """Return the record of a link's last exchanges."""
@@ -85,8 +111,8 @@ class SiteContext:
 
     def list_addresses(self) -> tuple[str, ...]:
         """Return the `api_addr` of this site's nodes."""
-        peers = (peer.api_address for peer in self.core.cluster.list_peers().values())
-        return tuple(sorted({address.rstrip("/") for address in (self.core.config.api_addr, *peers) if address}))
+        peers = (peer.api_address for peer in self.cluster.list_peers().values())
+        return tuple(sorted({address.rstrip("/") for address in (self.config.api_addr, *peers) if address}))
 
     def build_view(self) -> SiteView:
         """Describe this site to another."""
@@ -139,11 +165,12 @@ class SiteContext:
         (term, reported), self._reported_encryptions = self._reported_encryptions, (status.term, status.encryptions)
         return status.encryptions - reported if term == status.term else 0
 
-    def _all_sites_read(self, number: int) -> bool:
-        links = self.store.state.links
-        return self._cluster_reads(number) and all(
-            number <= link.peer_format for link in links.values() if link.peer_keys
-        )
+    def _other_sites_read(self, number: int) -> bool:
+        return all(number <= link.peer_format for link in self.store.state.links.values() if link.peer_keys)
+
+    def _is_restoring(self) -> bool:
+        archives = self.cluster.archives
+        return archives is not None and archives.restorer.is_replacing
 
 
 def hash_keyring(keyring: Keyring) -> bytes:

@@ -48,7 +48,7 @@ async def observe_peer(context: SiteContext, sender: Link, peer: SiteView) -> No
     latest = peer.timelines[-1]
     if state.phase is Phase.DEMOTED and latest.site == peer.site and is_switchover(state.timelines, peer.timelines):
         state = replace(state, phase=Phase.STREAMING, upstream=link.id, timelines=peer.timelines)
-        await store.write(state, {PROGRESS_KEY: msgpack.encode(Progress(latest.start, context.core.now()))})
+        await store.write(state, {PROGRESS_KEY: msgpack.encode(Progress(latest.start, context.now()))})
         _log.info("following the new primary", primary=link.id, timeline=latest.number)
     else:
         await store.write(fence(state, context.site_id, peer))

@@ -15,7 +15,7 @@ from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KE
 from strongroom_cluster.snapshots.staging import StageDraft, require_space
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_node.ha.io_thread import IOThread
-from strongroom_node.runtime.cluster.interface import SnapshotServices
+from strongroom_node.ha.snapshots.services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
@@ -38,7 +38,7 @@ PART_TIMEOUT_SECONDS: Final = 30.0
 
 def require_copy_support(context: SiteContext) -> SnapshotServices:
     """Return the components that save and replace the state. Raises BadRequest if the storage has none."""
-    archives = context.core.cluster.archives
+    archives = context.cluster.archives
     if archives is None:
         raise BadRequest('a secondary needs storage "raft", "postgresql" or "mysql"')
     return archives
@@ -115,11 +115,11 @@ def _carry_local_records(barrier: Barrier, keyring: Keyring, index: int, values:
 
 async def _save_state(context: SiteContext, archives: SnapshotServices) -> None:
     """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
-    folder = context.core.config.folder or archives.restorer.folder.parent
+    folder = context.config.folder or archives.restorer.folder.parent
     path = folder / f"before-copy-{context.history.end.at}.snap"
     with closing(IOThread("snapshot")) as thread:
         await _write_snapshot(archives, path, thread)
-    report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.core.cluster.node_id)
+    report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.cluster.node_id)
     state = replace(context.store.read_latest(), needs_snapshot=False)
     await context.store.write(state, loss_report.build_records(report))
     _log.warning("state saved before a full copy replaces it", file=str(path))

@@ -1,4 +1,4 @@
-"""The pipeline's view of replication, in any process."""
+"""The request path's view of replication, in any process."""
 
 import asyncio
 import time
@@ -12,7 +12,6 @@ from strongroom_node.sdk.errors import PreconditionFailed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sites.state import SiteState, SiteStore
-from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, WriteFenced
 
 POLL_INTERVAL_SECONDS: Final = 0.02
@@ -22,19 +21,15 @@ POLL_INTERVAL_SECONDS: Final = 0.02
 class SiteGate:
     """A worker's gate. While the site is a secondary, it leaves all requests to the core process."""
 
-    def __init__(self, barrier: Barrier) -> None:
+    def __init__(self, store: SiteStore) -> None:
         self.is_restricted = False
         """Whether requests must pass `admit`. This is all that replication costs a request on a primary."""
-        self.store = SiteStore(barrier)
+        self.store = store
         self.store.on_changed.append(self._update_restriction)
 
-    async def admit(self, request: Request) -> None:  # noqa: ARG002 -- the core process decides
-        """Return if this process may handle the request."""
+    async def admit(self, request: Request) -> TokenEntry | None:  # noqa: ARG002 -- the core process decides
+        """Raise unless this process may handle the request. Return the entry of its DR operation token, if valid."""
         raise NotActive("the core process handles the requests of a secondary")
-
-    def find_operation_entry(self, request: Request) -> TokenEntry | None:  # noqa: ARG002 -- as above
-        """Return the entry of the request's DR operation token, if it is valid for the path."""
-        return None
 
     def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:  # noqa: ARG002 -- as above
         """Return the error for a request whose write the fence rejected."""

@@ -77,7 +77,7 @@ class LinkClient:
             except LinkFailed as error:
                 failure = failure if isinstance(failure, LinkRejected) else error
                 continue
-            contact.time = self._context.core.now()
+            contact.time = self._context.now()
             if isinstance(response.body, kind) and response.view is not None:
                 contact.error = ""
                 return response.body, response.view

@@ -114,7 +114,7 @@ class LinkServer:
 
     async def _dispatch(self, link: Link, request: LinkRequest) -> ResponseBody:
         context, body = self._context, request.body
-        context.get_contact(link.id).time = context.core.now()
+        context.get_contact(link.id).time = context.now()
         await observe_peer(context, link, request.view)
         if isinstance(body, Pull):
             return await self._sender.ship_commands(link, body)
@@ -129,7 +129,7 @@ class LinkServer:
         if isinstance(body, UsageReport):
             if context.store.state.phase is not Phase.RUNNING:
                 raise BadRequest("this site is not the primary")
-            await context.core.usage.store_encoded_chunk(body.namespace_id, body.chunk)
+            await context.store_usage(body.namespace_id, body.chunk)
         return Acknowledgment()
 
     async def _activate(self, addressed: Link, sender: bytes, request: Activate, view: SiteView) -> None:
@@ -145,7 +145,7 @@ class LinkServer:
             raise BadRequest(TOKEN_USED)
         if not hmac.compare_digest(hashlib.sha256(request.secret).digest(), link.secret_hash):
             raise BadRequest("the activation token is invalid")
-        if context.core.now() >= link.secret_expire_time:
+        if context.now() >= link.secret_expire_time:
             raise BadRequest("the activation token has expired")
         if state.phase is not Phase.RUNNING:
             raise BadRequest("the cluster that issued the activation token is no longer the primary")

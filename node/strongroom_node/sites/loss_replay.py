@@ -20,7 +20,7 @@ _log = structlog.get_logger("replication")
 
 async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
     """Revoke what the report lists. Return it without the revocations, and with the names that only this site has."""
-    tree = context.core.namespaces
+    tree = context.namespaces
     unrevoked: list[UnrevokedLease] = []
     for namespace_id, lost in report.revocations.items():
         lineage = tree.store.find_by_id(namespace_id)

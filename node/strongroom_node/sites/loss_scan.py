@@ -43,7 +43,7 @@ async def build_loss_report(context: SiteContext, surviving: Position | None) ->
         keys, is_exact = await _read_changed_keys(context, surviving), True
     except LogTruncated:
         keys, is_exact = await _scan_written_keys(context, surviving.index), False
-    names, revocations = ObjectNames(context.core.namespaces), _RevocationCollector(context)
+    names, revocations = ObjectNames(context.namespaces), _RevocationCollector(context)
     changes: dict[str, LostChange] = {}
     async for key in iter_yielding(keys):
         is_deleted = context.barrier.backend.get(key) is None
@@ -52,7 +52,7 @@ async def build_loss_report(context: SiteContext, surviving: Position | None) ->
             changes[change.path] = change
         revocations.add(key, is_deleted=is_deleted)
     lost = await revocations.finish()
-    lineages = map(context.core.namespaces.store.find_by_id, lost)
+    lineages = map(context.namespaces.store.find_by_id, lost)
     return LossReport(
         id=random_uuid(),
         is_exact=is_exact,
@@ -91,8 +91,8 @@ class _RevocationCollector:
     """Derives the lost revocations and leases from the changed keys below `token/` and `lease/`."""
 
     def __init__(self, context: SiteContext) -> None:
-        self._barrier, self._now = context.barrier, context.core.now()
-        self._tree = context.core.namespaces
+        self._barrier, self._now = context.barrier, context.now()
+        self._tree = context.namespaces
         self._engine_keys: list[bytes] = []
         self._lease_ids: set[bytes] = set()
         self._lost: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)

@@ -88,7 +88,7 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
     _require_promotable(context, state, is_forced=is_forced)
     start = context.build_end_position()
     if state.timelines[-1].site == context.site_id:  # it continues its own history
-        fork, last_time, is_exact = start, context.core.now(), False
+        fork, last_time, is_exact = start, context.now(), False
     else:
         fork, last_time = progress.position, max(progress.time, receiver.complete_time)
     timeline = Timeline(max(state.timelines[-1].number, state.superseded_by) + 1, start, fork, is_exact)

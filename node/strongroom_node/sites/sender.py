@@ -55,7 +55,7 @@ class LogSender:
         """Return the commands after a position, without their local records. Raises BadRequest."""
         context, history, position = self._context, self._context.history, pull.position
         phase = await self._confirm_source(link)
-        end, now = history.end.at, context.core.now()
+        end, now = history.end.at, context.now()
         if position.site != context.site_id:
             return Shipment("truncated", phase=phase)
         context.get_contact(link.id).index = position.index
@@ -115,7 +115,7 @@ class LogSender:
 
     async def _confirm_source(self, link: Link) -> Phase:
         """Return the phase once this node has applied every acknowledged write."""
-        await self._context.core.require_active()
+        await self._context.require_active()
         return self._require_source(link)
 
     def _require_source(self, link: Link) -> Phase:
@@ -130,8 +130,8 @@ class LogSender:
     def _start_copy(self, copy_id: bytes) -> _Copy:
         context = self._context
         position, keyring = context.build_end_position(), context.get_keyring().encode()
-        last_part = CopyPart(b"", position, context.core.now(), keyring, context.store.state.timelines)
-        view, index, term = context.core.store.open_read_view()
+        last_part = CopyPart(b"", position, context.now(), keyring, context.store.state.timelines)
+        view, index, term = context.node_store.open_read_view()
         records = (record for record in view.items() if is_shared_key(record[0]))
         return _Copy(copy_id, view, stream_snapshot(records, index, term), last_part)
 

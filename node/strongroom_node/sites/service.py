@@ -6,20 +6,21 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 from msgspec import msgpack
 
+from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.ceremonies.generate_root import GenerateRoot
 from strongroom_node.ha.gateway import KIND
-from strongroom_node.runtime.cluster.interface import Loop
 from strongroom_node.sdk.errors import RequestError, Sealed, Unavailable
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.sites import status
 from strongroom_node.sites.admission import CoreSiteGate
 from strongroom_node.sites.announcer import Announcer
 from strongroom_node.sites.context import Contact, SiteContext
+from strongroom_node.sites.host import Loop, NodeLifecycle
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
 from strongroom_node.sites.link_server import LinkServer
 from strongroom_node.sites.messages import MEDIA_TYPE, Acknowledgment, UsageReport
@@ -28,9 +29,6 @@ from strongroom_node.sites.sender import LogSender
 from strongroom_node.sites.state import Phase, SiteState
 from strongroom_node.watch.indexes import compute_site_offset
 from strongroom_storage.errors import CommitUnknown, StorageError
-
-if TYPE_CHECKING:
-    from strongroom_node.runtime.core import Core
 
 LINK_KIND: Final = "site-link"
 """A message to the active node: another site's request, as a standby received it."""
@@ -61,34 +59,32 @@ class ActiveStatus(msgspec.Struct):
 class ReplicationService:
     """One node's part in replication."""
 
-    def __init__(self, core: "Core", gate: CoreSiteGate) -> None:
-        """Construct the parts without reading or starting anything."""
-        self._core, self.gate, self.store = core, gate, gate.store
-        self.context = context = SiteContext(core, gate.store)
+    def __init__(self, context: SiteContext, seal_manager: SealManager, lifecycle: NodeLifecycle) -> None:
+        """Construct the components without reading or starting anything."""
+        self.context = context
+        self.store = context.store
+        self._lifecycle = lifecycle
+        self._watchers = context.namespaces.node.watchers
         self.client = LinkClient(context)
         self.receiver = LogReceiver(context, self.client)
         self._sender = LogSender(context)
         self._server = LinkServer(context, self._sender)
         self._announcer = Announcer(context, self.client)
         self._is_secondary = asyncio.Event()
+        self.gate = gate = CoreSiteGate(context, self._announcer, seal_manager.access)
         self.operation_tokens = GenerateRoot(
-            core.seal_manager.key_store, gate.create_operation_token, gate.revoke_operation_token
+            seal_manager.key_store, gate.create_operation_token, gate.revoke_operation_token
         )
-        core.seal_manager.rekey.list_warnings = self._list_rekey_warnings
-        gate.attach(context, self._announcer)
-        if core.cluster.gateway is not None:
-            core.cluster.gateway.wait_for_foreign_index = gate.wait_for_foreign_index
-        if (archives := core.cluster.archives) is not None:
-            self.store.is_restoring = lambda: archives.restorer.is_replacing
+        seal_manager.rekey.add_warning_source(self._list_rekey_warnings)
         self.store.on_changed.append(self._on_state_changed)
-        core.store.log.after_apply(self.store.refresh)
-        core.components.metrics.readings.append(partial(status.collect_metrics, context))
+        context.node_store.log.after_apply(self.store.refresh)
+        context.namespaces.node.metrics.readings.append(partial(status.collect_metrics, context))
 
     # --- lifecycle
 
     def on_unsealed(self) -> None:
         """Load the role before any request is handled. A primary holds requests back until `query_other_sites`."""
-        self.context.current_at, self.context.started_time = -math.inf, self._core.now()
+        self.context.current_at, self.context.started_time = -math.inf, self.context.now()
         self.store.reload()
         self.gate.set_starting(is_starting=self.store.state.phase is Phase.RUNNING)
 
@@ -131,7 +127,7 @@ class ReplicationService:
     def _on_state_changed(self, previous: SiteState) -> None:
         state, context = self.store.state, self.context
         context.history.retain(state.keep_log_bytes if state.is_enabled else 0)
-        self._core.components.watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
+        self._watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
         if state.is_secondary:
             self._is_secondary.set()
         else:
@@ -140,24 +136,24 @@ class ReplicationService:
         if (upstream and upstream.peer_keys) != (previous_upstream and previous_upstream.peer_keys):
             context.current_at = -math.inf
             self.receiver.reset()
-        if state.mode != previous.mode and self._core.activity.is_tracking:
+        if state.mode != previous.mode and self._lifecycle.is_tracking_leadership:
             self.operation_tokens.reset()
             if state.is_secondary or previous.is_secondary:
-                self._core.on_role_changed()
-            elif state.is_enabled and self._core.is_active and "site announcer" not in self._core.duties:
-                self._core.duties.start("site announcer", self._announcer.run)
+                self._lifecycle.on_role_changed()
+            elif state.is_enabled and self._lifecycle.is_active:
+                self._lifecycle.ensure_duty("site announcer", self._announcer.run)
 
     # --- other sites
 
     async def handle_link_message(self, message: bytes) -> EncodedResponse:
         """Respond to another site's request on the active node, or pass it on to that node."""
-        core = self._core
-        if core.store.barrier.is_sealed:
+        gateway = self.context.cluster.gateway
+        if self.store.barrier.is_sealed:
             raise Sealed
-        if core.cluster.gateway is not None and not core.is_active:
-            await core.cluster.gateway.obtain_read_index()
+        if gateway is not None and not self._lifecycle.is_active:
+            await gateway.obtain_read_index()
             self._server.find_link(message)  # so that an unknown caller cannot load the active node
-            return await core.cluster.gateway.send({KIND: LINK_KIND}, message)
+            return await gateway.send({KIND: LINK_KIND}, message)
         return await self.handle_forwarded_link_message(message)
 
     async def handle_forwarded_link_message(self, message: bytes) -> EncodedResponse:
@@ -199,8 +195,8 @@ class ReplicationService:
             await asyncio.sleep(STATUS_INTERVAL_SECONDS)
 
     async def _fetch_active_status(self) -> None:
-        context, gateway, sent_at = self.context, self._core.cluster.gateway, time.monotonic()
-        if gateway is None or self._core.is_active:
+        context, gateway, sent_at = self.context, self.context.cluster.gateway, time.monotonic()
+        if gateway is None or self._lifecycle.is_active:
             return
         with suppress(RequestError, StorageError, TimeoutError):
             async with asyncio.timeout(STATUS_TIMEOUT_SECONDS):

@@ -140,14 +140,14 @@ class SiteStore:
     Call `refresh` after each applied entry. Requests then read `state` without touching the store.
     """
 
-    def __init__(self, barrier: Barrier) -> None:
+    def __init__(self, barrier: Barrier, *, is_restoring: Callable[[], bool] = lambda: False) -> None:
+        """Start disabled. `is_restoring` returns whether a restore has already read the state that it will put back."""
         self.barrier = barrier
+        self._is_restoring = is_restoring
         self.state = _DISABLED
         """The applied state, as of the last `refresh` while unsealed."""
         self.on_changed: list[Callable[[SiteState], None]] = []
         """Called with the previous state."""
-        self.is_restoring: Callable[[], bool] = lambda: False
-        """Returns whether a snapshot restore has already read the state that it will put back."""
         self._generation = -1
         self._demotions_in_flight = 0
         self._is_frozen = False
@@ -201,7 +201,7 @@ class SiteStore:
     def write(self, state: SiteState, records: Mapping[bytes, bytes | None] | None = None) -> WriteFuture:
         """Queue a new state with other local records. A site that becomes a secondary rejects shared writes at once."""
         self.barrier.admit()
-        if self.is_restoring():
+        if self._is_restoring():
             raise Unavailable("a snapshot is being restored; nothing was changed, retry afterwards")
         encoded = None if state == _DISABLED else msgpack.encode(state)
         committed = self.barrier.submit({SITE_STATE_KEY: encoded, **(records or {})})

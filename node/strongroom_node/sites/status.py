@@ -19,7 +19,7 @@ def build_status(context: SiteContext) -> dict[str, Any]:
     state = context.store.state
     if state.phase is Phase.DISABLED:
         return {"mode": "disabled"}
-    applied_index = context.core.store.applied_index
+    applied_index = context.node_store.applied_index
     status: dict[str, Any] = {
         "mode": state.mode,
         "state": state.phase.value,
@@ -47,7 +47,7 @@ def build_status(context: SiteContext) -> dict[str, Any]:
 
 def _describe_link(context: SiteContext, link: Link) -> dict[str, Any]:
     contact = context.get_contact(link.id)
-    is_connected = bool(contact.time) and context.core.now() - contact.time < CONNECTED_SECONDS
+    is_connected = bool(contact.time) and context.now() - contact.time < CONNECTED_SECONDS
     description: dict[str, Any] = {
         "node_id": link.id,
         "api_address": contact.address or next(iter(link.addresses), ""),
@@ -66,10 +66,10 @@ def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:
     yield MetricReading("core.replication.dr.primary", float(not state.is_secondary))
     yield MetricReading("core.replication.dr.secondary", float(state.is_secondary))
     if not state.is_secondary:
-        yield MetricReading("replication.wal.last_dr_wal", context.core.store.applied_index)
+        yield MetricReading("replication.wal.last_dr_wal", context.node_store.applied_index)
         return
     progress, lag = context.store.read_progress(), context.lag_seconds
     yield MetricReading("replication.fsm.last_remote_wal", progress.position.index)
     # After a restart during an outage no pull has returned, and an alert must still fire: compare the clocks.
     known_time = progress.time or context.started_time
-    yield MetricReading("replication.lag_seconds", lag if math.isfinite(lag) else context.core.now() - known_time)
+    yield MetricReading("replication.lag_seconds", lag if math.isfinite(lag) else context.now() - known_time)

@@ -40,6 +40,7 @@ class SystemEngine(Engine):
         """Set up the engine. `core` is None in a worker process, and in every namespace but root."""
         super().__init__(context)
         self.components, self.mount_manager, self.logins = runtime.components, runtime.mount_manager, runtime.logins
+        self.descendants = runtime.descendants
         self._core = core
         self.scans, self.documents = shared.scans, shared.documents
         self.has_uniform_version = shared.has_uniform_version

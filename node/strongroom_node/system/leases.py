@@ -136,7 +136,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
 async def _iter_lease_stores(engine: "SystemEngine", request: Request) -> AsyncIterator[LeaseStore]:
     """Yield the namespace's leases and, if requested, those of each descendant that has irrevocable ones."""
     yield engine.components.leases
-    descendants = engine.components.descendants
+    descendants = engine.descendants
     if request.get("include_child_namespaces", False):
         async for record in descendants.iter_descendants():
             if not record.tainted and descendants.create_view(record, "lease/irrevocable/").walk(limit=1):

@@ -37,7 +37,7 @@ def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict
         "uuid": record.uuid,
     }
     if record.tainted:
-        data["leases_left"] = engine.components.descendants.get_usage(record).leases
+        data["leases_left"] = engine.descendants.get_usage(record).leases
     return data
 
 
@@ -51,20 +51,20 @@ def _parse_name(request: Request) -> str:
 
 async def read_namespace(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a child namespace."""
-    record = engine.components.descendants.get_child(_parse_name(request))
+    record = engine.descendants.get_child(_parse_name(request))
     return None if record is None else Response(data=_describe_namespace(engine, record))
 
 
 async def write_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Create a child namespace, or replace its metadata."""
     metadata = _validate_metadata(request.get("custom_metadata", {}))
-    record = await engine.components.descendants.create_or_update(request.get("path"), metadata)
+    record = await engine.descendants.create_or_update(request.get("path"), metadata)
     return Response(data=_describe_namespace(engine, record))
 
 
 async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Merge into a child's metadata. A null value deletes its key, and null metadata deletes all keys."""
-    name, descendants = _parse_name(request), engine.components.descendants
+    name, descendants = _parse_name(request), engine.descendants
     is_cleared = request.data.get("custom_metadata", {}) is None
 
     def merge(record: NamespaceRecord) -> NamespaceRecord:
@@ -93,7 +93,7 @@ async def delete_namespace(engine: "SystemEngine", request: Request) -> Response
     """Start deleting a child namespace with all its data, and revoke its leases."""
     name, force = _parse_name(request), request.get("force", False)
     depth = _require_granting_depth(engine, request, needs_sudo=force)
-    if not await engine.components.descendants.delete(name, depth, force=force):
+    if not await engine.descendants.delete(name, depth, force=force):
         return Response(warnings=["requested namespace does not exist"])
     return Response(data={"status": "in-progress"})
 
@@ -101,13 +101,13 @@ async def delete_namespace(engine: "SystemEngine", request: Request) -> Response
 async def list_children(engine: "SystemEngine", request: Request) -> Response | None:
     """List the child namespaces."""
     after = request.page[0].removesuffix("/")
-    return await _list_records(engine, request, engine.components.descendants.iter_children(after))
+    return await _list_records(engine, request, engine.descendants.iter_children(after))
 
 
 async def scan_descendants(engine: "SystemEngine", request: Request) -> Response | None:
     """List all descendants, each before its own children."""
     after = (engine.components.namespace.path + request.page[0]).removesuffix("/").split("/")
-    records = engine.components.descendants.iter_descendants()
+    records = engine.descendants.iter_descendants()
     return await _list_records(engine, request, (each async for each in records if each.path[:-1].split("/") > after))
 
 
@@ -127,21 +127,25 @@ async def list_accessible(engine: "SystemEngine", request: Request) -> Response:
     if request.auth is None:
         raise PermissionDenied
     return Response(
-        data={"keys": await list_accessible_paths(engine.components, request.auth, request.identity_policies)}
+        data={
+            "keys": await list_accessible_paths(
+                engine.components, engine.descendants, request.auth, request.identity_policies
+            )
+        }
     )
 
 
 async def lock_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Lock the API of the request's namespace or of a descendant, and return the unlock key."""
     depth = _require_granting_depth(engine, request, needs_sudo=False)
-    return Response(data={"unlock_key": await engine.components.descendants.lock(request.get("path", ""), depth)})
+    return Response(data={"unlock_key": await engine.descendants.lock(request.get("path", ""), depth)})
 
 
 async def unlock_namespace(engine: "SystemEngine", request: Request) -> None:
     """Unlock the API of the request's namespace or of a descendant."""
     sudo_depth = _find_granting_depth(engine, request, needs_sudo=True)
     key = request.get("unlock_key", "")
-    await engine.components.descendants.unlock(request.get("path", ""), "" if key == _KEY_NOT_SET else key, sudo_depth)
+    await engine.descendants.unlock(request.get("path", ""), "" if key == _KEY_NOT_SET else key, sudo_depth)
 
 
 def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int | None:

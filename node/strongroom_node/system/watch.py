@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from strongroom_node.core.components import Components
-from strongroom_node.namespaces.descendants import Descendants
+from strongroom_node.core.links import DescendantAccess
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
@@ -123,7 +123,9 @@ async def _load_acls(components: Components, request: Request, entry: TokenEntry
                 await components.acl_resolver.load_spelling(acl, spelling)
 
 
-async def _compute_watch_result(descendants: Descendants, own_id: str, query: _Query, pacer: Pacer) -> Result | None:
+async def _compute_watch_result(
+    descendants: DescendantAccess, own_id: str, query: _Query, pacer: Pacer
+) -> Result | None:
     """Compute the result from the current state and the token's current permissions.
 
     Each slice looks up the token and its policies again, so that it reports no write that follows a revocation.

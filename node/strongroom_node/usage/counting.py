@@ -55,13 +55,15 @@ class Coverage(NamedTuple):
 
 
 class ProcessCounters:
-    """The counts of all namespaces since the last flush. `on_filling` is called when half of the limit is reached."""
+    """The counts of all namespaces since the last flush."""
 
-    def __init__(self, now: Callable[[], float], *, is_enabled: bool) -> None:
+    def __init__(
+        self, now: Callable[[], float], flush_cluster: Callable[[], Awaitable[Coverage]] | None, *, is_enabled: bool
+    ) -> None:
         """Start empty."""
         self.is_enabled = is_enabled
-        self.on_filling: Callable[[], None] = lambda: None
-        self.flush_cluster: Callable[[], Awaitable[Coverage]] | None = None
+        self._filling_listeners: list[Callable[[], None]] = []
+        self.flush_cluster = flush_cluster
         """Stores the counters of all nodes; None in a worker."""
         self.by_token: dict[int, tuple[_Counts, str, TokenEntry]] = {}
         """Keyed by the identity of the cached entry, which is retained so that its `id` is not reused."""
@@ -69,6 +71,10 @@ class ProcessCounters:
         self._by_caller: dict[tuple[str, Caller], _Counts] = {}
         self._size = 0
         self._first = 0
+
+    def add_filling_listener(self, listener: Callable[[], None]) -> None:
+        """Call `listener` whenever the table reaches half of its limit."""
+        self._filling_listeners.append(listener)
 
     def get_counts(self, namespace_id: str, caller: Caller) -> _Counts:
         """Return a caller's counts. In a full table, new callers share those of the anonymous caller."""
@@ -89,7 +95,8 @@ class ProcessCounters:
         if self._size == 1:
             self._first = int(self._now())
         elif self._size == COUNTERS_MAX // 2:
-            self.on_filling()
+            for listener in self._filling_listeners:
+                listener()
 
     def drain(self) -> Iterator[tuple[str, Counter]]:
         """Reset the counts at once, and return them with their namespace IDs. All get the times of the interval."""

@@ -4,7 +4,7 @@ import socket
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import cache, partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 from urllib.parse import unquote
 
 from msgspec import msgpack
@@ -19,7 +19,7 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.ha.gateway import ForwardFunction, Gateway, RequestRunner
+from strongroom_node.ha.gateway import ForwardFunction, Gateway, GatewayHooks
 from strongroom_node.ha.index_header import RequiredIndex
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.http.error_response import build_exception_response
@@ -34,11 +34,14 @@ from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.namespaces.names import normalize_header
 from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets
+from strongroom_node.runtime.request_path import build_request_path
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.sites.gate import SiteGate
+from strongroom_node.sites.state import SiteStore
 from strongroom_node.system.engine import SharedSystemState
 from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_type
 from strongroom_node.telemetry.metrics import Metrics
@@ -61,9 +64,9 @@ class WorkerGateway(Gateway):
     """Forwards to the core process. That is the same node, so a client's forwarding restrictions do not apply."""
 
     def __init__(
-        self, log: GatewayLog, run: RequestRunner, namespaces: NamespaceTree, forward: ForwardFunction
+        self, log: GatewayLog, hooks: GatewayHooks, namespaces: NamespaceTree, forward: ForwardFunction
     ) -> None:
-        super().__init__(log, run, namespaces.boundary.select_node, forward, str, namespaces.node.settings.cluster_id)
+        super().__init__(log, replace(hooks, is_replayable=lambda _request: False), forward, str)
         self._router = namespaces.root.components.router
         self._find_route = namespaces.boundary.find_route
 
@@ -75,7 +78,7 @@ class WorkerGateway(Gateway):
         """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
         route = (None if request.namespace else self._router.find(request.path)) or self._find_route(request)[0]
         if route is not None and (route.type.secrets or route.type.name == "system"):
-            return self._where(request) is not Where.ANY
+            return self._select_node(request) is not Where.ANY
         return super()._should_forward(request, required_index)
 
 
@@ -113,7 +116,6 @@ class WorkerPipeline(NamedTuple):
 
     components: Components
     dispatcher: RequestDispatcher
-    gateway: Gateway
     look: Callable[[], None]
     namespaces: NamespaceTree
 
@@ -132,21 +134,14 @@ def build_pipeline(
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
     namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
     namespaces.register(partial(_declare_worker_system_type, SharedSystemState(mirror.barrier)))
-    components = namespaces.root.components
-    gateway = WorkerGateway(mirror.log, namespaces.boundary.handle, namespaces, partial(sender.forward, "", ""))
-    site = namespaces.node.site
-    gateway.wait_for_foreign_index = site.wait_for_foreign_index
+    site = SiteGate(SiteStore(mirror.barrier))
+    create_gateway = partial(WorkerGateway, mirror.log, namespaces=namespaces, forward=partial(sender.forward, "", ""))
+    dispatcher = build_request_path(namespaces, site, mirror.log, create_gateway=create_gateway)
     site.store.reload()
     mirror.log.on_applied.append(site.store.refresh)
     mirror.log.on_replaced.append(site.store.reload)
     mirror.log.on_replaced.append(namespaces.close_engines)
-    return WorkerPipeline(
-        components,
-        RequestDispatcher(components, mirror.log, namespaces.boundary.handle, gateway),
-        gateway,
-        mirror.log.poll_changes,
-        namespaces,
-    )
+    return WorkerPipeline(namespaces.root.components, dispatcher, mirror.log.poll_changes, namespaces)
 
 
 async def _raise_not_active() -> None:
@@ -176,7 +171,7 @@ class WorkerResponder(Responder):
         `give_back` hands a connection to the core process.
         """
         super().__init__(inner.dispatcher.handle, inner.components, settings)
-        self._gateway = inner.gateway
+        self._gateway = cast("Gateway", inner.dispatcher.gateway)  # a worker always has one
         self._look = inner.look
         self._namespaces = inner.namespaces.store
         self._number = number

@@ -48,13 +48,13 @@ class Barrier:
         all_read: Callable[[int], bool] = lambda _number: True,
     ) -> None:
         self.backend = backend
-        self.all_read = all_read
+        self.cluster_reads = all_read
         self.checked = RecordCache()
         self.in_flight = Overlay()
         self.whole = StorageView(self, "")
         self.is_sealed = True
-        self.on_tenant_write: Callable[[Transaction], None] = lambda _tx: None
-        """Runs at the end of each transaction that writes below `TENANT_PREFIX`. It may write more, or raise."""
+        self._format_checks: list[Callable[[int], bool]] = []
+        self._tenant_write_hooks: list[Callable[[Transaction], None]] = []
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYS_CLASS))
         self.fence = WriteFence()
         self.keyring = StoredKeyring(backend, log, self.keys, clock, all_read, self.fence)
@@ -63,6 +63,25 @@ class Barrier:
         self._transactions = 0
         self._unsettled = 0
         self._is_blind = False  # sealing dropped the plaintext of in-flight writes; wait until they complete
+
+    # Hooks of the layers above
+
+    def add_format_check(self, reads_format: Callable[[int], bool]) -> None:
+        """Add readers of the records outside the cluster. The function returns whether they all read a format."""
+        self._format_checks.append(reads_format)
+
+    def all_read(self, number: int) -> bool:
+        """Return whether every node of the cluster, and every reader outside it, can read a record format."""
+        return self.cluster_reads(number) and all(reads_format(number) for reads_format in self._format_checks)
+
+    def add_tenant_write_hook(self, hook: Callable[[Transaction], None]) -> None:
+        """Run `hook` at the end of each transaction that writes below `TENANT_PREFIX`. It may write more, or raise."""
+        self._tenant_write_hooks.append(hook)
+
+    def run_tenant_write_hooks(self, tx: Transaction) -> None:
+        """Run the hooks for a transaction that is about to be queued."""
+        for hook in self._tenant_write_hooks:
+            hook(tx)
 
     # Sealing and unsealing
 

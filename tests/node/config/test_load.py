@@ -10,13 +10,14 @@ from strongroom_node.config.load import load_config, merge_sources
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.config.sources import ConfigSource, parse_source
+from strongroom_node.storages import registry as storages
 
 BASE = 'storage "raft" { path = "/data" node_id = "one" }\nlistener "tcp" { tls_disable = true }\ncluster_addr = "https://a:8201"\n'
 
 
 def merged(*texts, environ=None, base=None, **options):
     sources = [ConfigSource(f"f{n}.hcl", parse_source(f"f{n}.hcl", text)) for n, text in enumerate(texts)]
-    return merge_sources(sources, environ or {}, base, **options)
+    return merge_sources(sources, environ or {}, base, storage_types=storages.BUILTIN, **options)
 
 
 def config_of(*texts, **options):

@@ -9,6 +9,7 @@ from pathlib import Path
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.sdk.request import Operation
+from strongroom_node.sdk.treatment import OnSecondary
 
 PINNED = Path(__file__).parents[2] / "vectors" / "route_treatment.txt"
 
@@ -19,6 +20,8 @@ def format_rule(rule):
 
 def describe_treatment(mount_path, path):
     assert path.may_exceed_byte_limit == bool(path.frees_storage), f"{path.pattern} must declare frees_storage"
+    if OnSecondary.LOCAL in path.on_secondary | (path.on_secondary_write or OnSecondary.DEFAULT):
+        assert path.namespace_from is None, f"{path.pattern} would take a DR operation token into a namespace"
     return {
         "secondary": format_rule(path.on_secondary),
         "secondary_write": format_rule(path.on_secondary_write),

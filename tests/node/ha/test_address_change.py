@@ -8,6 +8,7 @@ from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.ha.address_change import find_address_conflicts
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
+from strongroom_node.ha.gateway import GatewayHooks
 from strongroom_node.ha.roster import build_own_record
 
 pytestmark = pytest.mark.integration
@@ -21,8 +22,10 @@ async def cluster(tmp_path):
     """A cluster of one node that has a record of another."""
     store = open_raft_store(tmp_path, RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1"))
     facts = ClusterNodeInfo("n0", "https://127.0.0.1:2", "https://127.0.0.1:1", "1")
-    unused = dict.fromkeys(("seal_facts", "run", "where", "answers_again", "origin", "observer"), NOWHERE)
-    hooks = CoreHooks(cluster_id=str, now=lambda: 1.0, **unused)
+    gateway_hooks = GatewayHooks(
+        run=NOWHERE, select_node=NOWHERE, is_replayable=NOWHERE, cluster_id=str, wait_for_foreign_index=NOWHERE
+    )
+    hooks = CoreHooks(gateway=gateway_hooks, seal_facts=NOWHERE, origin=NOWHERE, observer=NOWHERE, now=lambda: 1.0)
     cluster = RaftCluster(store, facts, hooks, events=NOWHERE, autopilot_seconds=1.0)
     await cluster.bootstrap()
     await store.barrier.keyring.initialize(ROOT_KEY)

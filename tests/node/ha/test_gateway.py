@@ -9,7 +9,7 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.write_tracker import CURRENT_WRITES, record_side_effect
 from strongroom_node.ha import gateway as module
-from strongroom_node.ha.gateway import Gateway
+from strongroom_node.ha.gateway import Gateway, GatewayHooks
 from strongroom_node.ha.index_header import INCONSISTENT_HEADER, INDEX_HEADER, format_index_header
 from strongroom_node.ha.wire import decode_request
 from strongroom_node.http.error_response import build_exception_response
@@ -21,6 +21,10 @@ from strongroom_storage.errors import CommitUnknown, LogBusy, LogFull, NotActive
 from strongroom_storage.write_future import WriteFuture
 
 GOOD = ForwardedResponse({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
+
+
+async def reject_foreign_index(foreign, _catch_up):
+    raise foreign
 
 
 class GatewayHarness:
@@ -40,9 +44,14 @@ class GatewayHarness:
         self.forward_results: list[object] = []
         self.address = "http://active:8200"
         self.on_pause = lambda: None
-        self.gateway = Gateway(
-            self, self._run, lambda _request: self.where, self._forward, lambda: self.address, lambda: "c"
+        hooks = GatewayHooks(
+            run=self._run,
+            select_node=lambda _request: self.where,
+            is_replayable=lambda _request: False,
+            cluster_id=lambda: "c",
+            wait_for_foreign_index=reject_foreign_index,
         )
+        self.gateway = Gateway(self, hooks, self._forward, lambda: self.address)
 
     async def read_index(self) -> int:
         self.events.append("read index")

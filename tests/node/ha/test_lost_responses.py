@@ -11,7 +11,7 @@ from support.harness.raft_node import running_raft_node
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
 from strongroom_node.ha import gateway as module
-from strongroom_node.ha.gateway import TERM_FIELD, Gateway
+from strongroom_node.ha.gateway import TERM_FIELD, Gateway, GatewayHooks
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.response import encode_response
@@ -48,10 +48,15 @@ class Standby:
         self._node, self.first = node, first
         self._log = node.store.log
         self.traceable_term = self._log.active_term
-        router = node.core.namespaces.boundary
-        self.gateway = Gateway(
-            self, router.handle, router.select_node, self._forward, str, str, node.store.traces, router.is_replayable
-        )  # fmt: skip
+        boundary = node.core.namespaces.boundary
+        hooks = GatewayHooks(
+            run=boundary.handle,
+            select_node=boundary.select_node,
+            is_replayable=boundary.is_replayable,
+            cluster_id=str,
+            wait_for_foreign_index=node.core.replication.gate.wait_for_foreign_index,
+        )
+        self.gateway = Gateway(self, hooks, self._forward, str, node.store.traces)
         self.asked = 0
 
     def __getattr__(self, name: str):

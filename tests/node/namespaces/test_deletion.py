@@ -81,8 +81,8 @@ async def test_a_deletion_survives_a_failover_after_each_of_its_writes(node, mon
     await fill(node)
     await node.core._stop_duties()
     await node.request("delete", "a/sys/namespaces/c")
-    ledger, has_written, failovers = node.core.namespaces.ledger, asyncio.Event(), 0
-    node.core.store.barrier.on_tenant_write = lambda tx: (ledger.record_write(tx), has_written.set())
+    has_written, failovers = asyncio.Event(), 0
+    node.core.store.barrier.add_tenant_write_hook(lambda _tx: has_written.set())
     async with asyncio.timeout(60):
         while list_traces(node):
             has_written.clear()

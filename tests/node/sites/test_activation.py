@@ -38,7 +38,7 @@ async def test_a_wrong_expired_revoked_or_reused_token_is_rejected(pair, monkeyp
     await assert_rejected(pair, "enable", west, token, "not a file on the active node", ca_file="missing.pem")
     with monkeypatch.context() as later:
         now = east.core.now()
-        later.setattr(east.core, "now", lambda: now + 1801)
+        later.setattr(east.core.replication.context, "now", lambda: now + 1801)
         await assert_rejected(pair, "enable", west, token, "has expired")
     await pair.follow("enable", west, f"\ufeff{token[:50]}\r\n{token[50:]}\n")
     await pair.converge(east, west)
@@ -97,7 +97,7 @@ async def test_a_recorded_request_is_not_executed_again(pair):
 async def test_replication_needs_its_format_on_all_nodes(pair, monkeypatch):
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
-    monkeypatch.setattr(pair.west.core.replication.context, "_cluster_reads", lambda number: number <= 2)
+    monkeypatch.setattr(pair.west.store.barrier, "cluster_reads", lambda number: number <= 2)
     await assert_rejected(pair, "enable", pair.west, token, "upgrade all of them")
     assert "upgrade all of them" in await pair.west.reject_dr("primary/enable")
 
@@ -105,8 +105,7 @@ async def test_replication_needs_its_format_on_all_nodes(pair, monkeypatch):
 async def test_a_secondary_on_an_older_format_holds_back_the_primary(pair, monkeypatch):
     monkeypatch.setattr(SiteContext, "cluster_format", 3)
     await pair.link()
-    primary = pair.east.core.replication.context
-    monkeypatch.setattr(primary, "_cluster_reads", lambda number: number <= 4)
+    monkeypatch.setattr(pair.east.store.barrier, "cluster_reads", lambda number: number <= 4)
     view = pair.east.store.barrier.whole
     assert (view.all_read(3), view.all_read(4)) == (True, False)
     monkeypatch.setattr(SiteContext, "cluster_format", 4)

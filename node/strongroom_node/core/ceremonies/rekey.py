@@ -39,8 +39,7 @@ class Rekey:
     """
 
     def __init__(self, key_store: RootKeyStore, succeed: OnRootKeyChange, *, is_recovery: bool) -> None:
-        self.list_warnings: Callable[[], list[str]] = list
-        """Returns the warnings for the operator who starts a rekey."""
+        self._warning_sources: list[Callable[[], list[str]]] = []
         self._succeed = succeed
         self._key_store = key_store
         self._is_recovery = is_recovery
@@ -88,8 +87,12 @@ class Rekey:
         await self._key_store.run_exclusive(
             lambda: self._start_rekey(RekeyProgress(order, random_uuid(), is_guarded=is_entitled))
         )
-        warnings = self.list_warnings()
+        warnings = [warning for list_warnings in self._warning_sources for warning in list_warnings()]
         return self.get_status() | ({"warnings": warnings} if warnings else {})
+
+    def add_warning_source(self, list_warnings: Callable[[], list[str]]) -> None:
+        """Add a function that returns warnings for the operator who starts a rekey."""
+        self._warning_sources.append(list_warnings)
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""

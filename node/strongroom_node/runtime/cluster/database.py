@@ -19,7 +19,7 @@ from strongroom_node.ha.address_change import ADDRESS_QUERY, has_left_address
 from strongroom_node.ha.cluster import ECHO, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.components import ClusterComponents
 from strongroom_node.ha.drill_record import Standbys
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.gateway import KIND, GatewayHooks
 from strongroom_node.ha.node_status import NodeStatus, encode_echo, measure_free_bytes
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.ha.roster import NodeRecord, decode_echo, format_leader, format_node
@@ -56,10 +56,10 @@ class DatabaseBackend(ClusterComponents):
     joining = None
     is_removed = is_alone = False
 
-    def __init__(self, store: DatabaseStore, core: "Core", lock: ConsulLock | None = None) -> None:
+    def __init__(self, store: DatabaseStore, core: "Core", hooks: GatewayHooks, lock: ConsulLock | None = None) -> None:
         """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
         facts = build_node_info(store.settings.node_id, core)
-        super().__init__(store, facts, build_hooks(core), store.forward, time.monotonic)
+        super().__init__(store, facts, build_hooks(core, hooks), store.forward, time.monotonic)
         self.store, self.log = store, store.log
         self.restorer = SnapshotRestorer(
             store, store.restoration, self, core.seal_manager.key_store, self.get_active_address
@@ -73,7 +73,7 @@ class DatabaseBackend(ClusterComponents):
         self._lock = lock
         if lock is not None:
             keyring = store.barrier.keyring
-            store.log.may_try = lambda: lock.is_held or not keyring.is_initialized  # init needs no lock
+            store.log.add_campaign_condition(lambda: lock.is_held or not keyring.is_initialized)  # init needs no lock
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self._on_state_replaced)
 

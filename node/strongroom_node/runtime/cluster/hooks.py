@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
+from strongroom_node.ha.gateway import GatewayHooks
 from strongroom_node.runtime import status
 
 if TYPE_CHECKING:
@@ -17,14 +18,11 @@ def build_node_info(node_id: str, core: "Core") -> ClusterNodeInfo:
     return ClusterNodeInfo(node_id, config.api_addr, config.cluster_addr, PRODUCT_VERSION, config.snapshot_dirs)
 
 
-def build_hooks(core: "Core") -> CoreHooks:
+def build_hooks(core: "Core", gateway_hooks: GatewayHooks) -> CoreHooks:
     """Return the parts of a core that its cluster calls."""
-    components, boundary = core.components, core.namespaces.boundary
+    components = core.components
     return CoreHooks(
-        run=boundary.handle,
-        where=boundary.select_node,
-        answers_again=boundary.is_replayable,
-        cluster_id=components.settings.cluster_id,
+        gateway=gateway_hooks,
         seal_facts=core.seal_manager.key_store,
         origin=partial(status.build_snapshot_origin, components, core.seal_manager),
         observer=lambda: components.metrics,

@@ -6,11 +6,8 @@ from typing import Any, Protocol
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.drill import DrillCluster
-from strongroom_node.ha.gateway import Gateway
-from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
-from strongroom_node.ha.snapshots.stream import SnapshotStreamer
-from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
+from strongroom_node.ha.gateway import Gateway, GatewayHooks
+from strongroom_node.ha.snapshots.services import SnapshotServices
 from strongroom_node.runtime.cluster.join import ClusterJoiner
 from strongroom_node.telemetry.metrics import Metrics
 
@@ -26,30 +23,6 @@ class PeerHandlers(Protocol):
 
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
-        ...
-
-
-class SnapshotServices(Protocol):
-    """Snapshot and restore of a cluster's full state."""
-
-    @property
-    def snapshots(self) -> SnapshotStreamer:
-        """Return the component that creates snapshots."""
-        ...
-
-    @property
-    def auto_snapshots(self) -> AutoSnapshots:
-        """Return the scheduler of automated snapshots."""
-        ...
-
-    @property
-    def verifier(self) -> SnapshotVerifier:
-        """Return the component that verifies uploaded snapshots."""
-        ...
-
-    @property
-    def restorer(self) -> SnapshotRestorer:
-        """Return the component that replaces the full state with a snapshot."""
         ...
 
 
@@ -177,8 +150,8 @@ class StandaloneBackend:
     is_removed = are_reads_failing = False
     is_alone = True
 
-    def __init__(self, _core: object) -> None:
-        """Ignore the core, which a standalone node does not need here."""
+    def __init__(self, _core: object, _hooks: GatewayHooks | None = None) -> None:
+        """Ignore the arguments, which a node without a gateway does not need."""
 
     def get_unsealed_loops(self) -> Mapping[str, Loop]:
         """Return no loops."""

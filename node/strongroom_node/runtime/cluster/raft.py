@@ -8,6 +8,7 @@ from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.drill_record import Standbys
+from strongroom_node.ha.gateway import GatewayHooks
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster.interface import Loop
@@ -22,9 +23,11 @@ if TYPE_CHECKING:
 class RaftBackend(RaftCluster):
     """A Raft cluster as used by the node's lifecycle; implements `ClusterBackend`."""
 
-    def __init__(self, store: RaftStore, core: "Core") -> None:
+    def __init__(self, store: RaftStore, core: "Core", hooks: GatewayHooks) -> None:
         facts = build_node_info(store.settings.node_id, core)
-        super().__init__(store, facts, build_hooks(core), events=core, autopilot_seconds=core.config.autopilot_seconds)
+        super().__init__(
+            store, facts, build_hooks(core, hooks), events=core, autopilot_seconds=core.config.autopilot_seconds
+        )
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self.peers = self.archives = self.drill_cluster = self

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from strongroom_node.runtime.cluster.interface import SnapshotServices
+from strongroom_node.ha.snapshots.services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -26,13 +26,13 @@ def _describe_usage(usage: Usage, record: NamespaceRecord | None) -> dict[str, A
 
 async def read_usage(engine: "SystemEngine", _request: Request) -> Response:
     """Return the usage and the limits of the request's namespace together with its descendants."""
-    descendants = engine.components.descendants
+    descendants = engine.descendants
     return Response(data=_describe_usage(await descendants.sum_usage(), descendants.get_own_record()))
 
 
 async def list_usage(engine: "SystemEngine", request: Request) -> Response | None:
     """List the child namespaces with their usage and limits."""
-    descendants, (after, limit) = engine.components.descendants, request.page
+    descendants, (after, limit) = engine.descendants, request.page
     key_info: dict[str, Any] = {}
     async for child in descendants.iter_children(after.removesuffix("/")):
         key_info[child.name + "/"] = _describe_usage(descendants.get_usage(child), child)
@@ -45,7 +45,7 @@ async def list_limited(engine: "SystemEngine", request: Request) -> Response | N
     """List the child namespaces that have limits."""
     after, limit = request.page
     names: list[str] = []
-    async for child in engine.components.descendants.iter_children(after):
+    async for child in engine.descendants.iter_children(after):
         if child.limits is not None:
             names.append(child.name)
         if len(names) == limit:
@@ -55,7 +55,7 @@ async def list_limited(engine: "SystemEngine", request: Request) -> Response | N
 
 async def read_limits(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the limits of a child namespace."""
-    child = engine.components.descendants.get_child(request.get("name"))
+    child = engine.descendants.get_child(request.get("name"))
     return None if child is None or child.limits is None else Response(data=asdict(child.limits))
 
 
@@ -64,7 +64,7 @@ async def write_limits(engine: "SystemEngine", request: Request) -> None:
     for name in _LIMITS:
         if request.get(name, 0) < 0:
             raise BadRequest(f"{name} must not be negative; 0 means no limit")
-    await engine.components.descendants.change(
+    await engine.descendants.change(
         request.get("name"),
         lambda child: replace(child, limits=apply_request_fields(child.limits or _NO_LIMITS, request)),
     )
@@ -72,9 +72,9 @@ async def write_limits(engine: "SystemEngine", request: Request) -> None:
 
 async def delete_limits(engine: "SystemEngine", request: Request) -> None:
     """Remove all limits of a child namespace."""
-    child = engine.components.descendants.get_child(request.get("name"))
+    child = engine.descendants.get_child(request.get("name"))
     if child is not None and not child.tainted:
-        await engine.components.descendants.change(child.name, lambda record: replace(record, limits=None))
+        await engine.descendants.change(child.name, lambda record: replace(record, limits=None))
 
 
 _LIMITS: Final[dict[str, Field]] = {

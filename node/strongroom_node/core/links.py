@@ -1,0 +1,64 @@
+"""How one namespace's components reach other namespaces. The package `namespaces` implements these protocols."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING, Protocol
+
+from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.wrapping import ResponseWrapper
+from strongroom_node.identity.store import IdentityStore
+from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.policy.store import PolicyStore
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.store import TokenStore
+from strongroom_storage.scope import Scope
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.core.components import Components
+
+
+class DescendantAccess(Protocol):
+    """Opens the namespaces below one namespace. All paths are relative to it, so none leads up or sideways."""
+
+    def locate(self, path: str) -> tuple[str, str]:
+        """Return the ID of the namespace that a path leads into, possibly this one, and the rest of the path."""
+
+    def find_within(self, namespace_id: str) -> Namespace | None:
+        """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
+
+    def keep_open(self, namespace_id: str) -> AbstractContextManager["Components"]:
+        """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
+
+    def lookup_token(self, token: str) -> TokenEntry | None:
+        """Return the entry of a token whose home is this namespace or a descendant, or None."""
+
+    def require_unlocked(self) -> None:
+        """Raise NamespaceLocked if this namespace or an ancestor is locked."""
+
+
+class NamespaceLinks(Protocol):
+    """What a namespace's components are built from that depends on its position in the tree."""
+
+    namespace: Namespace
+    scope: Scope
+    child_names: StorageView
+    request_round: Callable[[], None] | None
+    """Schedules a round of expiration; None for root, which has a loop of its own."""
+
+    @property
+    def descendants(self) -> DescendantAccess:
+        """Return the access to the namespaces below this one."""
+
+    def list_ancestor_views(self, prefix: str) -> tuple[StorageView, ...]:
+        """Return the view of a prefix in each ancestor, starting with root."""
+
+    def create_token_store(self, index: LeaseIndex) -> TokenStore:
+        """Create the namespace's token store."""
+
+    def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
+        """Create the namespace's resolver of callers."""
+
+    def find_wrapper(self, token: str) -> ResponseWrapper | None:
+        """Return the wrapper of a token's namespace, or None if that is this one. Raises NamespaceLocked."""

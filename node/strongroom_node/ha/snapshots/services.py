@@ -1,0 +1,32 @@
+"""The snapshot components of a cluster, as the layers above use them."""
+
+from typing import Protocol
+
+from strongroom_node.ha.snapshots.automated import AutoSnapshots
+from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
+from strongroom_node.ha.snapshots.stream import SnapshotStreamer
+from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
+
+
+class SnapshotServices(Protocol):
+    """Snapshot and restore of a cluster's full state."""
+
+    @property
+    def snapshots(self) -> SnapshotStreamer:
+        """Return the component that creates snapshots."""
+        ...
+
+    @property
+    def auto_snapshots(self) -> AutoSnapshots:
+        """Return the scheduler of automated snapshots."""
+        ...
+
+    @property
+    def verifier(self) -> SnapshotVerifier:
+        """Return the component that verifies uploaded snapshots."""
+        ...
+
+    @property
+    def restorer(self) -> SnapshotRestorer:
+        """Return the component that replaces the full state with a snapshot."""
+        ...

@@ -1,0 +1,55 @@
+"""The way from a listener to a pipeline, which the core process and its workers build alike.
+
+dispatcher -> gateway -> seal and site checks -> namespace boundary -> the pipeline of one namespace
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from strongroom_cluster.port import OrderedLog
+from strongroom_node.core.dispatcher import RequestDispatcher
+from strongroom_node.ha.gateway import Gateway, GatewayHooks
+from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.sdk.errors import Sealed
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sites.gate import SiteGate
+
+
+def build_request_path(
+    namespaces: NamespaceTree,
+    site: SiteGate,
+    log: OrderedLog,
+    *,
+    create_gateway: Callable[[GatewayHooks], Gateway | None],
+    list_other_requests: Callable[[], dict[str, Any]] = dict,
+) -> RequestDispatcher:
+    """Connect the stages that a request passes, and return the first.
+
+    `create_gateway` returns None for a standalone node. `list_other_requests` returns the in-flight requests of the
+    node's other processes.
+    """
+    barrier, boundary = namespaces.node.barrier, namespaces.boundary
+
+    def run(request: Request) -> Awaitable[Response | None]:  # not a coroutine, which saves each request a frame
+        if barrier.is_sealed:
+            raise Sealed
+        return run_restricted(request) if site.is_restricted else boundary.handle(request)
+
+    async def run_restricted(request: Request) -> Response | None:
+        request.operation_token = await site.admit(request)
+        try:
+            return await boundary.handle(request)
+        finally:
+            request.operation_token = None  # the gateway may retry the request after the site's role has changed
+
+    hooks = GatewayHooks(
+        run=run,
+        select_node=boundary.select_node,
+        is_replayable=boundary.is_replayable,
+        cluster_id=namespaces.node.settings.cluster_id,
+        wait_for_foreign_index=site.wait_for_foreign_index,
+    )
+    return RequestDispatcher(
+        namespaces.root.components, log, run, create_gateway(hooks), site.translate_fenced, list_other_requests
+    )

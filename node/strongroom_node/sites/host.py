@@ -1,0 +1,47 @@
+"""What replication needs from the node that it runs on. The layer above implements these protocols."""
+
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any, Protocol
+
+from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.ha.gateway import Gateway
+from strongroom_node.ha.snapshots.services import SnapshotServices
+
+Loop = Callable[[], Coroutine[Any, Any, None]]
+
+
+class SiteCluster(Protocol):
+    """The cluster that forms this site."""
+
+    @property
+    def node_id(self) -> str:
+        """Return this node's ID in the cluster."""
+
+    @property
+    def gateway(self) -> Gateway | None:
+        """Return the gateway to the active node, or None for a standalone node."""
+
+    @property
+    def archives(self) -> SnapshotServices | None:
+        """Return the snapshot components, or None if the storage has none."""
+
+    def list_peers(self) -> Mapping[str, Peer]:
+        """Return every other node by its ID."""
+
+
+class NodeLifecycle(Protocol):
+    """The node's role in its cluster, and its reactions to a change of the site's role."""
+
+    @property
+    def is_active(self) -> bool:
+        """Return whether this node is unsealed and is the leader."""
+
+    @property
+    def is_tracking_leadership(self) -> bool:
+        """Return whether the node starts and stops its duties as leadership changes."""
+
+    def on_role_changed(self) -> None:
+        """Restart the duties, because this site became a secondary or stopped being one."""
+
+    def ensure_duty(self, name: str, loop: Loop) -> None:
+        """Start a duty of the active node, unless it is running."""
