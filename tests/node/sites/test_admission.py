@@ -14,6 +14,7 @@ from strongroom_node.ha.index_header import format_index_header
 from strongroom_node.sdk.errors import (
     BadRequest,
     NoActiveNode,
+    NotFound,
     PermissionDenied,
     PreconditionFailed,
     RedirectToActive,
@@ -248,6 +249,19 @@ async def test_logins_and_writes_to_unknown_mounts_are_redirected_but_operations
         assert isinstance(await pair.west.expect_error("update", path, password="x"), RedirectToActive)
     for path in ("sys/rotate", "sys/drill", "sys/generate-root/attempt", "sys/storage/raft/snapshot-force"):
         assert "path disabled" in str(await pair.west.expect_error("update", path)), path
+
+
+async def test_a_write_to_an_unknown_system_path_is_rejected_and_not_redirected(pair):
+    """A primary with a later version may know the path, and the caller may have meant this site."""
+    await pair.link()
+    for path in ("sys/unknown", "sys/replication/dr/secondary/unknown", "sys/storage/raft/unknown"):
+        for operation in ("update", "patch", "delete"):
+            for token in (pair.east.token, ""):
+                error = await pair.west.expect_error(operation, path, token=token)
+                assert isinstance(error, BadRequest)
+                assert str(error) == admission.PATH_DISABLED
+        assert isinstance(await pair.west.expect_error("read", path), NotFound)
+        assert isinstance(await pair.west.expect_error("read", path, token=""), PermissionDenied)
 
 
 async def test_pulls_from_a_demoted_primary_do_not_keep_a_secondary_fresh(pair):
