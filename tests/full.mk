@@ -31,8 +31,8 @@ full-client: $(READY) ## Test the Python client on three nodes with TLS: failove
 
 .PHONY: full-database
 full-database: $(READY) ## Run the database engine's tests at full scale: rotations, interruptions and kills (two hours)
-	@STRONGROOM_ROUNDS=200 $(BIN)/pytest --timeout 7200 -k take_turns $(ARGS) tests/node/engines/database/test_static_roles.py
-	@STRONGROOM_ROUNDS=17 $(BIN)/pytest --timeout 7200 -k cut_off $(ARGS) tests/node/engines/database/test_root.py
+	@STRONGROOM_ROUNDS=200 $(BIN)/pytest --timeout 7200 -k "alternating_users_keep or alternating_users_rotate" $(ARGS) tests/node/engines/database/test_static_roles.py
+	@STRONGROOM_ROUNDS=17 $(BIN)/pytest --timeout 7200 -k interrupted_root_rotation $(ARGS) tests/node/engines/database/test_root.py
 	@PYTHONPATH=tests $(BIN)/python -m drills kill-maker --times 500
 
 .PHONY: full-deploy

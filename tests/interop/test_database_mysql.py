@@ -21,23 +21,23 @@ def mariadb() -> Iterator[MySQL]:
         yield server
 
 
-async def test_a_definer_that_cannot_be_dropped_is_locked_out(node, mariadb, maker):
+async def test_a_definer_that_cannot_be_dropped_is_locked_out(node, mariadb, limited_admin):
     creation = CREATE + "GRANT CREATE VIEW ON app.* TO '{{name}}'@'%'"
     await node.request("update", "database/roles/app", creation_statements=creation)
     lease = await node.request("read", "database/creds/app")
     account = lease.data["username"], lease.data["password"]
-    rows(mariadb, "CREATE VIEW app.mine AS SELECT 1", *account)
+    fetch_rows(mariadb, "CREATE VIEW app.mine AS SELECT 1", *account)
     revocation = {"lease_id": lease.secret.lease_id, "sync": True}
     assert "definer" in str(await node.expect_error("update", "sys/leases/revoke", **revocation))
     with pytest.raises(pymysql.OperationalError, match="locked"):
-        rows(mariadb, "SELECT 1", *account)
-    rows(mariadb, "DROP VIEW app.mine")
+        fetch_rows(mariadb, "SELECT 1", *account)
+    fetch_rows(mariadb, "DROP VIEW app.mine")
     await node.request("update", "sys/leases/revoke", **revocation)
-    assert made_users(mariadb) == []
+    assert list_dynamic_users(mariadb) == []
 
 
 async def test_a_rotation_resumes_although_the_password_may_not_be_set_twice(node, mariadb, monkeypatch):
-    rows(mariadb, "CREATE USER app@'%' IDENTIFIED BY 'first' PASSWORD HISTORY 5")
+    fetch_rows(mariadb, "CREATE USER app@'%' IDENTIFIED BY 'first' PASSWORD HISTORY 5")
     await node.request("update", "database/static-roles/static", db_name="my", username="app", rotation_period="1h")
 
     async def stop(*_arguments):
@@ -49,15 +49,15 @@ async def test_a_rotation_resumes_although_the_password_may_not_be_set_twice(nod
             await node.request("update", "database/rotate-role/static")
     await node.request("update", "database/rotate-role/static")
     data = (await node.request("read", "database/static-creds/static")).data
-    assert rows(mariadb, "SELECT 1", "app", data["password"]) == ((1,),)
-    rows(mariadb, "DROP USER app@'%'")
+    assert fetch_rows(mariadb, "SELECT 1", "app", data["password"]) == ((1,),)
+    fetch_rows(mariadb, "DROP USER app@'%'")
 
 
-async def test_a_user_that_requires_tls_manages_users(node, mariadb, maker):
-    rows(mariadb, "ALTER USER maker@'%' REQUIRE SSL")
+async def test_a_user_that_requires_tls_manages_users(node, mariadb, limited_admin):
+    fetch_rows(mariadb, "ALTER USER maker@'%' REQUIRE SSL")
     assert "Error 1045" in str(await node.expect_error("update", "database/config/my"))
     await node.request("update", "database/config/my", connection_url=f"tcp({mariadb.address})/?tls=skip-verify")
     await node.request("update", "database/rotate-root/my")
     lease = await node.request("read", "database/creds/app")
     await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
-    assert made_users(mariadb) == []
+    assert list_dynamic_users(mariadb) == []

@@ -5,17 +5,17 @@
 from collections.abc import Iterator
 
 import pytest
-from node.engines.database.conftest import connect, rows, running_harness
+from node.engines.database.conftest import connect, fetch_rows, running_harness
 from node.engines.database.test_credentials import (
-    test_a_user_lasts_as_long_as_its_lease,
+    test_failed_creation_leaves_no_user_and_no_lease,
     test_statements_are_tokenised_as_the_server_does,
-    test_users_without_a_lease_are_listed_and_removed,
-    test_what_the_database_refuses_leaves_nothing,
+    test_unleased_users_can_be_listed_and_deleted,
+    test_user_is_created_renewed_and_dropped_with_its_lease,
 )
 from node.engines.database.test_static_roles import (
-    given,
-    test_the_password_changes_at_once_and_in_time,
-    test_two_users_take_turns,
+    read_credentials,
+    test_alternating_users_keep_the_previous_credentials_valid,
+    test_password_is_rotated_on_creation_on_schedule_and_on_demand,
     user,
 )
 from support.servers.databases.pgbouncer import PgBouncer, running_pgbouncer
@@ -46,13 +46,13 @@ async def node(pooler: PgBouncer):
 
 
 @pytest.fixture
-def ask(postgres: Postgres):
-    return lambda statement, *account: rows(postgres, statement, *account)
+def run_sql(postgres: Postgres):
+    return lambda statement, *account: fetch_rows(postgres, statement, *account)
 
 
-async def test_a_rotation_that_an_outage_interrupted_completes(node, ask, user, postgres, pooler):
+async def test_a_rotation_that_an_outage_interrupted_completes(node, run_sql, user, postgres, pooler):
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
-    first = await given(node)
+    first = await read_credentials(node)
     postgres.stop()
     try:
         assert isinstance(await node.expect_error("update", "database/rotate-role/app"), Unavailable)
@@ -61,8 +61,8 @@ async def test_a_rotation_that_an_outage_interrupted_completes(node, ask, user, 
     pooler.stop()  # it would remember the outage for a while
     pooler.start()
     assert await node.request("update", "database/rotate-role/app") is None
-    assert await given(node) != first
-    assert rows(pooler, "SELECT 1", *await given(node)) == [(1,)]
+    assert await read_credentials(node) != first
+    assert fetch_rows(pooler, "SELECT 1", *await read_credentials(node)) == [(1,)]
 
 
 async def test_a_wrong_password_is_not_an_outage(node, pooler):
@@ -74,5 +74,5 @@ async def test_session_state_does_not_reach_the_poolers_other_clients(node, pool
     creation = 'CREATE ROLE "{{name}}"; SET ROLE pg_monitor; SET search_path = nowhere'
     await node.request("update", "database/roles/leaky", db_name="pg", creation_statements=creation)
     lease = await node.request("read", "database/creds/leaky")
-    assert rows(pooler, "SELECT current_user::text, current_schema()::text") == [("vaultadmin", "public")]
+    assert fetch_rows(pooler, "SELECT current_user::text, current_schema()::text") == [("vaultadmin", "public")]
     await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from unittest.mock import patch
 
 import pytest
-from node.engines.database.conftest import creation_waits, node, rows
+from node.engines.database.conftest import creation_waits, fetch_rows, node
 from node.engines.database.test_credentials import *
 from node.engines.database.test_revocation import *
 from node.engines.database.test_root import *
@@ -27,5 +27,5 @@ def postgres(request: pytest.FixtureRequest) -> Iterator[Postgres]:
 
 
 @pytest.fixture
-def ask(postgres: Postgres):
-    return lambda statement, *account: rows(postgres, statement, *account)
+def run_sql(postgres: Postgres):
+    return lambda statement, *account: fetch_rows(postgres, statement, *account)

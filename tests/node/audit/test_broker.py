@@ -1,4 +1,4 @@
-"""The place of audit in the pipeline: before anything happens, and before anything leaves."""
+"""Auditing in the request pipeline: before a request is executed, and before its response is sent."""
 
 import asyncio
 import gc
@@ -12,22 +12,22 @@ from strongroom_node.sdk import errors
 from strongroom_storage.write_future import WriteFuture
 
 
-class Keeper:
-    """Keeps what it is given, and fails when it is told to."""
+class FakeWriter:
+    """Stores entries in memory, and fails those of the type in `fails_on`."""
 
     def __init__(self):
         self.entries = []
         self.fails_on = ""
 
     def record(self, records, *, is_urgent=False):
-        ticket = WriteFuture()
+        future = WriteFuture()
         entries = [json.loads(body) for _, body in records]
         if any(entry["type"] == self.fails_on for entry in entries) and not is_urgent:
-            ticket.fail(RecordLost("told to"))
+            future.fail(RecordLost("told to"))
         else:
             self.entries += entries
-            ticket.resolve(0)
-        return ticket
+            future.resolve(0)
+        return future
 
     @property
     def told(self):
@@ -37,21 +37,21 @@ class Keeper:
 @pytest.fixture
 async def audited():
     async with running_node() as node:
-        keeper = node.core.components.audit.writer = Keeper()
+        writer = node.core.components.audit.writer = FakeWriter()
         await node.request("update", "sys/audit/test", type="file", options={"file_path": "discard"})
-        keeper.entries.clear()
-        yield node, keeper
+        writer.entries.clear()
+        yield node, writer
 
 
 async def test_every_request_is_recorded_before_and_after(audited):
-    node, keeper = audited
+    node, writer = audited
     await node.request("read", "sys/mounts")
-    assert keeper.told == [("request", "sys/mounts", ""), ("response", "sys/mounts", "")]
+    assert writer.told == [("request", "sys/mounts", ""), ("response", "sys/mounts", "")]
 
 
-async def test_each_answer_is_recorded_as_it_is(audited):
-    node, keeper = audited
-    maker = next(iter(node.core.components.audit._makers.values()))
+async def test_response_entry_reflects_the_current_data(audited):
+    node, writer = audited
+    builder = next(iter(node.core.components.audit._makers.values()))
     changes = (
         ("update", "secret/data/x", {"data": {"a": "1", "at": "2026-01-02T03:04:05Z"}}),
         ("update", "secret/data/x", {"data": {"a": "2"}}),
@@ -64,103 +64,106 @@ async def test_each_answer_is_recorded_as_it_is(audited):
     )
     for operation, path, data in changes:
         await node.request(operation, path, **data)
-        for asked in ({}, {}, {"version": 1}, {}):
+        for query in ({}, {}, {"version": 1}, {}):
             if path != "secret/metadata/x" or operation != "delete":
-                answer = await node.request("read", "secret/data/x", **asked)
-                assert keeper.entries[-1]["response"]["data"] == maker.hasher.hash_tree(answer.data, frozenset())
+                response = await node.request("read", "secret/data/x", **query)
+                assert writer.entries[-1]["response"]["data"] == builder.hasher.hash_tree(response.data, frozenset())
     await node.request("update", "sys/mounts/secret/tune", audit_non_hmac_response_keys=["a"])
     await node.request("read", "secret/data/x")
-    assert keeper.entries[-1]["response"]["data"]["data"] == {"a": "5"}
+    assert writer.entries[-1]["response"]["data"]["data"] == {"a": "5"}
 
 
-async def test_a_refusal_is_recorded_whole(audited):
-    node, keeper = audited
+async def test_denied_request_is_recorded_in_both_entries(audited):
+    node, writer = audited
     await node.policy("p", 'path "x" { capabilities = ["read"] }')
     token = await node.token("p")
-    keeper.entries.clear()
+    writer.entries.clear()
     await node.expect_error("read", "sys/mounts", token)
-    assert [what for what, path, error in keeper.told if "permission denied" in error] == ["request", "response"]
-    assert keeper.entries[0]["auth"]["policy_results"] == {"allowed": False}
+    assert [entry_type for entry_type, path, error in writer.told if "permission denied" in error] == [
+        "request",
+        "response",
+    ]
+    assert writer.entries[0]["auth"]["policy_results"] == {"allowed": False}
 
 
-async def test_a_guessed_token_leaves_a_trace_but_not_itself(audited):
-    node, keeper = audited
+async def test_invalid_token_is_recorded_only_as_a_hash(audited):
+    node, writer = audited
     assert isinstance(await node.expect_error("read", "secret/data/x", "hvs.guessed"), errors.PermissionDenied)
     assert await node.expect_error("update", "sys/wrapping/unwrap", "hvs.guessed")
-    assert [what for what, *_ in keeper.told] == ["request", "response"] * 2
-    assert "guessed" not in json.dumps(keeper.entries)
+    assert [entry_type for entry_type, *_ in writer.told] == ["request", "response"] * 2
+    assert "guessed" not in json.dumps(writer.entries)
 
 
-async def test_nothing_is_done_unless_the_request_is_recorded(audited):
-    node, keeper = audited
-    keeper.fails_on = "request"
-    refused = await node.expect_error("update", "secret/data/x", data={"a": 1})
-    assert "was not executed" in refused.messages[0]
-    keeper.fails_on = ""
+async def test_request_is_not_executed_unless_it_is_recorded(audited):
+    node, writer = audited
+    writer.fails_on = "request"
+    error = await node.expect_error("update", "secret/data/x", data={"a": 1})
+    assert "was not executed" in error.messages[0]
+    writer.fails_on = ""
     assert isinstance(await node.expect_error("read", "secret/data/x"), errors.NotFound)
 
 
 @pytest.mark.parametrize("lost", ["request", "response"])
-async def test_no_answer_leaves_unless_both_entries_are_kept(audited, lost):
-    node, keeper = audited
+async def test_response_is_withheld_unless_both_entries_are_stored(audited, lost):
+    node, writer = audited
     await node.request("update", "secret/data/x", data={"a": 1})
-    keeper.fails_on = lost
+    writer.fails_on = lost
     assert isinstance(await node.expect_error("read", "secret/data/x"), errors.Internal)
 
 
-async def test_who_looks_after_devices_may_when_there_is_no_room(audited):
-    node, keeper = audited
-    keeper.fails_on = "request"
+async def test_devices_can_be_managed_while_auditing_fails(audited):
+    node, writer = audited
+    writer.fails_on = "request"
     assert "test/" in (await node.request("read", "sys/audit")).data
     await node.expect_error("delete", "sys/audit/test", "hvs.guessed")
     await node.request("delete", "sys/audit/test")
     await node.request("read", "sys/mounts")
 
 
-async def test_the_answer_to_sealing_is_recorded_too(audited):
-    node, keeper = audited
+async def test_seal_response_is_recorded(audited):
+    node, writer = audited
     await node.request("update", "sys/seal")
-    assert keeper.told == [("request", "sys/seal", ""), ("response", "sys/seal", "")]
+    assert writer.told == [("request", "sys/seal", ""), ("response", "sys/seal", "")]
 
 
-async def test_an_entry_that_cannot_be_made_refuses_its_own_request_only(audited):
+async def test_unencodable_entry_fails_only_its_own_request(audited):
     node, _ = audited
     await node.request("update", "sys/config/auditing/request-headers/X-Any", hmac=False)
-    good, odd, bytes_in_header = await asyncio.gather(
+    good, failed, bytes_in_header = await asyncio.gather(
         node.request("read", "sys/mounts"),
         node.expect_error("read", "secret/data/\ud800"),
         node.request("read", "sys/mounts", headers={"X-Any": "\udcff"}),
     )
     assert good.data
     assert bytes_in_header.data
-    assert isinstance(odd, errors.Internal)
+    assert isinstance(failed, errors.Internal)
 
 
-async def test_a_flood_that_a_quota_holds_back_is_recorded_only_if_wanted(audited):
-    node, keeper = audited
+async def test_rate_limited_request_is_recorded_only_if_configured(audited):
+    node, writer = audited
     await node.request("update", "sys/quotas/rate-limit/r", path="secret/", rate=0.001)
     await node.expect_error("read", "secret/data/x")
-    keeper.entries.clear()
+    writer.entries.clear()
     assert isinstance(await node.expect_error("read", "secret/data/x"), errors.TooManyRequests)
-    assert not keeper.entries
+    assert not writer.entries
     await node.request("update", "sys/quotas/config", enable_rate_limit_audit_logging=True)
-    keeper.entries.clear()
+    writer.entries.clear()
     assert isinstance(await node.expect_error("read", "secret/data/x"), errors.TooManyRequests)
-    assert len(keeper.entries) == 2
+    assert len(writer.entries) == 2
 
 
-async def test_audited_headers_are_shown_or_hashed(audited):
-    node, keeper = audited
+async def test_audited_headers_are_logged_plain_or_hashed(audited):
+    node, writer = audited
     await node.request("update", "sys/config/auditing/request-headers/X-Team", hmac=False)
     await node.request("update", "sys/config/auditing/request-headers/X-Who", hmac=True)
     await node.request("update", "sys/config/auditing/request-headers/X-Vault-Token", hmac=False)
-    keeper.entries.clear()
+    writer.entries.clear()
     await node.request(
         "read",
         "sys/mounts",
         headers={"X-TEAM": "a", "x-who": "ann", "Authorization": "Bearer x", "X-Vault-Token": "root"},
     )
-    headers = keeper.entries[0]["request"]["headers"]
+    headers = writer.entries[0]["request"]["headers"]
     assert headers["x-team"] == ["a"]
     assert headers["x-who"] == [node.core.components.audit.hash_for_device("test/", "ann")]
     assert headers["x-vault-token"] == [node.core.components.audit.hash_for_device("test/", "root")]
@@ -168,8 +171,8 @@ async def test_audited_headers_are_shown_or_hashed(audited):
 
 
 @pytest.mark.integration
-async def test_audited_requests_leave_nothing_to_collect(audited):
-    """The server's collector seldom looks: a cycle for each request would fill the memory."""
+async def test_audited_requests_create_no_reference_cycles(audited):
+    """The server rarely runs the garbage collector, so a cycle per request would exhaust memory."""
     node, _ = audited
     await node.request("read", "sys/mounts")
     gc.collect()

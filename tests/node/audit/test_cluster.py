@@ -1,4 +1,4 @@
-"""Devices of a cluster: enabled once, fed by every node, and verified with what all of them told."""
+"""Audit devices in a cluster: enabled once, written by every node, and verified against all anchors."""
 
 import json
 import subprocess
@@ -11,7 +11,7 @@ from support.servers.server import BINARY, clean_environment
 pytestmark = pytest.mark.integration
 
 
-def test_every_node_records_what_it_answers(tmp_path) -> None:
+def test_every_node_records_its_responses_in_a_verifiable_chain(tmp_path) -> None:
     log = tmp_path / "logs" / "audit.log"
     log.parent.mkdir()
     with running_cluster(tmp_path, extra=f'audit_file_dirs = ["{log.parent}"]') as cluster:
@@ -20,35 +20,35 @@ def test_every_node_records_what_it_answers(tmp_path) -> None:
         for node in cluster:
             assert "file/" in cluster.root(node, "GET", "sys/audit").data
 
-        def readers():
+        def list_recording_chains():
             read = [entry for entry in entries_in(log) if entry["request"]["path"] == "sys/audit"]
             return {entry["chain"]["id"] for entry in read if entry["type"] == "response"}
 
-        cluster.wait(lambda: len(readers()) == 3, "three nodes have recorded their answers")
+        cluster.wait(lambda: len(list_recording_chains()) == 3, "three nodes have recorded their answers")
 
-        def verified():
-            """Each node tells its newest links every five seconds; the command itself adds records."""
+        def is_verified():
+            """Each node reports its latest links every five seconds, and the command itself adds records."""
             command = [BINARY, "audit", "verify", "-format=json", str(log)]
-            more = {"VAULT_ADDR": standby.address, "VAULT_TOKEN": cluster.token}
-            run = subprocess.run(command, env=clean_environment(tmp_path, more), capture_output=True, check=False)
-            told = json.loads(run.stdout)
-            assert all("no anchor for chain" in fault for fault in told["faults"]), "\n".join(told["faults"])
-            return run.returncode == 0 and {chain["node"] for chain in told["chains"]} == {"n0", "n1", "n2"}
+            variables = {"VAULT_ADDR": standby.address, "VAULT_TOKEN": cluster.token}
+            run = subprocess.run(command, env=clean_environment(tmp_path, variables), capture_output=True, check=False)
+            report = json.loads(run.stdout)
+            assert all("no anchor for chain" in fault for fault in report["faults"]), "\n".join(report["faults"])
+            return run.returncode == 0 and {chain["node"] for chain in report["chains"]} == {"n0", "n1", "n2"}
 
-        cluster.wait(verified, "the log is verified")
-        changed = tmp_path / "changed.log"  # the nodes go on writing into the other one
-        whole, _, _ = log.read_text().rpartition("\n")
-        changed.write_text(whole.replace('"operation":"read"', '"operation":"list"', 1) + "\n")
+        cluster.wait(is_verified, "the log is verified")
+        changed = tmp_path / "changed.log"  # the nodes keep writing to the original
+        complete_lines, _, _ = log.read_text().rpartition("\n")
+        changed.write_text(complete_lines.replace('"operation":"read"', '"operation":"list"', 1) + "\n")
         command = [BINARY, "audit", "verify", str(changed)]
-        more = {"VAULT_ADDR": standby.address, "VAULT_TOKEN": cluster.token}
+        variables = {"VAULT_ADDR": standby.address, "VAULT_TOKEN": cluster.token}
         run = subprocess.run(
-            command, env=clean_environment(tmp_path, more), capture_output=True, check=False, text=True
+            command, env=clean_environment(tmp_path, variables), capture_output=True, check=False, text=True
         )
         assert "was changed" in run.stderr
         cluster.root(standby, "DELETE", "sys/audit/file")
 
 
-def test_the_step_that_opens_a_node_is_recorded(tmp_path) -> None:
+def test_unseal_request_is_recorded_without_its_key_share(tmp_path) -> None:
     log = tmp_path / "logs" / "audit.log"
     log.parent.mkdir()
     with running_cluster(tmp_path, 1, SHAMIR, extra=f'audit_file_dirs = ["{log.parent}"]') as cluster:
@@ -58,9 +58,9 @@ def test_the_step_that_opens_a_node_is_recorded(tmp_path) -> None:
         cluster.root(node, "PUT", "sys/seal")
         cluster.unseal(node)
 
-        def steps():
+        def list_unseal_entries():
             return [entry["request"] for entry in entries_in(log) if entry["request"]["path"] == "sys/unseal"]
 
-        cluster.wait(lambda: len(steps()) == 2, "a request and its answer")
-        assert steps()[-1]["remote_address"] == "127.0.0.1"
+        cluster.wait(lambda: len(list_unseal_entries()) == 2, "a request and its answer")
+        assert list_unseal_entries()[-1]["remote_address"] == "127.0.0.1"
         assert not [share for share in cluster.shares if share in log.read_text()]

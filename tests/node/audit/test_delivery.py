@@ -1,4 +1,4 @@
-"""A device gets everything, in order, however often it fails and whoever restarts."""
+"""A device receives every record in order, despite failures and restarts."""
 
 import asyncio
 import itertools
@@ -17,7 +17,7 @@ DEVICE = AuditDevice(uuid="a" * 36, path="file/", type="file")
 
 
 class FakeSink:
-    """Takes lines, but for the calls that are to fail."""
+    """Accepts lines, except on the calls whose numbers are in `failing`."""
 
     def __init__(self, *failing):
         self.taken, self.calls, self.failing, self.closed = [], 0, failing, 0
@@ -39,9 +39,9 @@ class FakeSink:
 def spool(tmp_path, monkeypatch):
     monkeypatch.setattr(delivery, "DELIVERY_DELAY_SECONDS", 0)
     monkeypatch.setattr(delivery, "RETRY_BACKOFF", Backoff(0))
-    made = Spool(tmp_path / "audit", segment_bytes=1000)
-    made.open()
-    return made
+    spool = Spool(tmp_path / "audit", segment_bytes=1000)
+    spool.open()
+    return spool
 
 
 def fill(spool, *numbers):
@@ -49,76 +49,78 @@ def fill(spool, *numbers):
         spool.append([(DEVICE.uuid, json.dumps({"number": number}).encode())])
 
 
-async def fed(spool, sink, more=(), make=None):
-    """Feed a device until it has everything."""
-    one = DeviceDelivery(DEVICE, make or (lambda: sink), spool, lambda: spool.delete_before(one.position))
-    task = asyncio.create_task(one.run())
-    await one.wait_until_delivered()
-    for number in more:
+async def deliver_all(spool, sink, later_numbers=(), create_sink=None):
+    """Run a delivery until the device has every record."""
+    device_delivery = DeviceDelivery(
+        DEVICE, create_sink or (lambda: sink), spool, lambda: spool.delete_before(device_delivery.position)
+    )
+    task = asyncio.create_task(device_delivery.run())
+    await device_delivery.wait_until_delivered()
+    for number in later_numbers:
         fill(spool, number)
-        one.wake()
-        await one.wait_until_delivered()
+        device_delivery.wake()
+        await device_delivery.wait_until_delivered()
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-    one.close(is_gone=False)
-    one._executor.shutdown(wait=True)
-    return one
+    device_delivery.close(is_gone=False)
+    device_delivery._executor.shutdown(wait=True)
+    return device_delivery
 
 
-async def test_everything_comes_in_order_and_once(spool):
+async def test_records_are_delivered_in_order_and_once_despite_failures(spool):
     sink = FakeSink(1, 2, 5)
     fill(spool, *range(9))
-    await fed(spool, sink, more=[9, 10, 11])
+    await deliver_all(spool, sink, later_numbers=[9, 10, 11])
     assert sink.taken == list(range(12))
     assert sink.closed
 
 
-async def test_it_goes_on_where_it_was(spool):
+async def test_delivery_resumes_at_its_stored_position(spool):
     fill(spool, 0, 1)
-    await fed(spool, FakeSink())
+    await deliver_all(spool, FakeSink())
     fill(spool, 2, 3)
     sink = FakeSink()
-    await fed(spool, sink)
+    await deliver_all(spool, sink)
     assert sink.taken == [2, 3]
 
 
-async def test_a_device_that_cannot_be_made_here_lags(spool):
-    """Its folder is not allowed on this node, say. When that is changed it gets all."""
-    refusals = [SinkFailed("not here")] * 3
+async def test_delivery_is_retried_until_the_sink_can_be_created(spool):
+    """For example, its directory is not allowed on this node until the configuration changes."""
+    errors = [SinkFailed("not here")] * 3
     sink = FakeSink()
 
-    def make():
-        if refusals:
-            raise refusals.pop()
+    def create_sink():
+        if errors:
+            raise errors.pop()
         return sink
 
     fill(spool, 0)
-    await fed(spool, sink, make=make)
+    await deliver_all(spool, sink, create_sink=create_sink)
     assert sink.taken == [0]
 
 
-async def test_lag(spool, monkeypatch):
+async def test_device_is_lagging_until_it_catches_up(spool, monkeypatch):
     now = [0.0]
     monkeypatch.setattr(delivery, "monotonic", lambda: now[0])
-    one = DeviceDelivery(DEVICE, FakeSink, spool, lambda: None)
-    assert not one.lag_seconds
-    one.wake()
+    device_delivery = DeviceDelivery(DEVICE, FakeSink, spool, lambda: None)
+    assert not device_delivery.lag_seconds
+    device_delivery.wake()
     now[0] = 11.0
-    one.wake()
-    assert one.is_lagging
-    task = asyncio.create_task(one.run())
+    device_delivery.wake()
+    assert device_delivery.is_lagging
+    task = asyncio.create_task(device_delivery.run())
     fill(spool, 0)
-    await one.wait_until_delivered()
-    assert not one.is_lagging
+    await device_delivery.wait_until_delivered()
+    assert not device_delivery.is_lagging
     task.cancel()
-    one.close(is_gone=True)
-    one._executor.shutdown(wait=True)
+    device_delivery.close(is_gone=True)
+    device_delivery._executor.shutdown(wait=True)
     assert not list(spool.folder.glob("*.fed"))
 
 
 @pytest.mark.integration
 async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
-    """There is always something that it does not have yet, but never for long."""
+    """The device always has undelivered records, but none of them is old."""
     clock = itertools.count()
     monkeypatch.setattr(delivery, "monotonic", lambda: float(next(clock)))
     lags = []
@@ -131,24 +133,24 @@ async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
 
     sink = BusySink()
     fill(spool, 0)
-    one = DeviceDelivery(DEVICE, lambda: sink, spool, lambda: lags.append(one.lag_seconds))
-    task = asyncio.create_task(one.run())
+    device_delivery = DeviceDelivery(DEVICE, lambda: sink, spool, lambda: lags.append(device_delivery.lag_seconds))
+    task = asyncio.create_task(device_delivery.run())
     while len(sink.taken) < 50:
         await asyncio.sleep(0)
-    await one.wait_until_delivered()
+    await device_delivery.wait_until_delivered()
     task.cancel()
-    one.close(is_gone=False)
-    one._executor.shutdown(wait=True)
+    device_delivery.close(is_gone=False)
+    device_delivery._executor.shutdown(wait=True)
     assert max(lags) < delivery.LAGGING_SECONDS
 
 
-def test_pauses_are_short_while_there_is_little_to_do_and_long_under_load():
-    def settled(records_a_second):
-        pause = 0.2
+def test_delivery_delay_is_short_when_idle_and_long_under_load():
+    def compute_steady_delay(records_per_second):
+        delay = 0.2
         for _ in range(20):
-            pause = delivery.compute_delay(round(records_a_second * pause))
-        return pause
+            delay = delivery.compute_delay(round(records_per_second * delay))
+        return delay
 
-    assert settled(0) == settled(100) == 0.005
-    assert settled(400) < 0.02
-    assert settled(1000) == settled(20_000) == 0.2
+    assert compute_steady_delay(0) == compute_steady_delay(100) == 0.005
+    assert compute_steady_delay(400) < 0.02
+    assert compute_steady_delay(1000) == compute_steady_delay(20_000) == 0.2

@@ -1,4 +1,4 @@
-"""What entries show, and what they must not."""
+"""The content of audit entries, and the secrets that they must not contain."""
 
 import json
 
@@ -22,37 +22,39 @@ MOUNT = Mount(uuid="u", path="secret/", type="kv", accessor="kv_1", config=CONFI
 ANN = TokenEntry(key="k", accessor=ACCESSOR, policies=("team",), display_name="ann", entity_id="e", creation_ttl=60.0)
 
 
-def asked(operation=Operation.READ, data=None, **more):
-    made = Request(
-        operation, "secret/x", data or {}, id="r", token=TOKEN, remote_address="10.0.0.1", remote_port=9, **more
+def build_request(operation=Operation.READ, data=None, **overrides):
+    request = Request(
+        operation, "secret/x", data or {}, id="r", token=TOKEN, remote_address="10.0.0.1", remote_port=9, **overrides
     )
-    made.mount, made.auth, made.is_allowed, made.granting_policies = MOUNT, ANN, True, ("team",)
-    return made
+    request.mount, request.auth, request.is_allowed, request.granting_policies = MOUNT, ANN, True, ("team",)
+    return request
 
 
-def entries(request, response=None, error="", headers=None, **style):
-    """Both entries of a request, decoded."""
-    maker = EntryBuilder(Hasher(b"salt"), EntryFormat(**style))
-    shared = maker.build_shared_part(request, headers or {})
-    made = (
-        maker.build_request_entry(shared, TIME, error),
-        maker.build_response_entry(shared, request, response, TIME, error),
+def build_entries(request, response=None, error="", headers=None, **style):
+    """Return the decoded request and response entries."""
+    builder = EntryBuilder(Hasher(b"salt"), EntryFormat(**style))
+    shared = builder.build_shared_part(request, headers or {})
+    encoded = (
+        builder.build_request_entry(shared, TIME, error),
+        builder.build_response_entry(shared, request, response, TIME, error),
     )
-    return [json.loads(entry) for entry in made]
+    return [json.loads(entry) for entry in encoded]
 
 
-def test_the_nonce_of_an_instance_is_hidden():
-    """Whoever reads the records could log in with it, beside an identity document that every process there can read."""
-    request = asked()
+def test_ec2_nonce_in_metadata_is_hashed():
+    """A reader of the log could log in with the nonce and the identity document, which any process on the instance can
+    read.
+    """
+    request = build_request()
     request.auth = msgspec.structs.replace(ANN, meta={"nonce": "n0nce", "role": "web"})
-    for made in entries(request, Response(auth=Auth(metadata={"nonce": "n0nce"}))):
-        assert "n0nce" not in str(made)
-        assert made["auth"]["metadata"] == {"nonce": Hasher(b"salt").hash_text("n0nce"), "role": "web"}
+    for decoded in build_entries(request, Response(auth=Auth(metadata={"nonce": "n0nce"}))):
+        assert "n0nce" not in str(decoded)
+        assert decoded["auth"]["metadata"] == {"nonce": Hasher(b"salt").hash_text("n0nce"), "role": "web"}
 
 
-def test_the_shape_is_vaults():
+def test_entry_format_matches_vault():
     hashed = Hasher(b"salt").hash_text
-    request, response = entries(asked(), Response(data={"a": "b", "n": 1, "at": TIME, "none": None}))
+    request, response = build_entries(build_request(), Response(data={"a": "b", "n": 1, "at": TIME, "none": None}))
     assert request == {
         "time": TIME,
         "type": "request",
@@ -92,9 +94,9 @@ def test_the_shape_is_vaults():
     assert response["response"]["data"] == {"a": hashed("b"), "n": 1, "at": TIME, "none": None}
 
 
-def test_mounts_may_show_some_keys():
+def test_non_hmac_keys_of_a_mount_are_logged_in_plaintext():
     data = {"open": "1", "public": "2", "inner": {"open": ["3", "4"]}}
-    request, response = entries(asked(Operation.UPDATE, data), Response(data=data))
+    request, response = build_entries(build_request(Operation.UPDATE, data), Response(data=data))
     assert request["request"]["data"]["open"] == "1"
     assert request["request"]["data"]["inner"]["open"] == ["3", "4"]
     assert request["request"]["data"]["public"].startswith("hmac-sha256:")
@@ -102,79 +104,89 @@ def test_mounts_may_show_some_keys():
     assert response["response"]["data"]["open"].startswith("hmac-sha256:")
 
 
-def test_options_of_a_device():
+def test_device_options_elide_lists_and_disable_hashing():
     listing = Response(data={"keys": ["a", "b"], "key_info": {"a": {}, "b": {}}})
-    elided = entries(asked(Operation.LIST), listing, elide_list_responses=True)[1]
+    elided = build_entries(build_request(Operation.LIST), listing, elide_list_responses=True)[1]
     assert elided["response"]["data"] == {"keys": 2, "key_info": 2}
-    assert entries(asked(), hmac_accessor=False)[0]["auth"]["accessor"] == ACCESSOR
-    raw = entries(asked(Operation.UPDATE, {"a": "b"}), Response(data={"c": msgspec.Raw(b'{"d":"e"}')}), log_raw=True)
+    assert build_entries(build_request(), hmac_accessor=False)[0]["auth"]["accessor"] == ACCESSOR
+    raw = build_entries(
+        build_request(Operation.UPDATE, {"a": "b"}), Response(data={"c": msgspec.Raw(b'{"d":"e"}')}), log_raw=True
+    )
     assert raw[0]["request"] == raw[1]["request"]
     assert (raw[0]["request"]["client_token"], raw[0]["request"]["data"]) == (TOKEN, {"a": "b"})
     assert raw[1]["response"]["data"] == {"c": {"d": "e"}}
 
 
-def test_a_login_tells_who_it_was():
-    request = asked(Operation.UPDATE, {"password": "pw"})
+def test_login_response_entry_identifies_the_user():
+    request = build_request(Operation.UPDATE, {"password": "pw"})
     request.auth, request.token, request.granting_policies = None, "", ()
     auth = Auth(client_token=TOKEN, accessor=ACCESSOR, display_name="ann", token_policies=["team"], entity_id="e")
-    first, second = entries(request, Response(auth=auth))
+    first, second = build_entries(request, Response(auth=auth))
     assert first["auth"] == {"token_type": "default", "policy_results": {"allowed": True}}
     assert second["auth"]["display_name"] == "ann"
     assert second["response"]["auth"] == second["auth"]
 
 
-def test_a_caller_that_changed_is_not_remembered():
-    maker = EntryBuilder(Hasher(b"salt"), EntryFormat())
-    request = asked()
+def test_changed_token_is_not_served_from_the_cache():
+    builder = EntryBuilder(Hasher(b"salt"), EntryFormat())
+    request = build_request()
     assert (
-        json.loads(maker.build_request_entry(maker.build_shared_part(request, {}), TIME, ""))["auth"]["display_name"]
+        json.loads(builder.build_request_entry(builder.build_shared_part(request, {}), TIME, ""))["auth"][
+            "display_name"
+        ]
         == "ann"
     )
     request.auth = msgspec.structs.replace(ANN, display_name="bob")
     assert (
-        json.loads(maker.build_request_entry(maker.build_shared_part(request, {}), TIME, ""))["auth"]["display_name"]
+        json.loads(builder.build_request_entry(builder.build_shared_part(request, {}), TIME, ""))["auth"][
+            "display_name"
+        ]
         == "bob"
     )
     request.identity_policies = ("more",)
-    assert json.loads(maker.build_request_entry(maker.build_shared_part(request, {}), TIME, ""))["auth"][
+    assert json.loads(builder.build_request_entry(builder.build_shared_part(request, {}), TIME, ""))["auth"][
         "policies"
     ] == ["more", "team"]
 
 
-def test_data_are_hashed_anew_when_their_record_or_the_mount_is_another():
-    maker = EntryBuilder(Hasher(b"salt"), EntryFormat())
-    request, record, hashed = asked(), object(), maker.hasher.hash_text
+def test_cached_response_data_is_rehashed_for_another_record_or_mount():
+    builder = EntryBuilder(Hasher(b"salt"), EntryFormat())
+    request, record, hashed = build_request(), object(), builder.hasher.hash_text
 
-    def told(value, source):
+    def build_response(value, source):
         response = Response(data={"public": value}, source=source)
         return json.loads(
-            maker.build_response_entry(maker.build_shared_part(request, {}), request, response, TIME, "")
+            builder.build_response_entry(builder.build_shared_part(request, {}), request, response, TIME, "")
         )["response"]
 
     request.mount = MOUNT_PLAIN
-    assert told("a", record)["data"] == {"public": hashed("a")}
-    assert told("not looked at", record)["data"] == {"public": hashed("a")}
-    assert told("b", None)["data"] == {"public": hashed("b")}
-    assert told("c", object())["data"] == {"public": hashed("c")}
+    assert build_response("a", record)["data"] == {"public": hashed("a")}
+    assert build_response("not looked at", record)["data"] == {"public": hashed("a")}
+    assert build_response("b", None)["data"] == {"public": hashed("b")}
+    assert build_response("c", object())["data"] == {"public": hashed("c")}
     request.mount = MOUNT
-    assert told("d", record)["data"] == {"public": "d"}
+    assert build_response("d", record)["data"] == {"public": "d"}
 
 
-def test_plaintext_and_long_data_are_not_kept():
-    maker, hashing = (
+def test_plaintext_and_large_data_are_not_cached():
+    builder, hashing = (
         EntryBuilder(Hasher(b"salt"), EntryFormat(log_raw=True)),
         EntryBuilder(Hasher(b"salt"), EntryFormat()),
     )
-    for one, data in (
-        (maker, {"a": "b"}),
+    for entry_builder, data in (
+        (builder, {"a": "b"}),
         (hashing, {str(number): "b" for number in range(entry.CACHED_DATA_BYTES_MAX)}),
     ):
-        one.build_response_entry(
-            one.build_shared_part(asked(), {}), asked(), Response(data=data, source=data), TIME, ""
+        entry_builder.build_response_entry(
+            entry_builder.build_shared_part(build_request(), {}),
+            build_request(),
+            Response(data=data, source=data),
+            TIME,
+            "",
         )
-        assert not one._told
+        assert not entry_builder._told
     for number in range(entry.DATA_CACHE_SIZE + 5):
-        request = asked()
+        request = build_request()
         request.path = f"secret/{number}"
         hashing.build_response_entry(
             hashing.build_shared_part(request, {}), request, Response(data={}, source=number), TIME, ""
@@ -192,17 +204,18 @@ TREES = st.recursive(
 
 @pytest.mark.integration
 @given(TREES, TREES)
-def test_no_secret_is_in_any_entry(sent, answered):
+def test_no_secret_is_in_any_entry(sent, returned):
     response = Response(
-        data={"x": answered, "raw": msgspec.Raw(msgspec.json.encode(answered)), "pair": (answered, "hide-it")},
+        data={"x": returned, "raw": msgspec.Raw(msgspec.json.encode(returned)), "pair": (returned, "hide-it")},
         auth=Auth(client_token="hide-token", accessor="hide-accessor"),
         secret=Secret("kind", lease_id="secret/x/1", internal={"a": "hide-internal"}),
         wrap_info=WrapInfo("hide-wrap", "hide-wrapped", 60, TIME, "secret/x", "hide-inner"),
     )
     headers = {"x-who": {"hmac": True}}
-    request = asked(Operation.UPDATE, {"x": sent}, headers={"X-Who": "hide-header", "Other": "hide-other"})
+    request = build_request(Operation.UPDATE, {"x": sent}, headers={"X-Who": "hide-header", "Other": "hide-other"})
     text = json.dumps(
-        entries(request, response, headers=headers) + entries(asked(), Response(raw=EncodedResponse(200, b"hide-body")))
+        build_entries(request, response, headers=headers)
+        + build_entries(build_request(), Response(raw=EncodedResponse(200, b"hide-body")))
     )
     assert "hide-" not in text
     assert TOKEN not in text
@@ -210,20 +223,20 @@ def test_no_secret_is_in_any_entry(sent, answered):
 
 
 @pytest.mark.parametrize("path", ['a"b', "a\\b", "ü/\u2028", '","type":"response"'])
-def test_nobody_writes_into_an_entry_by_a_path(path):
-    request = asked()
+def test_request_path_cannot_inject_entry_fields(path):
+    request = build_request()
     request.path = request.id = request.remote_address = path
-    made = entries(request, error=path)
-    assert [entry["type"] for entry in made] == ["request", "response"]
-    assert made[0]["request"]["path"] == made[0]["error"] == path
+    decoded = build_entries(request, error=path)
+    assert [entry["type"] for entry in decoded] == ["request", "response"]
+    assert decoded[0]["request"]["path"] == decoded[0]["error"] == path
 
 
-def test_data_of_very_many_texts_is_hashed_whole():
-    """Hashing each of a quarter of a million texts, which fit into a request, would stop the node for half a second."""
+def test_data_with_very_many_strings_is_hashed_as_a_whole():
+    """A request can hold 250,000 strings, and hashing each would block the node for half a second."""
     hasher = Hasher(b"s" * 32)
-    usual, many = {"a": ["x"] * 9_000}, {"a": ["x"] * 20_000}
-    assert hasher.hash_data(usual, frozenset()) == {"a": [hasher.hash_text("x")] * 9_000}
-    for value in (many, {"a": {"b": msgspec.Raw(msgspec.json.encode(many))}}):
+    small, large = {"a": ["x"] * 9_000}, {"a": ["x"] * 20_000}
+    assert hasher.hash_data(small, frozenset()) == {"a": [hasher.hash_text("x")] * 9_000}
+    for value in (large, {"a": {"b": msgspec.Raw(msgspec.json.encode(large))}}):
         assert hasher.hash_data(value, frozenset({"a"})) == {
             "hmac_of_all": hasher.hash_text(msgspec.json.encode(value).decode())
         }

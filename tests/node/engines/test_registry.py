@@ -26,13 +26,13 @@ def test_every_auth_method_loads_under_its_name(name):
     assert all(path.help for path in method.paths)
 
 
-def test_aliases_stand_for_engines_that_exist():
+def test_every_alias_refers_to_an_existing_engine():
     for kind, options in registry.ALIASES.values():
         registry.load_engine_type(kind).prepare(a_mount(kind, options=options))
 
 
 @pytest.mark.integration
-def test_other_names_are_unknown():
+def test_unregistered_name_raises_key_error():
     for name in ("", "kv-v2", "../kv", "os"):
         for load in (registry.load_engine_type, auth_registry.load_auth_method):
             with pytest.raises(KeyError):

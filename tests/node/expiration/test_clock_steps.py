@@ -53,7 +53,7 @@ async def rotations(request, monkeypatch):
         rotations = Rotations(node, request.param)
         await node.request("update", "sys/namespaces/team")
         await node.request("update", f"{request.param}sys/mounts/db", type="rotating")
-        await asyncio.sleep(0)  # the duties start, and with them the takeover delay
+        await asyncio.sleep(0)  # background tasks start, and with them the takeover delay
         yield rotations
 
 
@@ -86,7 +86,7 @@ async def test_task_that_a_faster_node_scheduled_keeps_its_delay_after_a_takeove
     node.time += STEP_SECONDS
     await rotations.schedule(PERIOD_SECONDS)
     await node.request("update", "sys/seal")
-    node.time -= STEP_SECONDS  # the next active node has both of its clocks elsewhere, and sees no step
+    node.time -= STEP_SECONDS  # both clocks of the next active node differ, so it detects no step
     await node.core.seal_manager.unseal(UnsealBody(key=node.share))
     await asyncio.sleep(0)
     assert await rotations.count_after(0) == 0

@@ -2,28 +2,28 @@ from strongroom_node.lease_index.index import build_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease, encode_lease
 
 
-async def test_the_listener_hears_of_every_entry(harness):
-    heard = []
-    harness.index.set_listener(heard.append)
+async def test_listener_is_notified_of_every_due_time(harness):
+    notified = []
+    harness.index.set_listener(notified.append)
     _, entry = await harness.token(ttl=50)
-    assert heard == [entry.expire_time]
+    assert notified == [entry.expire_time]
     harness.index.notify_due()
-    assert heard[-1] < harness.clock()
+    assert notified[-1] < harness.clock()
     harness.index.set_listener(None)
     await harness.token(ttl=50)
-    assert len(heard) == 2
+    assert len(notified) == 2
 
 
-async def test_entries_stand_in_the_order_of_time(harness):
+async def test_due_entries_are_ordered_by_time(harness):
     for ttl in (50, 10, 30):
         await harness.token(ttl=ttl)
     times = [due.at - harness.clock() for due in harness.index.list_due(10)]
     assert [round(time) for time in times] == [10, 30, 50]
     assert len(harness.index.list_due(2)) == 2
-    assert len(harness.index.list_due(10, until=harness.clock() + 11)) == 2  # what is due then, and when to look again
+    assert len(harness.index.list_due(10, until=harness.clock() + 11)) == 2  # the due entry and the next one
 
 
-async def test_an_entry_moves_with_its_time(harness):
+async def test_set_due_moves_or_removes_the_entry(harness):
     view = harness.index.view
     with view.transaction() as tx:
         harness.index.set_due(tx, "a/b", 0.0, 5.0, "hk")
@@ -40,7 +40,7 @@ async def test_an_entry_moves_with_its_time(harness):
     assert view.walk("due") == []
 
 
-def test_a_lease_is_read_as_it_was_written():
+def test_lease_encoding_round_trips():
     lease = Lease(id="a/b", path="a", token="h1", kind="creds", internal={"user": "u", "n": [1, {"x": None}]}, ttl=3.5)
     assert decode_lease(encode_lease(lease)) == lease
     assert not lease.is_token

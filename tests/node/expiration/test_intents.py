@@ -1,4 +1,4 @@
-"""Secrets that are noted before they are made."""
+"""Lease intents, which are stored before their secret is created."""
 
 import pytest
 from support.harness.due_work import revoke_all_due
@@ -18,7 +18,7 @@ async def owner(harness):
     return entry
 
 
-def own_records(harness):
+def list_engine_records(harness):
     return harness.barrier.view(MOUNT.storage_prefix).walk()
 
 
@@ -28,7 +28,7 @@ def is_stored(harness, lease_id):
     )
 
 
-async def test_all_of_a_lease_is_known_before_the_secret_is_made(harness, owner):
+async def test_intent_fixes_the_lease_id_and_ttl_before_the_secret_is_created(harness, owner):
     intent = harness.intend(owner, ttl=100)
     assert intent.lease_id.startswith("db/creds/app/")
     assert (intent.ttl, intent.expire_time) == (100, harness.clock() + 100)
@@ -38,10 +38,10 @@ async def test_all_of_a_lease_is_known_before_the_secret_is_made(harness, owner)
     assert harness.leases.get(intent.lease_id) is None
     assert is_stored(harness, intent.lease_id)
     harness.clock.pass_(5)
-    made = await intent.settle({"username": "ann"}, lambda tx: tx.put("user/ann", b"2"))
-    assert (made.data, made.secret.lease_id, made.secret.ttl) == ({"username": "ann"}, intent.lease_id, 100)
+    response = await intent.settle({"username": "ann"}, lambda tx: tx.put("user/ann", b"2"))
+    assert (response.data, response.secret.lease_id, response.secret.ttl) == ({"username": "ann"}, intent.lease_id, 100)
     assert harness.leases.get(intent.lease_id).expire_time == intent.expire_time
-    assert own_records(harness) == ["user/ann"]
+    assert list_engine_records(harness) == ["user/ann"]
     harness.clock.pass_(95)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [intent.lease_id]
@@ -49,14 +49,14 @@ async def test_all_of_a_lease_is_known_before_the_secret_is_made(harness, owner)
     assert not is_stored(harness, intent.lease_id)
 
 
-async def test_what_is_in_the_store_itself_is_written_with_its_lease(harness, owner):
+async def test_settle_writes_engine_records_with_the_lease(harness, owner):
     intent = harness.intend(owner)
     await intent.settle({}, lambda tx: tx.put("otp/1", b"x"))
-    assert own_records(harness) == ["otp/1"]
+    assert list_engine_records(harness) == ["otp/1"]
     assert harness.leases.get(intent.lease_id) is not None
 
 
-async def test_what_was_begun_and_not_settled_is_removed_a_minute_later(harness, owner):
+async def test_unsettled_intent_is_revoked_after_a_minute(harness, owner):
     intent = harness.intend(owner, pending_creation=SLOW, internal={"user": "ann"})
     await intent.begin()
     harness.clock.pass_(59)
@@ -74,25 +74,25 @@ async def test_what_was_begun_and_not_settled_is_removed_a_minute_later(harness,
     assert harness.leases.get_stored(intent.lease_id) is None
 
 
-async def test_nothing_can_be_made_once_its_removal_was_claimed(harness, owner):
+async def test_intent_cannot_settle_once_its_revocation_has_started(harness, owner):
     intent = harness.intend(owner, pending_creation=SLOW)
     await intent.begin()
-    refused = []
+    rejected_during = []
 
     async def pause(seconds):
         for step in (intent.check(), intent.settle({})):
             with pytest.raises(Unavailable):
                 await step
-            refused.append(seconds)
+            rejected_during.append(seconds)
 
     harness.pause = pause
     harness.attach()
     await harness.leases.revoke(intent.lease_id)
-    assert refused == [10.0, 10.0]
+    assert rejected_during == [10.0, 10.0]
     assert harness.revoked == [intent.lease_id]
 
 
-async def test_a_removal_that_may_come_too_early_runs_twice(harness, owner):
+async def test_possibly_premature_revocation_runs_twice(harness, owner):
     intent = harness.intend(owner, pending_creation=PendingCreation(again_seconds=600.0))
     await intent.begin()
     harness.clock.pass_(61)
@@ -106,16 +106,16 @@ async def test_a_removal_that_may_come_too_early_runs_twice(harness, owner):
     assert harness.leases.get_stored(intent.lease_id) is None
 
 
-async def test_what_was_not_made_after_all_is_dropped(harness, owner):
+async def test_dropped_intent_leaves_no_records(harness, owner):
     before = harness.records()
     intent = harness.intend(owner)
     await intent.drop()
     await intent.begin(lambda tx: tx.put("user/ann", b"1"))
     await intent.drop(lambda tx: tx.delete("user/ann"))
-    assert (harness.records(), own_records(harness)) == (before, [])
+    assert (harness.records(), list_engine_records(harness)) == (before, [])
 
 
-async def test_an_intent_goes_with_its_token(harness, owner):
+async def test_intent_is_revoked_with_its_token(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
     await harness.tokens.revoke(owner.key)
@@ -126,7 +126,7 @@ async def test_an_intent_goes_with_its_token(harness, owner):
     assert harness.records() == []
 
 
-async def test_an_intent_goes_with_its_mount(harness, owner):
+async def test_intent_is_revoked_with_its_mount(harness, owner):
     intent = harness.intend(owner, pending_creation=SLOW)
     await intent.begin()
     await harness.leases.revoke_prefix("db/")
@@ -136,29 +136,29 @@ async def test_an_intent_goes_with_its_mount(harness, owner):
         await intent.settle({})
 
 
-async def test_a_mount_that_is_about_to_go_gives_nothing_more(harness, owner):
-    def gone():
+async def test_mount_being_disabled_issues_no_lease(harness, owner):
+    def raise_not_found():
         raise NotFound("no handler for route")
 
-    harness.require_live = gone
+    harness.require_live = raise_not_found
     for step in (harness.intend(owner).begin(), harness.intend(owner).settle({})):
         with pytest.raises(NotFound):
             await step
     assert harness.leases.list_page("db") == []
 
 
-async def test_a_node_that_was_replaced_makes_nothing(harness, owner):
-    async def replaced():
+async def test_former_active_node_fails_the_intent_check(harness, owner):
+    async def raise_not_active():
         raise NotActive("not active")
 
-    harness.require_active = replaced
+    harness.require_active = raise_not_active
     intent = harness.intend(owner)
     await intent.begin()
     with pytest.raises(NotActive):
         await intent.check()
 
 
-async def test_an_intent_is_no_lease(harness, owner):
+async def test_intent_cannot_be_renewed(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
     with pytest.raises(BadRequest, match="lease not found"):

@@ -14,7 +14,7 @@ from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.crypto.entropy import random_base62
 
 
-async def renewing(lease, increment):
+async def renew_secret(lease, increment):
     return Response(secret=Secret(kind="creds", ttl=600.0))
 
 
@@ -30,17 +30,17 @@ async def test_a_secret_gets_a_lease_below_its_path(harness):
     assert harness.leases.list_page("db/creds/app/") == [lease_id.rpartition("/")[2]]
 
 
-async def test_what_is_stored_for_a_lease_stands_behind_that_of_earlier_ones(harness):
+async def test_lease_ids_sort_by_creation_time(harness):
     _, entry = await harness.token()
     names = []
     for _ in range(5):
         names.append((await harness.lease(entry)).secret.lease_id.rpartition("/")[2])
-        harness.clock.pass_(0.002)  # of which a float may lose a part
+        harness.clock.pass_(0.002)  # two milliseconds, because float rounding may lose part of one
     assert names == sorted(names)
     assert harness.index.view.list_page(f"token/{entry.key}") == names
 
 
-async def test_a_lease_with_an_id_of_an_earlier_version_leaves_nothing(harness, monkeypatch):
+async def test_lease_id_of_an_earlier_release_is_revoked_completely(harness, monkeypatch):
     monkeypatch.setattr(intents, "generate_lease_id", lambda path, _now: f"{path}/{random_base62(24)}")
     _, entry = await harness.token()
     before = harness.records()
@@ -50,7 +50,7 @@ async def test_a_lease_with_an_id_of_an_earlier_version_leaves_nothing(harness, 
     assert harness.records() == before
 
 
-async def test_too_long_a_secret_is_cut_with_a_warning(harness):
+async def test_excessive_lease_ttl_is_capped_with_a_warning(harness):
     _, entry = await harness.token()
     response = await harness.lease(entry, limits=TTLLimits(60, 120), ttl=600)
     assert response.secret.ttl == 120
@@ -58,7 +58,7 @@ async def test_too_long_a_secret_is_cut_with_a_warning(harness):
     assert (await harness.lease(entry, limits=TTLLimits(60, 120), ttl=0)).secret.ttl == 60
 
 
-async def test_a_token_that_went_meanwhile_gets_no_lease(harness):
+async def test_revoked_token_gets_no_lease(harness):
     _, entry = await harness.token()
     await harness.tokens.revoke(entry.key)
     with pytest.raises(PermissionDenied):
@@ -66,7 +66,7 @@ async def test_a_token_that_went_meanwhile_gets_no_lease(harness):
     assert harness.records() == []
 
 
-async def test_who_can_hold_no_lease_is_refused_before_anything_is_made(harness):
+async def test_missing_or_last_use_token_is_rejected_before_creation(harness):
     _, entry = await harness.token(num_uses=1)
     used = await harness.tokens.consume_use(entry)
     with pytest.raises(BadRequest, match="token had one use left"):
@@ -75,13 +75,13 @@ async def test_who_can_hold_no_lease_is_refused_before_anything_is_made(harness)
         harness.intend(None)
 
 
-async def test_a_batch_tokens_secret_does_not_outlive_it_nor_its_parent(harness):
+async def test_lease_of_a_batch_token_is_bounded_by_the_token_and_its_parent(harness):
     _, parent = await harness.token()
     _, entry = await harness.token(parent, type="batch", ttl=100)
     response = await harness.lease(entry)
     assert response.secret.ttl == 100
     harness.clock.pass_(50)
-    renewed = await harness.leases.renew(response.secret.lease_id, 600, renewing, lambda _: LIMITS)
+    renewed = await harness.leases.renew(response.secret.lease_id, 600, renew_secret, lambda _: LIMITS)
     assert renewed.secret.ttl == 50
     await harness.tokens.revoke(parent.key)
     await revoke_all_due(harness.worker)
@@ -92,38 +92,38 @@ async def test_renewal_counts_from_now_and_not_past_the_maximum(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry, max_ttl=1000)).secret.lease_id
     harness.clock.pass_(500)
-    renewed = await harness.leases.renew(lease_id, 100, renewing, lambda _: LIMITS)
+    renewed = await harness.leases.renew(lease_id, 100, renew_secret, lambda _: LIMITS)
     assert renewed.secret.ttl == 100
     assert harness.leases.get(lease_id).last_renewal == harness.clock()
-    renewed = await harness.leases.renew(lease_id, 0, renewing, lambda _: LIMITS)
+    renewed = await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
     assert renewed.secret.ttl == 500
     assert len(harness.index.list_due(10)) == 2
     harness.clock.pass_(499.5)
-    renewed = await harness.leases.renew(lease_id, 0, renewing, lambda _: LIMITS)
+    renewed = await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
     assert 0 < harness.leases.get(lease_id).expire_time - harness.clock() <= 0.5
     harness.clock.pass_(0.5)
     with pytest.raises(BadRequest, match="lease expired"):
-        await harness.leases.renew(lease_id, 0, renewing, lambda _: LIMITS)
+        await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
 
 
 @pytest.mark.parametrize("lease_id", ["nothing/here", "", "/", "a/../b", "x" * 600, "a//"])
-async def test_an_unknown_lease(harness, lease_id):
+async def test_unknown_lease_is_ignored_by_revoke_and_rejected_by_renew(harness, lease_id):
     assert harness.leases.get(lease_id) is None
     await harness.leases.revoke(lease_id)
     with pytest.raises(BadRequest, match="lease not found"):
-        await harness.leases.renew(lease_id, 0, renewing, lambda _: LIMITS)
+        await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
 
 
-async def test_what_is_not_renewable(harness):
+async def test_non_renewable_and_token_leases_cannot_be_renewed(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry, renewable=False)).secret.lease_id
     with pytest.raises(BadRequest, match="lease is not renewable"):
-        await harness.leases.renew(lease_id, 0, renewing, lambda _: LIMITS)
+        await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
     with pytest.raises(BadRequest, match="tokens cannot be renewed through this endpoint"):
-        await harness.leases.renew(entry.lease_id, 0, renewing, lambda _: LIMITS)
+        await harness.leases.renew(entry.lease_id, 0, renew_secret, lambda _: LIMITS)
 
 
-async def test_a_tokens_lease_shows_the_tokens_times_and_revokes_it(harness):
+async def test_token_lease_mirrors_the_token_and_revokes_it(harness):
     token, entry = await harness.token(ttl=100)
     lease = harness.leases.get(entry.lease_id)
     assert (lease.issue_time, lease.expire_time, lease.renewable) == (entry.creation_time, entry.expire_time, True)
@@ -133,7 +133,7 @@ async def test_a_tokens_lease_shows_the_tokens_times_and_revokes_it(harness):
     assert harness.records() == []
 
 
-async def test_revoking_takes_the_secret_back_and_a_failure_keeps_the_lease(harness):
+async def test_failed_revocation_keeps_the_lease_unless_forced(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("database is away")
@@ -149,18 +149,18 @@ async def test_revoking_takes_the_secret_back_and_a_failure_keeps_the_lease(harn
     assert harness.revoked == [second]
 
 
-async def test_a_revocation_that_nobody_finished_is_done_again(harness):
+async def test_cancelled_revocation_is_retried(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry)).secret.lease_id
     before = harness.leases.get(lease_id)
     started = asyncio.Event()
 
-    async def gone_and_not_noted(lease):
+    async def revoke_then_hang(lease):
         harness.revoked.append(lease.id)
         started.set()
         await asyncio.Event().wait()
 
-    harness.revoke_secret = gone_and_not_noted
+    harness.revoke_secret = revoke_then_hang
     request = asyncio.ensure_future(harness.leases.revoke(lease_id))
     await started.wait()
     request.cancel()
@@ -173,7 +173,7 @@ async def test_a_revocation_that_nobody_finished_is_done_again(harness):
     assert harness.leases.get(lease_id) is None
 
 
-async def test_a_revocation_whose_answer_was_lost_is_done_again(harness):
+async def test_revocation_with_a_lost_response_is_retried(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry)).secret.lease_id
     harness.failing[lease_id] = SystemUnreachable("the connection was cut")
@@ -186,31 +186,31 @@ async def test_a_revocation_whose_answer_was_lost_is_done_again(harness):
     assert harness.leases.get(lease_id) is None
 
 
-async def test_a_secret_is_not_taken_back_twice_at_once(harness):
+async def test_revocations_of_one_lease_never_overlap(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry)).secret.lease_id
-    started, go, running = asyncio.Event(), asyncio.Event(), []
+    started, resume, running = asyncio.Event(), asyncio.Event(), []
 
-    async def slow(lease):
+    async def revoke_when_resumed(lease):
         running.append(lease.id)
         assert len(running) == 1
         started.set()
-        await go.wait()
+        await resume.wait()
         running.clear()
         harness.revoked.append(lease.id)
 
-    harness.revoke_secret = slow
+    harness.revoke_secret = revoke_when_resumed
     first = asyncio.ensure_future(harness.leases.revoke(lease_id))
     await started.wait()
     others = [asyncio.ensure_future(harness.leases.revoke(lease_id)) for _ in range(3)]
     await asyncio.sleep(0)
-    go.set()
+    resume.set()
     await asyncio.gather(first, *others)
     assert harness.revoked[0] == lease_id
     assert harness.leases.get(lease_id) is None
 
 
-async def test_a_prefix_ends_at_a_slash(harness):
+async def test_revoke_prefix_matches_whole_segments(harness):
     _, entry = await harness.token()
     ann = (await harness.lease(entry, path="db/creds/ann")).secret.lease_id
     anna = (await harness.lease(entry, path="db/creds/anna")).secret.lease_id
@@ -221,7 +221,7 @@ async def test_a_prefix_ends_at_a_slash(harness):
     assert harness.revoked == [ann, anna]
 
 
-async def test_a_prefix_takes_tokens_and_secrets_a_page_at_a_time(harness, monkeypatch):
+async def test_revoke_prefix_pages_through_tokens_and_secrets(harness, monkeypatch):
     monkeypatch.setattr("strongroom_node.expiration.leases.PAGE_SIZE", 4)
     _, entry = await harness.token()
     logins = [await harness.token(path="auth/u/login/ann") for _ in range(9)]
@@ -234,7 +234,7 @@ async def test_a_prefix_takes_tokens_and_secrets_a_page_at_a_time(harness, monke
     assert sorted(harness.revoked) == sorted(leases)
 
 
-async def test_a_failing_prefix_stops_unless_forced(harness):
+async def test_revoke_prefix_stops_at_a_failure_unless_forced(harness):
     _, entry = await harness.token()
     for _ in range(3):
         await harness.lease(entry)
@@ -270,7 +270,7 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
 
 
 @pytest.mark.integration
-async def test_requests_have_their_turn_while_many_leases_are_to_be_revoked_later(harness, monkeypatch):
+async def test_asynchronous_revoke_prefix_yields_to_the_event_loop(harness, monkeypatch):
     _, entry = await harness.token()
     leases = [(await harness.lease(entry)).secret.lease_id for _ in range(10 * SLICE_SIZE)]
     stretches = Stretches(harness.index.expire)
@@ -282,25 +282,25 @@ async def test_requests_have_their_turn_while_many_leases_are_to_be_revoked_late
     assert sorted(harness.revoked) == sorted(leases)
 
 
-async def test_a_secret_lasts_at_least_as_long_as_its_lease_whoever_renews_it(harness):
-    """The end where the secret is, at each moment at which a node may stop."""
+async def test_secret_never_expires_before_its_lease_under_concurrent_renewals(harness):
+    """The expiry in the external system is checked at every point where the node could crash."""
     _, entry = await harness.token(ttl=10_000)
     lease_id = (await harness.lease(entry, ttl=100)).secret.lease_id
-    there = harness.leases.get(lease_id).expire_time
+    external_expiry = harness.leases.get(lease_id).expire_time
 
     async def prolong(_lease, expire_time):
-        nonlocal there
-        await asyncio.sleep(0.001 * (expire_time % 7))  # of two at once, either may be the last
-        there = expire_time
-        assert there >= harness.leases.get(lease_id).expire_time
+        nonlocal external_expiry
+        await asyncio.sleep(0.001 * (expire_time % 7))  # concurrent renewals can finish in either order
+        external_expiry = expire_time
+        assert external_expiry >= harness.leases.get(lease_id).expire_time
 
     async def renew(ttl):
-        async def asked(_lease, _increment):
+        async def renew_with_ttl(_lease, _increment):
             return Response(secret=Secret(kind="creds", ttl=ttl))
 
-        await harness.leases.renew(lease_id, ttl, asked, lambda _: LIMITS, prolong)
-        assert there >= harness.leases.get(lease_id).expire_time
+        await harness.leases.renew(lease_id, ttl, renew_with_ttl, lambda _: LIMITS, prolong)
+        assert external_expiry >= harness.leases.get(lease_id).expire_time
 
     await asyncio.gather(*(renew(ttl) for ttl in (50, 900, 130, 905, 300)))
-    assert there == harness.clock() + 905
+    assert external_expiry == harness.clock() + 905
     assert harness.leases.get(lease_id).expire_time == harness.clock() + 300

@@ -6,34 +6,34 @@ from strongroom_node.expiration.schedule import ATTEMPTS_MAX, IRREVOCABLE_RETRY_
 from strongroom_node.lease_index.index import DueEntry, build_due_key, parse_due_key
 
 
-def due(at, name="x"):
+def build_due_entry(at, name="x"):
     return DueEntry(at, name, "", build_due_key(at, name))
 
 
-def test_what_is_due_is_taken_and_the_next_is_told():
-    page = [due(1), due(2), due(3.5)]
-    found = plan_revocations(page, 2.0, 10)
-    assert ([entry.at for entry in found.due], found.next_at, found.is_complete) == ([1, 2], 3.5, True)
-    found = plan_revocations(page, 9.0, 2)
-    assert ([entry.at for entry in found.due], found.is_complete) == ([1, 2], False)
+def test_plan_returns_the_due_entries_and_the_next_due_time():
+    page = [build_due_entry(1), build_due_entry(2), build_due_entry(3.5)]
+    plan = plan_revocations(page, 2.0, 10)
+    assert ([entry.at for entry in plan.due], plan.next_at, plan.is_complete) == ([1, 2], 3.5, True)
+    plan = plan_revocations(page, 9.0, 2)
+    assert ([entry.at for entry in plan.due], plan.is_complete) == ([1, 2], False)
     assert plan_revocations([], 2.0, 10).next_at is None
-    assert plan_revocations([due(5)], 2.0, 10).next_at == 5
+    assert plan_revocations([build_due_entry(5)], 2.0, 10).next_at == 5
 
 
 @pytest.mark.integration
 @given(st.lists(st.floats(0, 100), max_size=30), st.floats(0, 100), st.integers(1, 10))
-def test_the_plan_is_as_the_model(times, now, limit):
+def test_plan_matches_the_reference_model(times, now, limit):
     times = sorted(times)
-    found = plan_revocations([due(at) for at in times[: limit + 1]], now, limit)
-    ripe = [at for at in times if at <= now]
-    assert [entry.at for entry in found.due] == ripe[:limit]
-    assert found.is_complete == (len(ripe) <= limit)
-    if found.is_complete and len(times) <= limit:
+    plan = plan_revocations([build_due_entry(at) for at in times[: limit + 1]], now, limit)
+    expired = [at for at in times if at <= now]
+    assert [entry.at for entry in plan.due] == expired[:limit]
+    assert plan.is_complete == (len(expired) <= limit)
+    if plan.is_complete and len(times) <= limit:
         later = [at for at in times if at > now]
-        assert found.next_at == (later[0] if later else None)
+        assert plan.next_at == (later[0] if later else None)
 
 
-def test_attempts_are_spaced_out_and_then_made_once_a_day():
+def test_retries_back_off_and_then_run_daily():
     waits = [compute_retry(attempts, 100.0) for attempts in range(1, ATTEMPTS_MAX + 2)]
     assert waits == [
         *((at, False) for at in (110.0, 120.0, 140.0, 180.0, 260.0)),
@@ -42,7 +42,7 @@ def test_attempts_are_spaced_out_and_then_made_once_a_day():
 
 
 @given(st.floats(0.001, 4e9), st.floats(0.001, 4e9))
-def test_keys_sort_as_times_and_never_come_early(first, second):
+def test_due_keys_sort_by_time_and_never_round_down(first, second):
     low, high = sorted((first, second))
     assert build_due_key(low, "a") <= build_due_key(high, "a")
     at, lease_id = parse_due_key(build_due_key(first, "a/b/c"))

@@ -1,4 +1,4 @@
-"""Leases whose systems refuse, are slow, or cannot be reached."""
+"""Revocation when external systems reject, are slow or are unreachable."""
 
 import asyncio
 
@@ -24,7 +24,7 @@ async def owner(harness):
 
 
 class Outage:
-    """Systems of a harness that do not answer; counts who was asked."""
+    """Makes systems of a harness unreachable, and records the calls to them."""
 
     def __init__(self, harness, *systems):
         self.away, self.asked, self.harness = set(systems), [], harness
@@ -38,7 +38,7 @@ class Outage:
 
 
 async def run_until(harness, end):
-    """Sweep whenever there is something to do."""
+    """Run the expiration worker at each due time until `end`."""
     while harness.clock() < end:
         next_at = await revoke_all_due(harness.worker)
         harness.clock.at = max(harness.clock(), min(end, next_at))
@@ -46,19 +46,19 @@ async def run_until(harness, end):
 
 
 @pytest.mark.integration
-async def test_an_outage_gives_up_no_lease_and_delays_no_other_system(harness, owner):
+async def test_outage_makes_no_lease_irrevocable_and_delays_no_other_system(harness, owner):
     outage = Outage(harness, "pg")
     waiting = [(await harness.lease(owner, system="pg", ttl=10)).secret.lease_id for _ in range(200)]
     other = (await harness.lease(owner, system="my", ttl=20)).secret.lease_id
     start = harness.clock()
-    with capture_logs() as said:
+    with capture_logs() as logs:
         await run_until(harness, start + 21)
-    assert [(line["system"], line["count"]) for line in said] == [("pg", 200)]
+    assert [(line["system"], line["count"]) for line in logs] == [("pg", 200)]
     assert harness.revoked == [other]
     await run_until(harness, start + 30 * MINUTE)
     leases = [harness.leases.get(lease_id) for lease_id in waiting]
     assert {(lease.attempts, lease.is_irrevocable) for lease in leases} == {(0, False)}
-    assert len(outage.asked) < 200  # the first 64 at once, then one a minute
+    assert len(outage.asked) < 200  # the first 64 together, then one per minute
     harness.attach()  # another node takes over
     outage.away.clear()
     await run_until(harness, start + 31 * MINUTE + 1)
@@ -79,7 +79,7 @@ async def test_an_outage_costs_a_lease_two_writes(harness, owner):
     assert harness.leases.get_stored(lease_id) is None
 
 
-async def test_one_that_never_gets_an_answer_keeps_no_other_of_its_system_back(harness, owner, monkeypatch):
+async def test_hanging_revocation_does_not_block_others_of_its_system(harness, owner, monkeypatch):
     monkeypatch.setattr(removal_module, "REVOCATION_TIMEOUT_SECONDS", 0.01)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(5)]
     stuck = leases[0]
@@ -96,29 +96,29 @@ async def test_one_that_never_gets_an_answer_keeps_no_other_of_its_system_back(h
     assert harness.leases.get(stuck).attempts == 1
 
 
-async def test_more_than_fits_into_memory_waits_in_the_store(harness, owner, monkeypatch):
+async def test_leases_beyond_the_queue_limit_are_held_in_storage(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.01)
     harness.attach()
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
-    answers = asyncio.Event()
+    resume = asyncio.Event()
 
     async def revoke(lease):
-        await answers.wait()
+        await resume.wait()
         harness.revoked.append(lease.id)
 
     harness.revoke_secret = revoke
     harness.clock.pass_(11)
     await harness.worker.scan_due()
-    assert len(harness.index.view.walk("held")) == 38  # beside 4 that are being removed, and 8 that wait
-    answers.set()
+    assert len(harness.index.view.walk("held")) == 38  # 4 more are in flight, and 8 are queued
+    resume.set()
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)
     assert harness.index.view.walk("held") == []
 
 
-async def test_what_its_system_soon_has_done_is_not_held(harness, owner, monkeypatch):
+async def test_leases_of_a_fast_system_are_not_held(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
@@ -131,7 +131,7 @@ async def test_what_its_system_soon_has_done_is_not_held(harness, owner, monkeyp
 
 
 @pytest.mark.integration
-async def test_requests_have_their_turn_while_many_leases_go(harness, owner, monkeypatch):
+async def test_mass_revocation_yields_to_the_event_loop(harness, owner, monkeypatch):
     for _ in range(20 * removal_module.SLICE_SIZE):
         await harness.lease(owner, ttl=10)
     stretches = Stretches(harness.index.get_in_transaction)
@@ -142,15 +142,15 @@ async def test_requests_have_their_turn_while_many_leases_go(harness, owner, mon
     assert max(stretches.counts) <= removal_module.SLICE_SIZE
 
 
-async def test_secrets_are_taken_back_together_where_the_engine_can(harness, owner):
+async def test_secrets_are_revoked_in_batches_if_the_engine_supports_it(harness, owner):
     leases = {(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(100)}
     batches = []
 
-    async def together(some):
-        batches.append({lease.id for lease in some})
+    async def revoke_batch(batch_leases):
+        batches.append({lease.id for lease in batch_leases})
         return True
 
-    harness.revoke_together = together
+    harness.revoke_together = revoke_batch
     harness.clock.pass_(11)
     await revoke_all_due(harness.worker)
     assert [len(batch) for batch in batches] == [64, 36]
@@ -159,21 +159,21 @@ async def test_secrets_are_taken_back_together_where_the_engine_can(harness, own
     assert harness.leases.list_page("db") == []
 
 
-async def test_one_that_is_refused_does_not_keep_its_batch(harness, owner):
+async def test_failing_lease_does_not_block_the_rest_of_its_batch(harness, owner):
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(10)]
     harness.failing[leases[3]] = RuntimeError("owns objects")
 
-    async def together(some):
+    async def revoke_batch(batch_leases):
         raise RuntimeError("the statement failed")
 
-    harness.revoke_together = together
+    harness.revoke_together = revoke_batch
     harness.clock.pass_(11)
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(set(leases) - {leases[3]})
     assert "owns objects" in harness.leases.get(leases[3]).error
 
 
-async def test_a_record_of_the_engine_that_cannot_be_read_stops_nobody_else(harness, owner):
+async def test_corrupt_engine_record_does_not_block_other_revocations(harness, owner):
     broken = (await harness.lease(owner, ttl=10)).secret.lease_id
     good = (await harness.lease(owner, ttl=10)).secret.lease_id
     harness.failing[broken] = FrameInvalid("damaged")
@@ -198,7 +198,7 @@ async def test_an_irrevocable_lease_is_tried_once_a_day(harness, owner):
     assert harness.leases.count_irrevocable() == {}
 
 
-async def test_a_lease_that_cannot_be_read_keeps_no_other_from_being_tried_again(harness, owner):
+async def test_corrupt_lease_does_not_block_the_retry_of_irrevocable_leases(harness, owner):
     lease_id = (await harness.lease(owner, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("no such role")
     await run_until(harness, harness.clock() + 12 * MINUTE)
@@ -220,10 +220,10 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.0)
     wait_is_over, leases_are_revoked = asyncio.Event(), asyncio.Event()
-    intents, leases, pauses = [], [], []
+    intents, leases, sleeps = [], [], []
 
     async def pause(seconds):
-        pauses.append(seconds)
+        sleeps.append(seconds)
         await wait_is_over.wait()
 
     async def revoke(lease):
@@ -248,8 +248,8 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
     wait_is_over.set()
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases + intents)
-    assert set(pauses) == {20.0}
-    assert len(pauses) <= len(intents)
+    assert set(sleeps) == {20.0}
+    assert len(sleeps) <= len(intents)
 
 
 @pytest.mark.integration

@@ -1,4 +1,4 @@
-"""What engines do at a time they chose."""
+"""Tasks that engines schedule."""
 
 import asyncio
 
@@ -14,20 +14,20 @@ from strongroom_node.sdk.tasks import Task
 KEY = build_task_key("fake_1234", "rotate", "app/one")
 
 
-class Engine:
-    """Answers with what the test says, in order; `done` has the names."""
+class FakeEngine:
+    """Returns the prepared results in order, and records the task names in `done`."""
 
-    def __init__(self, harness, *answers):
-        self.harness, self.answers, self.done = harness, list(answers), []
+    def __init__(self, harness, *results):
+        self.harness, self.answers, self.done = harness, list(results), []
         harness.run_task = self.run
 
     async def run(self, accessor, kind, name):
         assert (accessor, kind) == ("fake_1234", "rotate")
         self.done.append(name)
-        answer = self.answers.pop(0) if self.answers else None
-        if isinstance(answer, Exception):
-            raise answer
-        return None if answer is None else self.harness.clock() + answer
+        result = self.answers.pop(0) if self.answers else None
+        if isinstance(result, Exception):
+            raise result
+        return None if result is None else self.harness.clock() + result
 
 
 async def schedule(harness, at, key=KEY, system=""):
@@ -37,8 +37,8 @@ async def schedule(harness, at, key=KEY, system=""):
     await tx.commit()
 
 
-async def test_a_task_is_done_at_its_time_and_again_when_it_says(harness):
-    engine = Engine(harness, 30)
+async def test_task_runs_at_its_time_and_again_at_the_time_it_returns(harness):
+    engine = FakeEngine(harness, 30)
     await schedule(harness, harness.clock() + 10)
     assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 10, abs=0.002)
     assert engine.done == []
@@ -52,8 +52,8 @@ async def test_a_task_is_done_at_its_time_and_again_when_it_says(harness):
     assert harness.records() == []
 
 
-async def test_scheduling_again_moves_a_task_and_none_forgets_it(harness):
-    engine = Engine(harness)
+async def test_rescheduling_moves_a_task_and_none_deletes_it(harness):
+    engine = FakeEngine(harness)
     await schedule(harness, harness.clock() + 10)
     await schedule(harness, harness.clock() + 50)
     harness.clock.pass_(20)
@@ -63,8 +63,8 @@ async def test_scheduling_again_moves_a_task_and_none_forgets_it(harness):
     assert harness.records() == []
 
 
-async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(harness):
-    engine = Engine(harness, RuntimeError("refused"), RuntimeError("refused"), SystemUnreachable("away"), 1000)
+async def test_failed_task_backs_off_and_an_outage_counts_no_attempt(harness):
+    engine = FakeEngine(harness, RuntimeError("refused"), RuntimeError("refused"), SystemUnreachable("away"), 1000)
     await schedule(harness, harness.clock() + 1)
     waits = []
     for _ in range(4):
@@ -78,7 +78,7 @@ async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(harness
     assert [RETRY_BACKOFF.compute_delay(attempts) for attempts in (1, 5, 9, 10, 1000)] == [10, 160, 2560, 3600, 3600]
 
 
-async def test_an_engine_that_schedules_during_its_task_has_the_last_word(harness):
+async def test_schedule_written_during_a_task_overrides_its_result(harness):
     async def run(accessor, kind, name):
         await schedule(harness, harness.clock() + 500)
         return harness.clock() + 5
@@ -88,13 +88,13 @@ async def test_an_engine_that_schedules_during_its_task_has_the_last_word(harnes
     assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 500, abs=0.002)
 
 
-async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(harness, monkeypatch):
+async def test_unresponsive_system_delays_only_its_own_tasks(harness, monkeypatch):
     monkeypatch.setattr(tasks_module, "CONCURRENT_TASKS_MAX", 2)
-    go, done = asyncio.Event(), []
+    resume, done = asyncio.Event(), []
 
     async def run(accessor, kind, name):
         if name.startswith("slow"):
-            await go.wait()
+            await resume.wait()
         done.append(name)
 
     harness.run_task = run
@@ -105,7 +105,7 @@ async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(harness, 
     while len(done) < 4:
         await asyncio.sleep(0)
     assert sorted(done) == [f"quick{number}" for number in range(4)]
-    go.set()
+    resume.set()
     await revoke_all_due(harness.worker)
     harness.clock.pass_(11)
     await revoke_all_due(harness.worker)

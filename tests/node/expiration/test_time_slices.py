@@ -6,28 +6,28 @@ import pytest
 from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, Pacer
 
 
-async def test_work_that_shares_its_turns_never_has_two_at_a_time():
-    turns, began = Pacer(), []
+async def test_shared_pacer_spaces_out_the_slots_of_concurrent_work():
+    pacer, starts = Pacer(), []
 
     async def work():
         for _ in range(4):
-            await turns.wait_for_slot()
-            began.append(asyncio.get_running_loop().time())
+            await pacer.wait_for_slot()
+            starts.append(asyncio.get_running_loop().time())
 
     await asyncio.gather(work(), work())
-    pauses = [later - earlier for earlier, later in itertools.pairwise(began)]
-    assert min(pauses) >= SLICE_INTERVAL_SECONDS / 2  # the loop counts whole milliseconds
+    gaps = [later - earlier for earlier, later in itertools.pairwise(starts)]
+    assert min(gaps) >= SLICE_INTERVAL_SECONDS / 2  # the event loop's timers have millisecond resolution
 
 
-async def test_the_first_change_waits_for_nothing(harness, monkeypatch):
-    pauses = []
+async def test_commit_pipeline_waits_only_after_a_write(harness, monkeypatch):
+    sleeps = []
     sleep = asyncio.sleep
 
-    async def note(seconds):
-        pauses.append(seconds)
+    async def record_sleep(seconds):
+        sleeps.append(seconds)
         await sleep(0)
 
-    monkeypatch.setattr(asyncio, "sleep", note)
+    monkeypatch.setattr(asyncio, "sleep", record_sleep)
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: 100.0)
     commits = CommitPipeline(harness.index.turns)
     for number in range(3):
@@ -37,23 +37,27 @@ async def test_the_first_change_waits_for_nothing(harness, monkeypatch):
                 tx.put("a", b"")
         commits.add(tx)
     await commits.finish()
-    assert pauses == [0, pytest.approx(SLICE_INTERVAL_SECONDS), 0]  # behind a change, and behind a look
+    assert sleeps == [
+        0,
+        pytest.approx(SLICE_INTERVAL_SECONDS),
+        0,
+    ]  # the first slot, one after a write, and one after a read
 
 
-async def test_many_requests_with_one_change_each_do_not_wait_for_each_other(harness, monkeypatch):
+async def test_concurrent_single_writes_do_not_wait_for_each_other(harness, monkeypatch):
     tokens = [entry.key for _, entry in [await harness.token() for _ in range(3)]]
     _, owner = await harness.token()
     for _ in range(3):
         await harness.lease(owner)
-    pauses = []
+    sleeps = []
     sleep = asyncio.sleep
 
-    async def note(seconds):
-        pauses.append(seconds)
+    async def record_sleep(seconds):
+        sleeps.append(seconds)
         await sleep(0)
 
-    monkeypatch.setattr(asyncio, "sleep", note)
+    monkeypatch.setattr(asyncio, "sleep", record_sleep)
     await asyncio.gather(*map(harness.tokens.revoke, tokens))
     await harness.leases.revoke_prefix("db")
-    assert pauses
-    assert not any(pauses)
+    assert sleeps
+    assert not any(sleeps)

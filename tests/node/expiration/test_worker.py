@@ -18,7 +18,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
 
 
-async def test_what_has_ended_is_swept_and_the_next_end_told(harness):
+async def test_sweep_revokes_expired_leases_and_returns_the_next_due_time(harness):
     _, entry = await harness.token(ttl=DAY)
     first = (await harness.lease(entry, ttl=100)).secret.lease_id
     second = (await harness.lease(entry, ttl=200)).secret.lease_id
@@ -32,7 +32,7 @@ async def test_what_has_ended_is_swept_and_the_next_end_told(harness):
     assert harness.revoked == [first, second]
 
 
-async def test_an_ended_token_takes_its_leases_along(harness):
+async def test_expired_token_revokes_its_leases_and_those_of_its_children(harness):
     _, entry = await harness.token(ttl=50)
     _, child = await harness.token(entry, ttl=5000)
     lease_ids = {(await harness.lease(owner)).secret.lease_id for owner in (entry, child)}
@@ -42,7 +42,7 @@ async def test_an_ended_token_takes_its_leases_along(harness):
     assert harness.records() == []
 
 
-async def test_a_new_process_goes_on_at_once(harness):
+async def test_new_process_revokes_overdue_leases_immediately(harness):
     _, entry = await harness.token(ttl=DAY)
     for _ in range(5):
         await harness.lease(entry, ttl=10)
@@ -52,29 +52,29 @@ async def test_a_new_process_goes_on_at_once(harness):
     assert len(harness.revoked) == 5
 
 
-async def test_a_failing_revocation_is_tried_six_times_then_given_up(harness):
+async def test_lease_becomes_irrevocable_after_six_failed_attempts(harness):
     _, entry = await harness.token(ttl=DAY)
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("role does not exist")
     harness.clock.pass_(10.002)
-    tries = []
+    delays = []
     for _ in range(20):
         next_at = await revoke_all_due(harness.worker)
         lease = harness.leases.get(lease_id)
         if lease.is_irrevocable:
             break
-        tries.append(round(next_at - harness.clock()))
+        delays.append(round(next_at - harness.clock()))
         harness.clock.at = next_at
         harness.attach()  # the count is in the store, not in the process
-    assert tries == [10, 20, 40, 80, 160]
+    assert delays == [10, 20, 40, 80, 160]
     assert lease.attempts == 6
     assert "role does not exist" in lease.error
     harness.clock.pass_(10_000)
-    assert await revoke_all_due(harness.worker) is not None  # the token's own end
+    assert await revoke_all_due(harness.worker) is not None  # the token's own expiry
     assert harness.leases.list_irrevocable()[0].id == lease_id
 
 
-async def test_a_lease_that_works_again_is_revoked(harness):
+async def test_failed_revocation_succeeds_on_retry(harness):
     _, entry = await harness.token(ttl=DAY)
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("away")
@@ -87,7 +87,7 @@ async def test_a_lease_that_works_again_is_revoked(harness):
     assert harness.leases.get(lease_id) is None
 
 
-async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(harness, monkeypatch):
+async def test_unresponsive_mount_does_not_block_the_others(harness, monkeypatch):
     monkeypatch.setattr(removal_module, "REVOCATION_TIMEOUT_SECONDS", 0.01)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(schedule, "QUEUED_MAX", 6)
@@ -113,7 +113,7 @@ async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(harness,
     assert [harness.leases.get(f"slow/x/{name}").attempts for name in harness.leases.list_page("slow/x")] == [0] * 10
 
 
-async def test_stale_entries_are_forgotten(harness):
+async def test_stale_due_entries_are_deleted(harness):
     _, entry = await harness.token(ttl=DAY)
     lease_id = (await harness.lease(entry, ttl=DAY)).secret.lease_id
     with harness.index.view.transaction() as tx:
@@ -129,7 +129,7 @@ async def test_stale_entries_are_forgotten(harness):
 
 
 @pytest.mark.integration
-async def test_it_wakes_when_an_earlier_end_is_registered(harness):
+async def test_worker_wakes_when_an_earlier_expiry_is_registered(harness):
     _, entry = await harness.token(ttl=DAY)
     done = asyncio.Event()
 
@@ -153,7 +153,7 @@ async def test_it_wakes_when_an_earlier_end_is_registered(harness):
     assert harness.revoked == [response.secret.lease_id, second.secret.lease_id]
 
 
-async def test_it_wakes_for_an_end_that_was_announced_before_it_was_committed(harness):
+async def test_worker_wakes_for_an_expiry_announced_before_its_commit(harness):
     _, entry = await harness.token(ttl=DAY)
     done = asyncio.Event()
 
@@ -171,7 +171,7 @@ async def test_it_wakes_for_an_end_that_was_announced_before_it_was_committed(ha
         task.cancel()
 
 
-async def test_it_rests_while_the_store_refuses(harness):
+async def test_worker_keeps_running_while_the_barrier_is_sealed(harness):
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         harness.barrier.seal()
         task = group.create_task(harness.worker.run())
@@ -181,12 +181,12 @@ async def test_it_rests_while_the_store_refuses(harness):
         task.cancel()
 
 
-async def test_tidying_runs_in_the_background_once(harness):
+async def test_tidy_runs_in_the_background_one_at_a_time(harness):
     _, entry = await harness.token(ttl=DAY)
     lease_id = (await harness.lease(entry)).secret.lease_id
     with harness.index.view.transaction() as tx:
         tx.put("token/hgone/abc", b"gone/x")
-        tx.put("id/auth/gone/hgone", harness_token_lease())
+        tx.put("id/auth/gone/hgone", encode_orphaned_token_lease())
         tx.at(harness.tokens.view).delete("id/" + entry.key)
     await tx.commit()
     assert harness.worker.start_tidy("leases")
@@ -204,29 +204,29 @@ async def test_tidying_runs_in_the_background_once(harness):
     assert harness.worker.start_tidy("leases")
 
 
-async def test_tidying_passes_over_records_that_cannot_be_read(harness):
+async def test_tidy_skips_corrupt_records(harness):
     _, broken = await harness.token(ttl=DAY)
-    _, gone = await harness.token(ttl=DAY)
-    damaged = (await harness.lease(broken)).secret.lease_id
-    lost = (await harness.lease(gone)).secret.lease_id
+    _, deleted = await harness.token(ttl=DAY)
+    corrupt = (await harness.lease(broken)).secret.lease_id
+    lost = (await harness.lease(deleted)).secret.lease_id
     tokens = harness.tokens.view.prefix
     with harness.barrier.view("").transaction() as tx:
-        for key in (f"{tokens}id/{broken.key}", f"{tokens}accessor/broken", f"lease/id/{damaged}"):
+        for key in (f"{tokens}id/{broken.key}", f"{tokens}accessor/broken", f"lease/id/{corrupt}"):
             tx.put(key, b"\xff")
-        tx.delete(f"{tokens}id/{gone.key}")
+        tx.delete(f"{tokens}id/{deleted.key}")
     await tx.commit()
-    for what in ("leases", "tokens"):
-        assert harness.worker.start_tidy(what)
+    for target in ("leases", "tokens"):
+        assert harness.worker.start_tidy(target)
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         task = group.create_task(harness.worker.run())
-        while not all(harness.worker.start_tidy(what) for what in ("leases", "tokens")):
+        while not all(harness.worker.start_tidy(target) for target in ("leases", "tokens")):
             await asyncio.sleep(0.001)
         task.cancel()
     await revoke_all_due(harness.worker)
     assert harness.revoked == [lost]
 
 
-async def test_requests_have_their_turn_while_sound_leases_are_tidied(harness, monkeypatch):
+async def test_lease_tidy_yields_to_the_event_loop(harness, monkeypatch):
     _, entry = await harness.token(ttl=DAY)
     for _ in range(20):
         await harness.lease(entry)
@@ -235,14 +235,14 @@ async def test_requests_have_their_turn_while_sound_leases_are_tidied(harness, m
     monkeypatch.setattr(harness.barrier, "read", read)
     tidy = tidy_module.LeaseTidy(harness.leases, harness.tokens, harness.index)
     assert await tidy.run() == 0
-    assert 0 < max(read.counts) <= 4 * 4  # the lease, its token, and where it stands in two indexes
+    assert 0 < max(read.counts) <= 4 * 4  # the lease, its token and two index entries
 
 
-def harness_token_lease():
+def encode_orphaned_token_lease():
     return encode_lease(Lease(id="auth/gone/hgone", path="auth/gone", token="hgone"))
 
 
-async def test_memory_is_one_page_whatever_is_due(harness, monkeypatch):
+async def test_sweep_reads_one_page_at_a_time(harness, monkeypatch):
     monkeypatch.setattr(worker_module, "BATCH_SIZE", 16)
     for _ in range(100):
         await harness.token(ttl=10)
@@ -261,11 +261,13 @@ async def test_memory_is_one_page_whatever_is_due(harness, monkeypatch):
 
 
 @pytest.mark.integration
-async def test_what_ends_one_after_another_ends_in_few_rounds(harness, monkeypatch):
-    """Each round is a commit, which costs a cluster as much as dozens of requests. However slow the machine is, they
-    begin so far apart."""
-    pause = 0.05
-    monkeypatch.setattr(worker_module, "ROUND_SECONDS", pause)
+async def test_consecutive_expiries_are_batched_into_rounds(harness, monkeypatch):
+    """Each round is a commit, which costs a cluster as much as dozens of requests.
+
+    Rounds start at least `ROUND_SECONDS` apart, however slow the machine is.
+    """
+    interval = 0.05
+    monkeypatch.setattr(worker_module, "ROUND_SECONDS", interval)
     for ttl in range(1, 21):
         await harness.token(ttl=ttl)
     rounds = []
@@ -285,7 +287,7 @@ async def test_what_ends_one_after_another_ends_in_few_rounds(harness, monkeypat
                 await asyncio.sleep(0)
     finally:
         task.cancel()
-    assert len(rounds) <= 1 + (rounds[-1] - rounds[0]) / pause
+    assert len(rounds) <= 1 + (rounds[-1] - rounds[0]) / interval
 
 
 actions = st.lists(
@@ -299,76 +301,78 @@ actions = st.lists(
 @pytest.mark.integration
 @settings(max_examples=25)
 @given(actions)
-def test_the_leases_are_as_the_model(plan):
-    asyncio.run(compare(plan))
+def test_leases_match_the_reference_model(plan):
+    asyncio.run(compare_with_model(plan))
 
 
-async def compare(plan):
-    """The model: a lease lives until its end was seen by a sweep, or it was revoked."""
+async def compare_with_model(plan):
+    """Run the plan against a model in which a lease exists until it is revoked or swept after its expiry."""
     harness = await TokenHarness.open()
     _, entry = await harness.token(ttl=10 * DAY)
-    ends, gone = {}, set()
+    expiries, revoked = {}, set()
 
-    def swept():
-        gone.update(lease_id for lease_id, end in ends.items() if end + 0.002 <= harness.clock())
+    def mark_swept():
+        revoked.update(lease_id for lease_id, expiry in expiries.items() if expiry + 0.002 <= harness.clock())
 
     try:
-        for what, number in plan:
-            living = sorted(set(ends) - gone)
-            chosen = living[number % len(living)] if living else None
-            if what == "lease":
-                ends[(await harness.lease(entry, ttl=number)).secret.lease_id] = harness.clock() + number
-            elif what == "pass":
+        for action, number in plan:
+            active = sorted(set(expiries) - revoked)
+            chosen = active[number % len(active)] if active else None
+            if action == "lease":
+                expiries[(await harness.lease(entry, ttl=number)).secret.lease_id] = harness.clock() + number
+            elif action == "pass":
                 harness.clock.pass_(number + 0.01)
-            elif what == "sweep":
+            elif action == "sweep":
                 await revoke_all_due(harness.worker)
-                swept()
-            elif what == "token":
+                mark_swept()
+            elif action == "token":
                 await harness.token(ttl=number)
-            elif chosen is not None and what == "renew" and ends[chosen] > harness.clock():
-                await harness.leases.renew(chosen, number, renewing, lambda _: LIMITS)
-                ends[chosen] = harness.clock() + number
-            elif chosen is not None and what == "revoke":
+            elif chosen is not None and action == "renew" and expiries[chosen] > harness.clock():
+                await harness.leases.renew(chosen, number, renew_secret, lambda _: LIMITS)
+                expiries[chosen] = harness.clock() + number
+            elif chosen is not None and action == "revoke":
                 await harness.leases.revoke(chosen)
-                gone.add(chosen)
-            elif chosen is not None and what == "later":
+                revoked.add(chosen)
+            elif chosen is not None and action == "later":
                 await harness.leases.schedule_revocation(chosen)
-                ends[chosen] = 0.0
-            assert {lease_id for lease_id in ends if harness.leases.get(lease_id) is not None} == set(ends) - gone
-        assert sorted(harness.revoked) == sorted(gone)
+                expiries[chosen] = 0.0
+            assert {lease_id for lease_id in expiries if harness.leases.get(lease_id) is not None} == set(
+                expiries
+            ) - revoked
+        assert sorted(harness.revoked) == sorted(revoked)
     finally:
         await harness.close()
 
 
-async def renewing(lease, increment):
+async def renew_secret(lease, increment):
     return Response(secret=Secret(kind="creds", ttl=600.0))
 
 
-async def test_a_record_that_cannot_be_read_does_not_keep_the_others_waiting(harness):
+async def test_corrupt_record_does_not_block_other_expirations(harness):
     _, broken = await harness.token(ttl=10)
     _, parent = await harness.token(ttl=10)
     _, child = await harness.token(parent, ttl=DAY)
     _, owner = await harness.token(ttl=DAY)
-    damaged = (await harness.lease(owner, ttl=10)).secret.lease_id
+    corrupt = (await harness.lease(owner, ttl=10)).secret.lease_id
     good = (await harness.lease(owner, ttl=10)).secret.lease_id
-    _, ends = await harness.token(ttl=10)
+    _, expiring = await harness.token(ttl=10)
     with harness.barrier.view("").transaction() as tx:
-        for key in (f"token/id/{broken.key}", f"token/id/{child.key}", f"lease/id/{damaged}"):
+        for key in (f"token/id/{broken.key}", f"token/id/{child.key}", f"lease/id/{corrupt}"):
             tx.put(key, b"\xff")
     await tx.commit()
     harness.clock.pass_(11)
     next_at = await revoke_all_due(harness.worker)
     assert next_at > harness.clock() + 60
     assert harness.revoked == [good]
-    assert harness.tokens.get_stored(ends.key) is None
+    assert harness.tokens.get_stored(expiring.key) is None
 
 
-def test_what_is_stored_prints_without_secrets(harness):
+def test_lease_repr_omits_its_secret_data(harness):
     assert "s3cret" not in repr(Lease(id="x", path="x", internal={"password": "s3cret"}))
 
 
-async def test_leases_of_the_first_release_are_taken_over(harness):
-    """As that release stored them: one that ends, one that it gave up, one that was revoked with its token."""
+async def test_leases_stored_by_the_first_release_are_revoked(harness):
+    """The records have that release's format: one expires, one is irrevocable, and one was revoked with its token."""
     _, entry = await harness.token(ttl=DAY)
     now = harness.clock()
     common = {
@@ -385,10 +389,10 @@ async def test_leases_of_the_first_release_are_taken_over(harness):
         "db/creds/app/revoked": {"due": 1.0},
     }
     with harness.index.view.transaction() as tx:
-        for lease_id, more in stored.items():
-            tx.put("id/" + lease_id, msgspec.msgpack.encode({"id": lease_id, **common, **times, **more}))
-            if "due" in more:
-                tx.put("due/" + build_due_key(more["due"], lease_id), b"")
+        for lease_id, extra_fields in stored.items():
+            tx.put("id/" + lease_id, msgspec.msgpack.encode({"id": lease_id, **common, **times, **extra_fields}))
+            if "due" in extra_fields:
+                tx.put("due/" + build_due_key(extra_fields["due"], lease_id), b"")
         tx.put("irrevocable/db/creds/app/given-up", b"")
     await tx.commit()
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:

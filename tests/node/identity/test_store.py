@@ -1,4 +1,4 @@
-"""Logins, standings and membership."""
+"""The identity store: entities of logins, cached policies and group membership."""
 
 import asyncio
 
@@ -14,18 +14,18 @@ USERPASS = a_mount("userpass", is_auth=True)
 LDAP = a_mount("ldap", is_auth=True)
 
 
-async def change(identity, work):
+async def run_in_transaction(identity, work):
     with identity.view.transaction() as tx:
-        made = work(tx)
+        result = work(tx)
     await tx.commit()
-    return made
+    return result
 
 
 def set_members(tx, group_id, members):
     groups.change_members(tx, group_id, groups.compute_member_changes(tx, group_id, members))
 
 
-async def make_group(identity, name, *policies, members=(), children=(), kind="internal"):
+async def create_group(identity, name, *policies, members=(), children=(), kind="internal"):
     def work(tx):
         group = groups.build_group(tx, identity.now(), name, kind)
         groups.put(tx, None, msgspec.structs.replace(group, policies=policies))
@@ -33,7 +33,7 @@ async def make_group(identity, name, *policies, members=(), children=(), kind="i
         groups.set_children(tx, group.id, children)
         return group.id
 
-    return await change(identity, work)
+    return await run_in_transaction(identity, work)
 
 
 async def set_entity(identity, entity_id, **changes):
@@ -41,10 +41,10 @@ async def set_entity(identity, entity_id, **changes):
         before = entities.get(tx, entity_id)
         entities.put(tx, before, msgspec.structs.replace(before, **changes))
 
-    await change(identity, work)
+    await run_in_transaction(identity, work)
 
 
-async def test_a_login_makes_an_entity_once(identity):
+async def test_first_login_creates_one_entity(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann", {})
     assert await identity.ensure_entity(USERPASS, "ann", {}) == entity_id
     assert await identity.ensure_entity(USERPASS, "bob", {}) != entity_id
@@ -58,9 +58,9 @@ async def test_a_login_makes_an_entity_once(identity):
     assert identity.count_entities() == 3
 
 
-async def test_logins_at_the_same_time_make_one_entity(identity):
-    made = await asyncio.gather(*(identity.ensure_entity(USERPASS, "ann", {"n": str(n)}) for n in range(10)))
-    assert len(set(made)) == 1
+async def test_concurrent_logins_create_one_entity(identity):
+    entity_ids = await asyncio.gather(*(identity.ensure_entity(USERPASS, "ann", {"n": str(n)}) for n in range(10)))
+    assert len(set(entity_ids)) == 1
     assert identity.count_entities() == 1
 
 
@@ -74,50 +74,50 @@ async def test_a_login_that_changes_nothing_writes_nothing(identity, store):
     assert identity.get_entity_by_alias(USERPASS.accessor, "ann").aliases[0].metadata == {"team": "blue"}
 
 
-async def test_policies_apply_at_once(identity):
+async def test_policy_changes_apply_immediately(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     assert identity.get_policies(entity_id) == ()
     await set_entity(identity, entity_id, policies=("b", "a"))
     assert identity.get_policies(entity_id) == ("a", "b")
-    group_id = await make_group(identity, "g", "c", members=[entity_id])
+    group_id = await create_group(identity, "g", "c", members=[entity_id])
     assert identity.get_policies(entity_id) == ("a", "b", "c")
-    await change(identity, lambda tx: set_members(tx, group_id, []))
+    await run_in_transaction(identity, lambda tx: set_members(tx, group_id, []))
     assert identity.get_policies(entity_id) == ("a", "b")
 
 
 async def test_policies_are_inherited_upward_only(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     other_id = await identity.ensure_entity(USERPASS, "bob")
-    child = await make_group(identity, "child", "c", members=[entity_id])
-    parent = await make_group(identity, "parent", "p", members=[other_id], children=[child])
-    top = await make_group(identity, "top", "t", children=[parent])
+    child = await create_group(identity, "child", "c", members=[entity_id])
+    parent = await create_group(identity, "parent", "p", members=[other_id], children=[child])
+    top = await create_group(identity, "top", "t", children=[parent])
     assert identity.get_policies(entity_id) == ("c", "p", "t")
     assert identity.get_policies(other_id) == ("p", "t")
     assert identity.list_group_ids(entity_id) == ([child], sorted([parent, top]))
     assert {group.name for group in identity.get_template_context(entity_id).groups} == {"child", "parent", "top"}
-    await change(identity, lambda tx: groups.delete(tx, groups.get(tx, parent)))
+    await run_in_transaction(identity, lambda tx: groups.delete(tx, groups.get(tx, parent)))
     assert identity.get_policies(entity_id) == ("c",)
 
 
-async def test_no_group_is_in_itself(identity):
-    a = await make_group(identity, "a")
-    b = await make_group(identity, "b", children=[a])
-    c = await make_group(identity, "c", children=[b])
+async def test_cyclic_group_membership_is_rejected(identity):
+    a = await create_group(identity, "a")
+    b = await create_group(identity, "b", children=[a])
+    c = await create_group(identity, "c", children=[b])
     for parent, child in ((a, a), (a, b), (a, c), (b, c)):
         with pytest.raises(BadRequest, match="cyclic relationship"):
-            await change(identity, lambda tx, p=parent, ch=child: groups.set_children(tx, p, [ch]))
+            await run_in_transaction(identity, lambda tx, p=parent, ch=child: groups.set_children(tx, p, [ch]))
     assert groups.list_parents(identity.view, c) == []
 
 
-async def test_a_disabled_entity_and_one_that_is_gone(identity):
+async def test_disabled_or_deleted_entity_is_inactive(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     assert identity.is_active(entity_id)
     await set_entity(identity, entity_id, disabled=True)
     assert not identity.is_active(entity_id)
     await set_entity(identity, entity_id, disabled=False)
     assert identity.is_active(entity_id)
-    await make_group(identity, "g", "c", members=[entity_id])
-    await change(identity, lambda tx: entities.delete(tx, entities.get(tx, entity_id)))
+    await create_group(identity, "g", "c", members=[entity_id])
+    await run_in_transaction(identity, lambda tx: entities.delete(tx, entities.get(tx, entity_id)))
     assert not identity.is_active(entity_id)
     assert identity.get_policies(entity_id) == ()
     assert identity.get_template_context(entity_id) is None
@@ -127,7 +127,7 @@ async def test_a_disabled_entity_and_one_that_is_gone(identity):
 
 
 @pytest.mark.parametrize("entity_id", ["", "x", "../../core/keyring", "11111111-2222-3333-4444-555555555555"])
-def test_ids_that_are_none(identity, entity_id):
+def test_invalid_id_finds_nothing(identity, entity_id):
     assert not identity.is_active(entity_id)
     assert identity.get_entity(entity_id) is None
     assert identity.get_group(entity_id) is None
@@ -135,7 +135,7 @@ def test_ids_that_are_none(identity, entity_id):
 
 
 async def test_two_stores_over_one_barrier_agree(identity, store, clock):
-    """A cached standing must not outlive a change that another part of the node, or another node, made."""
+    """Cached policies must be invalidated by a change from another component or another node."""
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     other = IdentityStore(store.barrier, clock)
     assert other.get_policies(entity_id) == ()
@@ -144,57 +144,57 @@ async def test_two_stores_over_one_barrier_agree(identity, store, clock):
 
 
 async def test_external_groups_follow_the_login(identity):
-    group_id = await make_group(identity, "x", "p", kind="external")
+    group_id = await create_group(identity, "x", "p", kind="external")
 
-    def name_it(tx):
+    def add_alias(tx):
         group = groups.get(tx, group_id)
         alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "Admins", identity.now())
         groups.put(tx, group, msgspec.structs.replace(group, alias=alias))
 
-    await change(identity, name_it)
+    await run_in_transaction(identity, add_alias)
     entity_id = await identity.ensure_entity(LDAP, "ann", group_aliases=["admins", "unknown"])
     assert identity.get_policies(entity_id) == ("p",)
-    inner = await make_group(identity, "y", "q", members=[entity_id])
+    internal_group = await create_group(identity, "y", "q", members=[entity_id])
     assert await identity.ensure_entity(LDAP, "ann") == entity_id
     assert identity.get_policies(entity_id) == ("q",)
     other = await identity.ensure_entity(USERPASS, "bob", group_aliases=["admins"])
     assert identity.get_policies(other) == ()
-    assert groups.list_members(identity.view, inner) == [entity_id]
+    assert groups.list_members(identity.view, internal_group) == [entity_id]
 
 
-async def test_an_external_group_without_its_alias_loses_who_logs_in(identity):
-    """Nobody could take them out by hand, so they would keep its policies for ever."""
-    group_id = await make_group(identity, "x", "p", kind="external")
-    inner = await make_group(identity, "y", "q")
+async def test_external_group_without_an_alias_drops_members_at_their_next_login(identity):
+    """Members of an external group cannot be removed manually, so they would keep its policies forever."""
+    group_id = await create_group(identity, "x", "p", kind="external")
+    internal_group = await create_group(identity, "y", "q")
 
-    def name_it(tx):
+    def add_alias(tx):
         alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "admins", identity.now())
         groups.put(tx, groups.get(tx, group_id), msgspec.structs.replace(groups.get(tx, group_id), alias=alias))
 
-    await change(identity, name_it)
+    await run_in_transaction(identity, add_alias)
     entity_id = await identity.ensure_entity(LDAP, "ann", group_aliases=["admins"])
-    await change(identity, lambda tx: set_members(tx, inner, [entity_id]))
+    await run_in_transaction(identity, lambda tx: set_members(tx, internal_group, [entity_id]))
 
-    def forget_it(tx):
+    def remove_alias(tx):
         group = groups.get(tx, group_id)
         groups.put(tx, group, msgspec.structs.replace(group, alias=None))
 
-    await change(identity, forget_it)
+    await run_in_transaction(identity, remove_alias)
     assert identity.get_policies(entity_id) == ("p", "q")
     assert await identity.ensure_entity(LDAP, "ann", group_aliases=["admins"]) == entity_id
     assert identity.get_policies(entity_id) == ("q",)
 
 
-async def test_merging_moves_everything(identity):
+async def test_merge_moves_aliases_policies_and_memberships(identity):
     target = await identity.ensure_entity(USERPASS, "ann")
     source = await identity.ensure_entity(LDAP, "anna")
     await set_entity(identity, source, policies=("s",))
-    group_id = await make_group(identity, "g", "p", members=[source])
+    group_id = await create_group(identity, "g", "p", members=[source])
 
     def merge(tx):
         entities.merge(tx, entities.get(tx, target), [entities.get(tx, source)], frozenset(), identity.now())
 
-    await change(identity, merge)
+    await run_in_transaction(identity, merge)
     merged = identity.get_entity(source)
     assert merged.id == target
     assert merged.merged == (source,)
@@ -203,21 +203,21 @@ async def test_merging_moves_everything(identity):
     assert identity.is_active(source)
     assert groups.list_members(identity.view, group_id) == [target]
     assert await identity.ensure_entity(LDAP, "anna") == target
-    await change(identity, lambda tx: entities.delete(tx, entities.get(tx, target)))
+    await run_in_transaction(identity, lambda tx: entities.delete(tx, entities.get(tx, target)))
     assert not identity.is_active(source)
 
 
-async def test_merging_two_aliases_of_one_mount_needs_a_choice(identity):
+async def test_merge_with_conflicting_aliases_requires_ids_to_keep(identity):
     target = await identity.ensure_entity(USERPASS, "ann")
     source = await identity.ensure_entity(USERPASS, "anna")
-    wanted = identity.get_entity(source).aliases[0].id
+    alias_id = identity.get_entity(source).aliases[0].id
 
     def merge(tx, *keep):
         entities.merge(tx, entities.get(tx, target), [entities.get(tx, source)], frozenset(keep), identity.now())
 
     with pytest.raises(BadRequest, match="conflicting_alias_ids_to_keep"):
-        await change(identity, merge)
-    await change(identity, lambda tx: merge(tx, wanted))
+        await run_in_transaction(identity, merge)
+    await run_in_transaction(identity, lambda tx: merge(tx, alias_id))
     assert identity.get_entity_by_alias(USERPASS.accessor, "anna").id == target
     assert identity.get_entity_by_alias(USERPASS.accessor, "ann") is None
 
@@ -231,52 +231,52 @@ async def test_an_alias_belongs_to_one_entity(identity):
         entities.put_alias(tx, entities.get(tx, other), alias, identity.now())
 
     with pytest.raises(BadRequest, match="alias with combination of mount accessor and name already exists"):
-        await change(identity, steal)
+        await run_in_transaction(identity, steal)
 
 
-async def test_a_mount_that_goes_takes_its_aliases_along(identity):
-    both = await identity.ensure_entity(USERPASS, "ann")
+async def test_deleting_a_mount_deletes_its_aliases(identity):
+    userpass_entity = await identity.ensure_entity(USERPASS, "ann")
     for number in range(3):
         await identity.ensure_entity(USERPASS, f"user{number}")
-    kept = await identity.ensure_entity(LDAP, "ann")
+    ldap_entity = await identity.ensure_entity(LDAP, "ann")
     await identity.delete_mount_aliases(USERPASS.accessor)
     assert identity.get_entity_by_alias(USERPASS.accessor, "ann") is None
-    assert identity.get_entity(both).aliases == ()
-    assert identity.get_entity_by_alias(LDAP.accessor, "ann").id == kept
+    assert identity.get_entity(userpass_entity).aliases == ()
+    assert identity.get_entity_by_alias(LDAP.accessor, "ann").id == ldap_entity
     assert identity.view.walk(f"alias/name/{USERPASS.accessor}") == []
 
 
 @pytest.mark.integration
-async def test_no_group_is_passed_over_and_one_too_many_is_refused(identity):
+async def test_all_groups_apply_beyond_the_limit_but_no_more_can_be_added(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
 
-    def many(tx):
-        made = [groups.build_group(tx, identity.now(), f"g{n}", "internal") for n in range(groups.GROUPS_MAX + 4)]
-        for number, group in enumerate(made):
+    def add_to_many_groups(tx):
+        created = [groups.build_group(tx, identity.now(), f"g{n}", "internal") for n in range(groups.GROUPS_MAX + 4)]
+        for number, group in enumerate(created):
             groups.put(tx, None, msgspec.structs.replace(group, policies=(f"p{number}",)))
-            groups.add_member(tx, group.id, entity_id)  # as an earlier version, or a directory, did
-        return made
+            groups.add_member(tx, group.id, entity_id)  # as an earlier release or an external group could
+        return created
 
-    made = await change(identity, many)
-    assert len(identity.get_policies(entity_id)) == len(made)
+    created = await run_in_transaction(identity, add_to_many_groups)
+    assert len(identity.get_policies(entity_id)) == len(created)
     with pytest.raises(BadRequest, match="is in 4096 groups already"):
-        await make_group(identity, "more", members=[entity_id])
-    await change(identity, lambda tx: set_members(tx, made[0].id, [entity_id]))
-    await change(identity, lambda tx: set_members(tx, made[0].id, []))
+        await create_group(identity, "more", members=[entity_id])
+    await run_in_transaction(identity, lambda tx: set_members(tx, created[0].id, [entity_id]))
+    await run_in_transaction(identity, lambda tx: set_members(tx, created[0].id, []))
     assert "p0" not in identity.get_policies(entity_id)
 
 
-async def test_a_group_has_a_limit_of_groups_above_it(identity, monkeypatch):
+async def test_number_of_ancestor_groups_is_limited(identity, monkeypatch):
     monkeypatch.setattr(groups, "GROUPS_MAX", 3)
-    lowest = await make_group(identity, "g0")
+    lowest = await create_group(identity, "g0")
     below = lowest
     for number in range(1, 4):
-        below = await make_group(identity, f"g{number}", children=[below])
+        below = await create_group(identity, f"g{number}", children=[below])
     with pytest.raises(BadRequest, match="more than 3 groups"):
-        await make_group(identity, "g4", children=[lowest])
+        await create_group(identity, "g4", children=[lowest])
 
 
-async def test_what_engines_and_templates_learn(identity):
+async def test_template_context_and_entity_info_describe_the_entity(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann", {"team": "red"})
     await set_entity(identity, entity_id, name="Ann", metadata={"unit": "x"})
     context = identity.get_template_context(entity_id)
@@ -288,8 +288,8 @@ async def test_what_engines_and_templates_learn(identity):
     assert identity.get_entity_info("nobody") is None
 
 
-async def test_another_spelling_is_another_caller(identity):
-    """Where an identity provider tells `Ann` from `ann`, one of them must not get what the other may do."""
+async def test_login_that_differs_from_an_alias_only_in_case_is_denied(identity):
+    """If an identity provider distinguishes `Ann` from `ann`, neither may get the other's access."""
     ann = await identity.ensure_entity(LDAP, "ann")
     for other in ("Ann", "ANN"):
         with pytest.raises(PermissionDenied, match="in another case"):
@@ -299,14 +299,14 @@ async def test_another_spelling_is_another_caller(identity):
     assert await identity.ensure_entity(LDAP, "fran\u212a") != await identity.ensure_entity(LDAP, "frank")
 
 
-async def test_who_types_a_name_may_type_it_in_any_case(identity, store):
+async def test_typed_name_matches_its_alias_in_any_case(identity, store):
     ann = await identity.ensure_entity(LDAP, "Ann", is_typed=True)
     index = store.applied_index
     assert await identity.ensure_entity(LDAP, "ANN", is_typed=True) == ann
     assert store.applied_index == index
 
 
-async def test_an_alias_has_the_spelling_in_which_the_operator_wrote_it(identity):
+async def test_alias_keeps_the_spelling_that_the_operator_wrote(identity):
     entity_id = await identity.ensure_entity(LDAP, "ann")
 
     def rename(tx):
@@ -314,7 +314,7 @@ async def test_an_alias_has_the_spelling_in_which_the_operator_wrote_it(identity
         alias = msgspec.structs.replace(entity.aliases[0], name="chief", spelling="")
         entities.put_alias(tx, entity, alias, identity.now())
 
-    await change(identity, rename)
+    await run_in_transaction(identity, rename)
     with pytest.raises(PermissionDenied):
         await identity.ensure_entity(LDAP, "Chief")
     assert await identity.ensure_entity(LDAP, "chief") == entity_id
@@ -323,23 +323,23 @@ async def test_an_alias_has_the_spelling_in_which_the_operator_wrote_it(identity
     assert await identity.ensure_entity(LDAP, "CHIEF", is_typed=True) == entity_id
 
 
-async def test_who_logs_in_first_changes_nobody_elses_standing(identity):
+async def test_new_entity_does_not_invalidate_the_cache_of_others(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
-    group_id = await make_group(identity, "g", "p", members=[entity_id])
+    group_id = await create_group(identity, "g", "p", members=[entity_id])
     context = identity.get_template_context(entity_id)
     await identity.ensure_entity(USERPASS, "bob")
-    await make_group(identity, "h", "q")
+    await create_group(identity, "h", "q")
     assert identity.get_template_context(entity_id) == context
     await identity.ensure_entity(USERPASS, "eve")
-    kept = identity.get_template_context(entity_id)
+    cached = identity.get_template_context(entity_id)
     await identity.ensure_entity(USERPASS, "kim")
-    assert identity.get_template_context(entity_id) is kept
-    await change(identity, lambda tx: groups.remove_member(tx, group_id, entity_id))
+    assert identity.get_template_context(entity_id) is cached
+    await run_in_transaction(identity, lambda tx: groups.remove_member(tx, group_id, entity_id))
     assert identity.get_policies(entity_id) == ()
 
 
-async def test_who_has_a_new_name_keeps_the_entity(identity):
-    """Two people shared the name Operator; the entity is that of the one who logged in last."""
+async def test_renamed_alias_keeps_its_entity_through_former_names(identity):
+    """Two users shared the name Operator. The entity belongs to the one who logged in last."""
     shared = await identity.ensure_entity(LDAP, "Operator", {"name": "op1"}, is_typed=True)
     other = await identity.ensure_entity(LDAP, "op2@a", {"name": "op2"}, is_typed=True, former_names=["Operator"])
     assert other != shared

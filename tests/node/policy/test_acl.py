@@ -15,21 +15,21 @@ from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.request import Operation
 
-# Properties.
+# ACL decisions: examples, properties against a reference model, and cost.
 
 
-def acl_of(*texts, now=0.0):
+def compile_acl(*texts, now=0.0):
     return compile_policies([parse_policy(f"p{n}", text) for n, text in enumerate(texts)], now)
 
 
-def rule(path, *names):
+def format_rule(path, *names):
     quoted = ", ".join(f'"{name}"' for name in names)
     return f'path "{path}" {{ capabilities = [{quoted}] }} '
 
 
-PIECES = st.sampled_from(["a", "b", "ab", "+", "", "a+", "+b", "é"])
+SEGMENTS = st.sampled_from(["a", "b", "ab", "+", "", "a+", "+b", "é"])
 PATTERN = st.builds(
-    lambda parts, star: "/".join(parts) + star, st.lists(PIECES, min_size=1, max_size=4), st.sampled_from(["", "*"])
+    lambda parts, star: "/".join(parts) + star, st.lists(SEGMENTS, min_size=1, max_size=4), st.sampled_from(["", "*"])
 ).filter(lambda p: "+*" not in p and not p.startswith("/"))
 PATH = st.lists(st.sampled_from(["a", "b", "ab", "", "abc", "+", "a+", "é"]), min_size=1, max_size=5).map("/".join)
 NAMES = st.sets(st.sampled_from(["read", "list", "create", "deny", "sudo", "update"]), max_size=3)
@@ -43,16 +43,16 @@ NAMES = st.sets(st.sampled_from(["read", "list", "create", "deny", "sudo", "upda
 @example([("a/+", {"deny"}), ("a/*", {"list"})], "a/b/")
 @example([("a/b", {"deny"}), ("a/b/", {"list"})], "a/b/")
 @example([("a*", {"deny"}), ("a/b/*", {"list"})], "a/b/")
-def test_equals_the_slow_oracle(rules, path):
+def test_acl_matches_the_reference_model(rules, path):
     policies = [
         Policy(f"p{n}", (PathRule(pattern, sum(capability.BITS[name] for name in names)),))
         for n, (pattern, names) in enumerate(rules)
     ]
     acl = compile_policies(policies)
-    asked = path.lstrip("/")
-    assert acl.capabilities(path) == oracle_capabilities(rules, asked)
+    normalized = path.lstrip("/")
+    assert acl.capabilities(path) == oracle_capabilities(rules, normalized)
     for operation, name in [(Operation.READ, "read"), (Operation.LIST, "list"), (Operation.CREATE, "create")]:
-        names = oracle_capabilities(rules, asked, is_list=operation is Operation.LIST)
+        names = oracle_capabilities(rules, normalized, is_list=operation is Operation.LIST)
         decision = acl.check(operation, path)
         assert decision.allowed == (name in names)
         assert decision.sudo == ("sudo" in names)
@@ -65,7 +65,7 @@ GRANTS = st.sets(st.sampled_from(["read", "list"]), min_size=1)
 @settings(max_examples=200)
 @example([("a", set()), ("a*", {"read"})], "a/", "a")
 @given(st.lists(st.tuples(PATTERN, GRANTS), max_size=6), PATH.map(lambda p: p.strip("/") + "/"), PATH)
-def test_what_is_readable_below_a_mount_gives_access_to_it(rules, mount, below):
+def test_capability_below_a_mount_gives_mount_access(rules, mount, below):
     policies = [
         Policy("p", (PathRule(pattern, sum(capability.BITS[name] for name in names)),)) for pattern, names in rules
     ]
@@ -78,7 +78,9 @@ def test_what_is_readable_below_a_mount_gives_access_to_it(rules, mount, below):
     ("text", "expected"),
     [
         (
-            rule("ac4/+/conf", "read") + rule("ac4/+/+/deep/*", "update") + rule("ac4/team+/x", "list"),
+            format_rule("ac4/+/conf", "read")
+            + format_rule("ac4/+/+/deep/*", "update")
+            + format_rule("ac4/team+/x", "list"),
             {
                 "ac4//conf": ["read"],
                 "ac4/a/b/conf": ["deny"],
@@ -91,87 +93,97 @@ def test_what_is_readable_below_a_mount_gives_access_to_it(rules, mount, below):
                 "ac4/teams/x": ["deny"],
             },
         ),
-        (rule("a/+/b", "read") + rule("a/*", "list"), {"a/a/b": ["read"], "a/a/c": ["list"]}),
-        (rule("a/a/*", "create") + rule("a/+/b", "read"), {"a/a/b": ["create"], "a/x/b": ["read"]}),
-        (rule("a/+/+/c", "create") + rule("a/+/b/*", "read"), {"a/a/b/c": ["create"], "a/a/b/d": ["read"]}),
-        (rule("a/+/+/c", "create") + rule("a/+/b/c", "read"), {"a/a/b/c": ["read"], "a/a/x/c": ["create"]}),
-        (rule("a/+/b*", "create") + rule("a/+/bc*", "read"), {"a/q/bx": ["create"], "a/q/bcx": ["read"]}),
-        (rule("*", "deny") + rule("a", "read"), {"a": ["read"], "b": ["deny"], "": ["deny"]}),
+        (format_rule("a/+/b", "read") + format_rule("a/*", "list"), {"a/a/b": ["read"], "a/a/c": ["list"]}),
+        (format_rule("a/a/*", "create") + format_rule("a/+/b", "read"), {"a/a/b": ["create"], "a/x/b": ["read"]}),
+        (
+            format_rule("a/+/+/c", "create") + format_rule("a/+/b/*", "read"),
+            {"a/a/b/c": ["create"], "a/a/b/d": ["read"]},
+        ),
+        (
+            format_rule("a/+/+/c", "create") + format_rule("a/+/b/c", "read"),
+            {"a/a/b/c": ["read"], "a/a/x/c": ["create"]},
+        ),
+        (format_rule("a/+/b*", "create") + format_rule("a/+/bc*", "read"), {"a/q/bx": ["create"], "a/q/bcx": ["read"]}),
+        (format_rule("*", "deny") + format_rule("a", "read"), {"a": ["read"], "b": ["deny"], "": ["deny"]}),
     ],
 )
-def test_recorded_priorities(text, expected):
-    acl = acl_of(text)
+def test_rule_priority_matches_vault(text, expected):
+    acl = compile_acl(text)
     assert {path: acl.capabilities(path) for path in expected} == expected
 
 
 def test_deny_wins_on_one_pattern_in_either_order():
     for texts in (("read", "deny"), ("deny", "read")):
-        acl = acl_of(*(rule("kv/*", name) for name in texts), rule("kv/s", "read"))
+        acl = compile_acl(*(format_rule("kv/*", name) for name in texts), format_rule("kv/s", "read"))
         assert acl.capabilities("kv/t") == ["deny"]
         assert acl.capabilities("kv/s") == ["read"]
 
 
-def test_lists_find_rules_without_the_slash():
+def test_list_matches_a_rule_without_the_trailing_slash():
     for pattern in ("kv/d", "kv/d/", "kv/d/*", "kv/*", "kv/+"):
-        assert acl_of(rule(pattern, "list")).check(Operation.LIST, "kv/d/").allowed
-    assert not acl_of(rule("kv/d", "list")).check(Operation.READ, "kv/d/").allowed
+        assert compile_acl(format_rule(pattern, "list")).check(Operation.LIST, "kv/d/").allowed
+    assert not compile_acl(format_rule("kv/d", "list")).check(Operation.READ, "kv/d/").allowed
 
 
-def test_a_denial_of_either_form_of_a_folder_keeps_it_from_being_listed():
-    grant, below = rule("kv/*", "list"), rule("kv/team/*", "list")
-    assert not acl_of(grant + rule("kv/+", "deny")).check(Operation.LIST, "kv/team/").allowed
-    assert not acl_of(rule("kv/team/", "list") + rule("kv/team", "deny")).check(Operation.LIST, "kv/team/").allowed
-    assert acl_of(rule("kv/*", "deny") + below).check(Operation.LIST, "kv/team/").allowed
-    assert acl_of(rule("kv/+", "deny") + below).check(Operation.LIST, "kv/team/").allowed
+def test_deny_with_or_without_trailing_slash_blocks_listing():
+    grant, below = format_rule("kv/*", "list"), format_rule("kv/team/*", "list")
+    assert not compile_acl(grant + format_rule("kv/+", "deny")).check(Operation.LIST, "kv/team/").allowed
+    assert (
+        not compile_acl(format_rule("kv/team/", "list") + format_rule("kv/team", "deny"))
+        .check(Operation.LIST, "kv/team/")
+        .allowed
+    )
+    assert compile_acl(format_rule("kv/*", "deny") + below).check(Operation.LIST, "kv/team/").allowed
+    assert compile_acl(format_rule("kv/+", "deny") + below).check(Operation.LIST, "kv/team/").allowed
 
 
 def test_a_leading_slash_does_not_get_around_a_rule():
-    acl = acl_of(rule("kv/*", "read") + rule("kv/secret", "deny"))
+    acl = compile_acl(format_rule("kv/*", "read") + format_rule("kv/secret", "deny"))
     assert not acl.check(Operation.READ, "/kv/secret").allowed
     assert not acl.check(Operation.READ, "///kv/secret").allowed
 
 
-def test_root_and_help():
+def test_root_allows_everything_and_help_needs_no_rule():
     root = compile_policies([Policy("root", ())])
     assert root.check(Operation.DELETE, "anything").sudo
     assert root.capabilities("x") == ["root"]
     assert root.describe_resultant() == {"root": True}
     assert root.has_mount_access("kv/")
-    nothing = compile_policies([])
-    assert nothing.check(Operation.HELP, "sys/mounts").allowed
-    assert not nothing.check(Operation.READ, "sys/mounts").allowed
-    assert acl_of(rule("sys/mounts", "deny")).check(Operation.HELP, "sys/mounts").allowed
+    empty = compile_policies([])
+    assert empty.check(Operation.HELP, "sys/mounts").allowed
+    assert not empty.check(Operation.READ, "sys/mounts").allowed
+    assert compile_acl(format_rule("sys/mounts", "deny")).check(Operation.HELP, "sys/mounts").allowed
 
 
-def test_root_beside_others_gives_nothing():
-    acl = compile_policies([Policy("root", ()), parse_policy("p", rule("a", "read"))])
+def test_root_combined_with_other_policies_grants_nothing_extra():
+    acl = compile_policies([Policy("root", ()), parse_policy("p", format_rule("a", "read"))])
     assert not acl.is_root
     assert acl.capabilities("b") == ["deny"]
     assert acl.capabilities("a") == ["read"]
 
 
 def test_granting_policies_are_named_per_capability():
-    acl = acl_of(rule("a", "read", "list"), rule("a", "read"), rule("b", "read"))
+    acl = compile_acl(format_rule("a", "read", "list"), format_rule("a", "read"), format_rule("b", "read"))
     assert acl.check(Operation.READ, "a").granting_policies == ("p0", "p1")
     assert acl.check(Operation.LIST, "a").granting_policies == ("p0",)
     assert acl.check(Operation.RENEW, "a").granting_policies == ()
 
 
-def test_wrapping_bounds():
-    acl = acl_of(
+def test_wrapping_ttl_must_be_within_the_bounds():
+    acl = compile_acl(
         'path "min" { capabilities = ["read"] min_wrapping_ttl = "100s" }'
         'path "max" { capabilities = ["read"] max_wrapping_ttl = 200 }'
     )
 
-    def may(path, ttl):
+    def is_allowed(path, ttl):
         return acl.check(Operation.READ, path, {}, ttl or 0.0, ttl is not None).allowed
 
-    assert [may("min", ttl) for ttl in (None, 99, 100)] == [False, False, True]
-    assert [may("max", ttl) for ttl in (None, 200, 201)] == [False, True, False]
+    assert [is_allowed("min", ttl) for ttl in (None, 99, 100)] == [False, False, True]
+    assert [is_allowed("max", ttl) for ttl in (None, 200, 201)] == [False, True, False]
 
 
 def test_merged_bounds_take_the_lowest_and_may_exclude_everything():
-    acl = acl_of(
+    acl = compile_acl(
         'path "a" { capabilities = ["read"] min_wrapping_ttl = "10s" max_wrapping_ttl = "20s" }',
         'path "a" { capabilities = ["read"] max_wrapping_ttl = "5s" }',
     )
@@ -215,15 +227,15 @@ def test_merged_bounds_take_the_lowest_and_may_exclude_everything():
         ('required_parameters = ["a"]', {}, False),
     ],
 )
-def test_parameters(body, data, allowed):
-    acl = acl_of(f'path "x" {{ capabilities = ["update", "read", "delete"] {body} }}')
+def test_parameter_constraints_apply_to_update_and_read(body, data, allowed):
+    acl = compile_acl(f'path "x" {{ capabilities = ["update", "read", "delete"] {body} }}')
     assert acl.check(Operation.UPDATE, "x", data).allowed == allowed
     assert acl.check(Operation.READ, "x", data).allowed == allowed
     assert acl.check(Operation.DELETE, "x", data).allowed
 
 
-def test_merged_parameters_add_up_and_any_value_takes_over():
-    acl = acl_of(
+def test_merged_allowed_parameters_are_a_union():
+    acl = compile_acl(
         'path "x" { capabilities = ["update"] allowed_parameters = { a = ["1"] b = ["1"] } }',
         'path "x" { capabilities = ["update"] allowed_parameters = { a = ["2"] b = [] } required_parameters = ["a"] }',
     )
@@ -233,25 +245,27 @@ def test_merged_parameters_add_up_and_any_value_takes_over():
     assert not acl.check(Operation.UPDATE, "x", {"b": "1"}).allowed
 
 
-def test_page_limit():
-    acl = acl_of('path "kv/" { capabilities = ["list"] pagination_limit = 10 }')
+def test_pagination_limit_restricts_list_requests():
+    acl = compile_acl('path "kv/" { capabilities = ["list"] pagination_limit = 10 }')
     assert acl.check(Operation.LIST, "kv/").page_limit == 10
     for limit, allowed in (("10", True), (11, False), (0, False), (-1, False), ("max", True), ("x", False)):
         assert acl.check(Operation.LIST, "kv/", {"limit": limit}).allowed == allowed
 
 
-def test_expired_rules_are_gone_and_the_next_end_is_told():
+def test_expired_rule_is_dropped_and_the_next_expiry_is_reported():
     text = 'path "a" { capabilities = ["read"] expiration = 100 } path "b" { capabilities = ["read"] expiration = 200 }'
-    acl = acl_of(text, now=150.0)
+    acl = compile_acl(text, now=150.0)
     assert acl.capabilities("a") == ["deny"]
     assert acl.capabilities("b") == ["read"]
     assert acl.expires == 200.0
 
 
-def test_resultant_acl():
+def test_resultant_acl_lists_exact_and_glob_paths():
     """Vault 2.0.1 returns the same."""
-    plus = rule("+/a", "read") + rule("apps/+/shop/*", "list") + rule("a/+b", "deny")
-    acl = acl_of(rule("mira/x", "read", "list") + rule("mira/g/*", "create") + rule("no", "deny") + plus)
+    plus = format_rule("+/a", "read") + format_rule("apps/+/shop/*", "list") + format_rule("a/+b", "deny")
+    acl = compile_acl(
+        format_rule("mira/x", "read", "list") + format_rule("mira/g/*", "create") + format_rule("no", "deny") + plus
+    )
     assert acl.describe_resultant() == {
         "root": False,
         "exact_paths": {"mira/x": {"capabilities": ["list", "read"]}, "no": {"capabilities": ["deny"]}},
@@ -267,40 +281,40 @@ def test_resultant_acl():
 @pytest.mark.parametrize(
     ("text", "mount", "visible"),
     [
-        (rule("mi2/deep/*", "read"), "mi2/", True),
-        (rule("mi2/deep", "read"), "mi2/", True),
-        (rule("mi2/deep", "deny"), "mi2/", False),
-        (rule("mi2/+/x", "read"), "mi2/", True),
-        (rule("mi2/+/x", "deny"), "mi2/", False),
-        (rule("+/x", "read"), "mi2/", True),
-        (rule("mi*", "read"), "mi2/", True),
-        (rule("mi", "read"), "mi2/", False),
-        (rule("mi22/x", "read"), "mi2/", False),
-        (rule("auth/+/login", "read"), "auth/up/", True),
-        (rule("auth/+/login", "read"), "auth/up/sub/", False),
+        (format_rule("mi2/deep/*", "read"), "mi2/", True),
+        (format_rule("mi2/deep", "read"), "mi2/", True),
+        (format_rule("mi2/deep", "deny"), "mi2/", False),
+        (format_rule("mi2/+/x", "read"), "mi2/", True),
+        (format_rule("mi2/+/x", "deny"), "mi2/", False),
+        (format_rule("+/x", "read"), "mi2/", True),
+        (format_rule("mi*", "read"), "mi2/", True),
+        (format_rule("mi", "read"), "mi2/", False),
+        (format_rule("mi22/x", "read"), "mi2/", False),
+        (format_rule("auth/+/login", "read"), "auth/up/", True),
+        (format_rule("auth/+/login", "read"), "auth/up/sub/", False),
     ],
 )
-def test_mount_access(text, mount, visible):
-    assert acl_of(text).has_mount_access(mount) == visible
+def test_mount_access_requires_a_granting_rule_below_the_mount(text, mount, visible):
+    assert compile_acl(text).has_mount_access(mount) == visible
 
 
-def test_long_paths_and_many_rules_cost_little():
-    text = "".join(rule(f"kv/{n}/+/x", "read") + rule(f"kv/{'a' * n}*", "read") for n in range(300))
-    acl = acl_of(text)
+def test_very_long_paths_are_decided_against_many_rules():
+    text = "".join(format_rule(f"kv/{n}/+/x", "read") + format_rule(f"kv/{'a' * n}*", "read") for n in range(300))
+    acl = compile_acl(text)
     assert acl.check(Operation.READ, "kv/" + "a" * 50_000).allowed
     assert not acl.check(Operation.READ, "k/" + "/" * 50_000).allowed
 
 
-def steps(work):
-    """How many functions a piece of work calls: its cost, whatever else the machine does."""
+def count_calls(work):
+    """Count the function calls of `work`, a measure of cost that is independent of machine load."""
     count = 0
 
-    def note(_frame, event, _argument):
+    def on_event(_frame, event, _argument):
         nonlocal count
         count += event in {"call", "c_call"}
 
-    gc.disable()  # what other tests have left behind ends in functions, too
-    sys.setprofile(note)
+    gc.disable()  # finalizers of other tests' garbage would count as calls
+    sys.setprofile(on_event)
     try:
         work()
     finally:
@@ -310,19 +324,25 @@ def steps(work):
 
 
 @pytest.mark.integration
-def test_a_request_costs_the_same_however_many_rules_there_are():
-    few, many = (acl_of("".join(rule(f"+/team{n}/+/x", "read") for n in range(number))) for number in (3, 3000))
+def test_check_cost_is_independent_of_the_number_of_rules():
+    small, large = (
+        compile_acl("".join(format_rule(f"+/team{n}/+/x", "read") for n in range(number))) for number in (3, 3000)
+    )
     for path in ("kv/team2/a/x", "kv/other/a/x", "kv/team2/a/b/c/d"):
-        assert steps(lambda: many.check(Operation.READ, path)) == steps(lambda: few.check(Operation.READ, path))
+        assert count_calls(lambda: large.check(Operation.READ, path)) == count_calls(
+            lambda: small.check(Operation.READ, path)
+        )
 
 
 def test_check_costs_the_same_however_many_rules_match():
     def count_steps(limit):
-        patterns = ["kv/" + "/".join(parts) + "/+" for parts in itertools.product("a+", repeat=9)][:limit]
+        patterns = ["kv/" + "/".join(names) + "/+" for names in itertools.product("a+", repeat=9)][:limit]
         acl = compile_policies([Policy("p", tuple(PathRule(pattern, capability.READ) for pattern in patterns))])
-        folder = "kv/" + "a/" * 9
-        assert acl.find_permission(Operation.READ, folder + "x").pattern == folder + "+"
-        return steps(lambda: (acl.capabilities(folder + "x"), acl.is_uniform(folder), acl.may_grant_below(folder)))
+        prefix = "kv/" + "a/" * 9
+        assert acl.find_permission(Operation.READ, prefix + "x").pattern == prefix + "+"
+        return count_calls(
+            lambda: (acl.capabilities(prefix + "x"), acl.is_uniform(prefix), acl.may_grant_below(prefix))
+        )
 
     assert count_steps(512) == count_steps(2)
 
@@ -330,7 +350,7 @@ def test_check_costs_the_same_however_many_rules_match():
 @given(st.lists(st.tuples(PATTERN, NAMES), max_size=8), PATH)
 def test_result_does_not_depend_on_how_segment_rules_are_split_into_blocks(rules, path):
     def decide():
-        acl = acl_of(*(rule(pattern, *names) for pattern, names in rules))
+        acl = compile_acl(*(format_rule(pattern, *names) for pattern, names in rules))
         return acl.capabilities(path), acl.is_uniform(path + "/"), acl.has_mount_access(path + "/")
 
     expected = decide()
@@ -340,35 +360,37 @@ def test_result_does_not_depend_on_how_segment_rules_are_split_into_blocks(rules
 
 
 @pytest.mark.integration
-def test_looking_for_visible_mounts_costs_as_much_as_mounts_and_rules_together():
-    few, many = (acl_of("".join(rule(f"+/team{n}/x", "deny", "read") for n in range(number))) for number in (3, 3000))
-    assert steps(lambda: many.has_mount_access("kv/")) == steps(lambda: few.has_mount_access("kv/"))
+def test_mount_access_cost_is_independent_of_the_number_of_rules():
+    small, large = (
+        compile_acl("".join(format_rule(f"+/team{n}/x", "deny", "read") for n in range(number))) for number in (3, 3000)
+    )
+    assert count_calls(lambda: large.has_mount_access("kv/")) == count_calls(lambda: small.has_mount_access("kv/"))
 
 
-def test_another_caller_of_the_same_policies_costs_only_what_templates_make():
-    own = rule("own/{{identity.entity.name}}/*", "read")
+def test_acl_for_another_entity_compiles_only_the_templated_rules():
+    own = format_rule("own/{{identity.entity.name}}/*", "read")
     ann, bob = IdentityContext("1", "ann"), IdentityContext("2", "bob")
     policy_sets = [
-        PolicySet((parse_policy("p", own + "".join(rule(f"kv/{n}/*", "read") for n in range(number))),))
+        PolicySet((parse_policy("p", own + "".join(format_rule(f"kv/{n}/*", "read") for n in range(number))),))
         for number in (3, 300)
     ]
     assert all(policy_set.compile_acl(ann, 0.0).capabilities("own/ann/x") == ["read"] for policy_set in policy_sets)
-    few, many = (steps(lambda: policy_set.compile_acl(bob, 0.0)) for policy_set in policy_sets)
-    assert few == many
+    small_cost, large_cost = (count_calls(lambda: policy_set.compile_acl(bob, 0.0)) for policy_set in policy_sets)
+    assert small_cost == large_cost
     assert policy_sets[1].compile_acl(bob, 0.0).capabilities("own/ann/x") == ["deny"]
     assert policy_sets[1].compile_acl(bob, 0.0).capabilities("kv/299/x") == ["read"]
 
 
-def test_what_a_template_makes_is_merged_with_the_same_rule_written_out():
+def test_templated_rule_merges_with_an_equal_literal_rule():
     own = 'path "kv/{{identity.entity.name}}" { capabilities = ["read"] } '
     ann = IdentityContext("1", "ann")
     for other, expected in (("update", ["read", "update"]), ("deny", ["deny"])):
-        policies = [parse_policy("a", own), parse_policy("b", rule("kv/ann", other))]
+        policies = [parse_policy("a", own), parse_policy("b", format_rule("kv/ann", other))]
         assert compile_policies(policies, identity=ann).capabilities("kv/ann") == expected
 
 
-def test_the_default_policy_grants_what_was_recorded():
-    acl = acl_of(BUILTIN_TEXTS["default"])
+def test_default_policy_grants_the_same_as_in_vault():
+    acl = compile_acl(BUILTIN_TEXTS["default"])
     expected = {
         "auth/token/create": ["deny"],
         "auth/token/lookup-self": ["read"],

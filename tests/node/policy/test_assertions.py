@@ -39,14 +39,14 @@ def test_templates_parameters_and_sudo_are_evaluated():
     assert run_policy_tests({"dir/app.hcl": APP, "t.hcl": PASSING}, 0) == {"tests": 1, "assertions": 8, "failures": []}
 
 
-def test_a_write_counts_as_allowed_only_with_both_and_as_denied_only_with_neither():
+def test_write_assertion_requires_agreement_of_create_and_update():
     for text in (FAILING, FAILING.replace("deny", "allow")):
         [failure] = run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)["failures"]
         assert (failure["test"], failure["line"]) == ("no writes", 2)
         assert 'policy "app", line 1' in failure["summary"]
 
 
-def test_tests_in_json():
+def test_policy_tests_can_be_written_in_json():
     text = json.dumps({"test": {"root": {"policies": ["root"], "allow": ["sudo delete a"]}}})
     assert run_policy_tests({"t.json": text}, 0) == {"tests": 1, "assertions": 1, "failures": []}
 
@@ -82,9 +82,9 @@ def test_a_path_with_spaces_can_be_quoted(quoted):
     assert run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)["failures"] == []
 
 
-def run_command(*words):
+def run_command(*arguments):
     out = io.StringIO()
-    return run(["policy", "test", *map(str, words)], {}, Streams(io.BytesIO(), out, out)), out.getvalue()
+    return run(["policy", "test", *map(str, arguments)], {}, Streams(io.BytesIO(), out, out)), out.getvalue()
 
 
 @pytest.mark.parametrize("prefix", ["/v1/", "v1/", "https://vault.test:8200/v1/"])

@@ -1,4 +1,4 @@
-"""Denials whose templates have no value that a path may hold."""
+"""Deny rules whose template value is missing or not valid in a path."""
 
 import time
 
@@ -8,7 +8,7 @@ from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
 
 
 @pytest.mark.parametrize(
-    ("pattern", "path", "falls"),
+    ("pattern", "path", "matches"),
     [
         ("a/x-?/b", "a/x-y/b", True),
         ("a/x-?/b", "a/x-/b", False),
@@ -28,19 +28,19 @@ from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
         ("?/+/b", "a//b", True),
     ],
 )
-def test_a_missing_value_may_be_any_part_of_a_segment(pattern, path, falls):
-    assert (WildcardDenial(pattern.replace("?", PLACEHOLDER)).match_priority(path) is not None) == falls
+def test_placeholder_matches_any_nonempty_part_of_a_segment(pattern, path, matches):
+    assert (WildcardDenial(pattern.replace("?", PLACEHOLDER)).match_priority(path) is not None) == matches
 
 
-def test_a_path_four_times_as_long_costs_about_four_times_as_much():
+def test_matching_cost_is_linear_in_the_path_length():
     denial = WildcardDenial(f"secret/{PLACEHOLDER}-{PLACEHOLDER}-{PLACEHOLDER}/z")
 
-    def seconds(length):
+    def measure_seconds(length):
         path, costs = f"secret/{'-' * length}/q", []
         for _ in range(3):
-            began = time.thread_time()
+            start = time.thread_time()
             assert denial.match_priority(path) is None
-            costs.append(time.thread_time() - began)
+            costs.append(time.thread_time() - start)
         return min(costs)
 
-    assert seconds(1600) < 8 * seconds(400) + 0.001
+    assert measure_seconds(1600) < 8 * measure_seconds(400) + 0.001

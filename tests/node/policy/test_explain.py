@@ -39,8 +39,8 @@ def generate_policy(generator, name):
     return parse_policy(name, "\n".join(rules))
 
 
-def explain_text(text, operation, path, identity=None, now=0.0, **more):
-    query = Query((Operation(operation),), path, **more)
+def explain_text(text, operation, path, identity=None, now=0.0, **overrides):
+    query = Query((Operation(operation),), path, **overrides)
     return describe_explanation(explain([parse_policy("app", text)], query, identity, now))
 
 
@@ -74,7 +74,7 @@ def test_suggested_rule_allows_the_request_and_changes_no_other_decision():
     assert suggestions > 1000
 
 
-def test_names_the_deciding_line_and_the_rule_that_it_overrides():
+def test_explanation_names_the_deciding_line_and_the_overridden_rule():
     text = 'path "kv/team/*" { capabilities = ["read"] }\r\n\r\npath "kv/team/db" { capabilities = ["list"] }'
     result = explain_text(text, "read", "kv/team/db")
     assert result["summary"] == 'Denied by policy "app", line 3: the rule lacks "read".'
@@ -94,7 +94,7 @@ def test_deny_is_named_without_a_suggestion():
 
 
 @pytest.mark.parametrize(
-    ("constraint", "more", "name", "parameter"),
+    ("constraint", "options", "name", "parameter"),
     [
         ('required_parameters = ["ttl"]', {}, "required_parameters", "ttl"),
         ('denied_parameters = { "*" = [] }', {"parameters": {"x": "s3cret"}}, "denied_parameters", "x"),
@@ -103,8 +103,8 @@ def test_deny_is_named_without_a_suggestion():
         ('max_wrapping_ttl = "1m"', {}, "max_wrapping_ttl", ""),
     ],
 )
-def test_constraint_is_named_but_no_value(constraint, more, name, parameter):
-    result = explain_text(f'path "a" {{\ncapabilities = ["update"]\n{constraint}\n}}', "update", "a", **more)
+def test_constraint_is_named_but_no_value(constraint, options, name, parameter):
+    result = explain_text(f'path "a" {{\ncapabilities = ["update"]\n{constraint}\n}}', "update", "a", **options)
     assert (result["reason"], result["constraint"]) == ("constraint", {"name": name, "parameter": parameter})
     assert name in result["summary"]
     assert "s3cret" not in str(result)

@@ -1,4 +1,4 @@
-"""Values in other spellings and types: what a request's field reads them as decides."""
+"""Parameter constraints compare values after the coercion of the request's field."""
 
 import pytest
 from hypothesis import given
@@ -18,7 +18,7 @@ FIELDS = {
 }
 
 
-def passes(name, value, *, allowed=None, denied=None):
+def is_allowed(name, value, *, allowed=None, denied=None):
     return not find_violation(
         {name: value},
         {} if allowed is None else {name: tuple(allowed)},
@@ -45,17 +45,19 @@ def passes(name, value, *, allowed=None, denied=None):
         ("metadata", {"a": "1"}, [{"a": "1"}, {"a": 1}, "a=1", ["a=1"], '{"a": 1}']),
     ],
 )
-def test_a_denied_value_is_denied_however_it_is_sent(name, denied, values):
-    assert [value for value in values if passes(name, value, denied=[denied])] == []
+def test_denied_value_is_denied_in_any_representation(name, denied, values):
+    assert [value for value in values if is_allowed(name, value, denied=[denied])] == []
 
 
-def test_other_values_pass():
-    assert passes("exportable", False, denied=[True])
-    assert passes("num_uses", 2, denied=[1])
-    assert passes("ttl", "2h", denied=["1h"])
-    assert passes("policies", ["dev", "ops"], denied=["boss"])
-    assert passes("policies", [], denied=["boss"])
-    assert passes("unknown", "BOSS", denied=["boss"]), "what has no type counts as it was sent: a secret's own fields"
+def test_values_that_are_not_denied_pass():
+    assert is_allowed("exportable", False, denied=[True])
+    assert is_allowed("num_uses", 2, denied=[1])
+    assert is_allowed("ttl", "2h", denied=["1h"])
+    assert is_allowed("policies", ["dev", "ops"], denied=["boss"])
+    assert is_allowed("policies", [], denied=["boss"])
+    assert is_allowed("unknown", "BOSS", denied=["boss"]), (
+        "what has no type counts as it was sent: a secret's own fields"
+    )
 
 
 @pytest.mark.parametrize(
@@ -77,9 +79,9 @@ def test_other_values_pass():
         ("metadata", {"a": "1"}, [{"a": "1"}, "a=1"], [{"a": "2"}, {"a": "1", "b": "2"}]),
     ],
 )
-def test_an_allowed_value_is_allowed_however_it_is_sent_and_nothing_else_is(name, allowed, values, others):
-    assert [value for value in values if not passes(name, value, allowed=[allowed])] == []
-    assert [value for value in others if passes(name, value, allowed=[allowed])] == []
+def test_allowed_value_passes_in_any_representation_and_no_other_does(name, allowed, values, others):
+    assert [value for value in values if not is_allowed(name, value, allowed=[allowed])] == []
+    assert [value for value in others if is_allowed(name, value, allowed=[allowed])] == []
 
 
 VALUES = st.one_of(st.booleans(), st.integers(-2, 5), st.sampled_from(["true", "1", "0", "a", "A", "a,b", "*", "a*"]))
@@ -87,20 +89,20 @@ VALUES = st.one_of(st.booleans(), st.integers(-2, 5), st.sampled_from(["true", "
 
 @pytest.mark.integration
 @given(st.sampled_from(sorted(FIELDS)), st.one_of(VALUES, st.lists(VALUES, max_size=2)), VALUES)
-def test_values_that_read_the_same_are_treated_the_same(name, value, pattern):
-    """What a field makes of a value is that value, too."""
+def test_value_and_its_coerced_form_get_the_same_decision(name, value, pattern):
+    """A caller must not bypass a constraint by sending another representation of a value."""
     try:
-        read = FIELDS[name].coerce(value)
+        coerced = FIELDS[name].coerce(value)
     except ValueError:
         return
-    assert passes(name, value, denied=[pattern]) <= passes(name, read, denied=[pattern])
-    if isinstance(value, str) == isinstance(read, str):
-        assert passes(name, value, allowed=[pattern]) == passes(name, read, allowed=[pattern])
+    assert is_allowed(name, value, denied=[pattern]) <= is_allowed(name, coerced, denied=[pattern])
+    if isinstance(value, str) == isinstance(coerced, str):
+        assert is_allowed(name, value, allowed=[pattern]) == is_allowed(name, coerced, allowed=[pattern])
 
 
 @pytest.mark.parametrize("kind", ["allowed", "denied"])
 def test_request_that_needs_too_many_comparisons_is_denied(kind):
     patterns = ["dev*" if kind == "allowed" else "ops*", *(f"*{number}x" for number in range(1000))]
-    assert passes("policies", ["dev"] * 50, **{kind: patterns})
-    assert not passes("policies", ["dev"] * 1000, **{kind: patterns})
-    assert not passes("role", "dev" * 40_000, **{kind: patterns})
+    assert is_allowed("policies", ["dev"] * 50, **{kind: patterns})
+    assert not is_allowed("policies", ["dev"] * 1000, **{kind: patterns})
+    assert not is_allowed("role", "dev" * 40_000, **{kind: patterns})

@@ -6,7 +6,7 @@ from strongroom_node.policy import capability as c
 from strongroom_node.policy.parse import PolicyInvalid, decode_text, parse_policy
 
 
-def reason(text):
+def get_parse_error(text):
     with pytest.raises(PolicyInvalid) as caught:
         parse_policy("p", text)
     return str(caught.value)
@@ -54,20 +54,23 @@ def reason(text):
         ),
     ],
 )
-def test_errors_are_told_in_known_words(text, expected):
-    assert reason(text) == "failed to parse policy: " + expected
+def test_parse_errors_match_those_of_vault(text, expected):
+    assert get_parse_error(text) == "failed to parse policy: " + expected
 
 
-def test_known_words_are_explained():
-    assert reason("path \u201cx\u201d {}") == 'failed to parse policy: At 1:6: illegal char; typographic quotes: use "'
+def test_typographic_quotes_get_a_hint():
+    assert (
+        get_parse_error("path \u201cx\u201d {}")
+        == 'failed to parse policy: At 1:6: illegal char; typographic quotes: use "'
+    )
 
 
-def test_a_comma_before_a_closing_bracket_means_nothing():
+def test_trailing_comma_in_json_is_ignored():
     policy = parse_policy("p", '{"path":{"a/*":{"capabilities":["read",]},}}')
     assert [rule.path for rule in policy.rules] == ["a/*"]
 
 
-def test_rules():
+def test_rules_are_parsed_with_all_their_settings():
     policy = parse_policy(
         "p",
         """
@@ -85,14 +88,14 @@ def test_rules():
         }
         """,
     )
-    kv, old, none, off, w = policy.rules
+    kv, old, none, denied, wrapped = policy.rules
     assert (kv.path, kv.capabilities) == ("kv/*", c.READ | c.LIST)
     assert old.capabilities == c.CREATE | c.READ | c.UPDATE | c.DELETE | c.LIST
     assert none.capabilities == 0
-    assert off.capabilities == c.DENY
-    assert (w.min_wrapping_ttl, w.max_wrapping_ttl) == (60.0, 7200.0)
-    assert w.allowed == {"foo": ("a", 1, True, "b")}
-    assert w.required == ("bar",)
+    assert denied.capabilities == c.DENY
+    assert (wrapped.min_wrapping_ttl, wrapped.max_wrapping_ttl) == (60.0, 7200.0)
+    assert wrapped.allowed == {"foo": ("a", 1, True, "b")}
+    assert wrapped.required == ("bar",)
 
 
 @pytest.mark.parametrize(
@@ -105,7 +108,7 @@ def test_rules():
         'path "x" { capabilities = ["read",] } # comment',
     ],
 )
-def test_the_same_policy_in_other_words(text):
+def test_hcl_and_json_variants_parse_to_the_same_rule(text):
     (rule,) = parse_policy("p", text).rules
     assert (rule.path, rule.capabilities) == ("x", c.READ)
 
@@ -115,18 +118,18 @@ def test_json_rules_may_hold_nothing_but_objects():
     assert rule.allowed == {"a": ()}
 
 
-def test_what_has_no_effect_is_said():
+def test_unsupported_restriction_gives_a_warning():
     policy = parse_policy("p", 'path "x" { capabilities = ["read"] mfa_methods = ["a"] }')
     assert policy.warnings == ('path "x": mfa_methods is not supported, so this rule denies all access',)
 
 
-def test_base64_texts_are_decoded_and_others_left():
+def test_policy_text_is_decoded_only_if_it_is_base64():
     text = 'path "secret/bas" { capabilities = ["read"] }'
     assert decode_text(base64.b64encode(text.encode()).decode()) == text
     assert decode_text(text) == text
     assert decode_text("") == ""
 
 
-def test_deep_and_long_texts_are_refused_quickly():
-    assert "nested too deeply" in reason('path "x" { allowed_parameters = { a = ' + "[" * 100_000)
-    assert "longer than" in reason("#" * (2 << 20))
+def test_deeply_nested_or_oversized_policy_is_rejected():
+    assert "nested too deeply" in get_parse_error('path "x" { allowed_parameters = { a = ' + "[" * 100_000)
+    assert "longer than" in get_parse_error("#" * (2 << 20))

@@ -42,7 +42,7 @@ LETTERS = 'rule "charset" { charset = "abcde" }'
         ("length = 20 {", "invalid password policy: At 1:13: expected: IDENT | STRING got: LBRACE"),
     ],
 )
-def test_refused(text, reason):
+def test_invalid_password_policy_is_rejected(text, reason):
     with pytest.raises(PasswordPolicyInvalid) as caught:
         parse_password_policy(text)
     assert str(caught.value) == reason
@@ -57,7 +57,7 @@ def test_refused(text, reason):
         "bGVuZ3RoID0gMjAKcnVsZSAiY2hhcnNldCIgeyBjaGFyc2V0ID0gImFiYyIgbWluLWNoYXJzID0gMSB9",
     ],
 )
-def test_read(text):
+def test_password_policy_is_parsed_from_hcl_json_and_base64(text):
     assert parse_password_policy(text) == PasswordPolicy(20, (CharsetRule("abc", 1),))
 
 
@@ -68,18 +68,18 @@ RULES = st.lists(
 
 @pytest.mark.integration
 @given(RULES, st.integers(0, 20))
-def test_passwords_meet_their_policy(rules, more):
-    length = max(4, sum(rule.count_min for rule in rules) + more)
-    made = PasswordGenerator(random_bytes).generate(PasswordPolicy(length, tuple(rules)))
-    assert len(made) == length
-    assert set(made) <= set("".join(rule.charset for rule in rules))
+def test_passwords_meet_their_policy(rules, extra_length):
+    length = max(4, sum(rule.count_min for rule in rules) + extra_length)
+    password = PasswordGenerator(random_bytes).generate(PasswordPolicy(length, tuple(rules)))
+    assert len(password) == length
+    assert set(password) <= set("".join(rule.charset for rule in rules))
     for rule in rules:
-        assert sum(char in rule.charset for char in made) >= rule.count_min
+        assert sum(char in rule.charset for char in password) >= rule.count_min
 
 
-def test_no_character_is_likelier_than_another():
-    everything = itertools.cycle(bytes([n]) for n in range(256))
-    generator = PasswordGenerator(lambda n: b"".join(next(everything) for _ in range(n)))
+def test_characters_are_chosen_without_modulo_bias():
+    all_bytes = itertools.cycle(bytes([n]) for n in range(256))
+    generator = PasswordGenerator(lambda n: b"".join(next(all_bytes) for _ in range(n)))
     charset = "".join(chr(0x100 + n) for n in range(100))
     policy = PasswordPolicy(100, (CharsetRule(charset),))
     counts = Counter("".join(generator.generate(policy) for _ in range(20)))
@@ -87,8 +87,8 @@ def test_no_character_is_likelier_than_another():
     assert max(counts.values()) - min(counts.values()) == 0
 
 
-def test_a_rule_that_chance_never_meets():
+def test_improbable_min_chars_is_met_and_shuffled():
     policy = PasswordPolicy(100, (CharsetRule("a", 90), CharsetRule("bcdefghijklmnop")))
-    made = PasswordGenerator(random_bytes).generate(policy)
-    assert made.count("a") >= 90
-    assert made[:90] != "a" * 90
+    password = PasswordGenerator(random_bytes).generate(policy)
+    assert password.count("a") >= 90
+    assert password[:90] != "a" * 90

@@ -42,7 +42,7 @@ def policies(barrier, clock):
     return PolicyStore(barrier, clock)
 
 
-async def test_write_read_list_delete(policies):
+async def test_policy_can_be_written_read_listed_and_deleted(policies):
     await policies.ensure_defaults()
     await policies.write("SpUpper", READ_A)
     assert policies.read("SPUPPER").text == READ_A
@@ -69,7 +69,7 @@ async def test_write_read_list_delete(policies):
         ("", READ_A, "policy name missing"),
     ],
 )
-async def test_refused_writes(policies, name, text, reason):
+async def test_invalid_policy_write_is_rejected(policies, name, text, reason):
     with pytest.raises(BadRequest) as caught:
         await policies.write(name, text)
     assert caught.value.messages == (reason,)
@@ -78,13 +78,13 @@ async def test_refused_writes(policies, name, text, reason):
 @pytest.mark.parametrize(
     ("name", "reason"), [("root", 'cannot delete "root" policy'), ("Default", "cannot delete default policy")]
 )
-async def test_refused_deletes(policies, name, reason):
+async def test_root_and_default_cannot_be_deleted(policies, name, reason):
     with pytest.raises(BadRequest) as caught:
         await policies.delete(name)
     assert caught.value.messages == (reason,)
 
 
-async def test_built_in_policies(policies):
+async def test_built_in_policies_exist_and_default_can_be_changed(policies):
     assert policies.read("root").text == ""
     assert "cubbyhole/*" in policies.read("default").text
     assert policies.get_acl(("root",)).is_root
@@ -94,7 +94,7 @@ async def test_built_in_policies(policies):
     assert policies.get_acl(("default",)).capabilities("cubbyhole/x") == ["deny"]
 
 
-async def test_changes_take_effect_at_once(policies):
+async def test_policy_changes_take_effect_immediately(policies):
     assert policies.get_acl(("p",)).capabilities("a") == ["deny"]
     await policies.write("p", READ_A)
     first = policies.get_acl(("p",))
@@ -113,8 +113,8 @@ async def test_templates_follow_the_identity(policies):
     assert policies.get_acl(("own",), ann).capabilities("own/ann") == ["read"]
     assert policies.get_acl(("own",), bob).capabilities("own/ann") == ["deny"]
     assert policies.get_acl(("own",), None).capabilities("own/ann") == ["deny"]
-    kept = policies.get_acl(("own",), ann)
-    assert policies.get_acl(("own",), IdentityContext("e1", "ann")) is kept
+    cached = policies.get_acl(("own",), ann)
+    assert policies.get_acl(("own",), IdentityContext("e1", "ann")) is cached
     renamed = IdentityContext("e1", "anna")
     assert policies.get_acl(("own",), renamed).capabilities("own/ann") == ["deny"]
     assert policies.get_acl(("own",), renamed).capabilities("own/anna") == ["read"]
@@ -125,18 +125,18 @@ async def test_without_templates_callers_share_one_acl(policies):
     assert policies.get_acl(("p",), IdentityContext("e1", "ann")) is policies.get_acl(("p",))
 
 
-async def test_rules_end_in_time(policies, clock):
+async def test_rule_stops_granting_at_its_expiration(policies, clock):
     await policies.write("p", 'path "a" { capabilities = ["read"] expiration = 2000 }')
     assert policies.get_acl(("p",)).capabilities("a") == ["read"]
     clock.now = 2000.0
     assert policies.get_acl(("p",)).capabilities("a") == ["deny"]
 
 
-async def test_names_that_storage_refuses_grant_nothing(policies):
+async def test_invalid_policy_name_grants_nothing(policies):
     assert policies.get_acl(("..", "a/", "x" * 600, "")).capabilities("a") == ["deny"]
 
 
-async def test_a_stored_policy_that_does_not_parse_stops_its_holders(policies, barrier):
+async def test_unparsable_stored_policy_fails_acl_compilation(policies, barrier):
     view = barrier.view("sys/policy/acl/")
     with view.transaction() as tx:
         tx.put("bad", pack({"name": "bad", "text": "just words"}))
@@ -146,21 +146,21 @@ async def test_a_stored_policy_that_does_not_parse_stops_its_holders(policies, b
 
 
 @pytest.mark.integration
-async def test_a_long_policy_holds_up_nobody(policies, barrier):
+async def test_large_policy_is_compiled_off_the_event_loop(policies, barrier):
     text = "".join(f'path "secret/data/{n}/*" {{ capabilities = ["read"] }}\n' for n in range(15_000))
-    with pauses() as found:
+    with pauses() as measured:
         await policies.write("long", text)
         for reader in (policies, PolicyStore(barrier)):  # as on another node
             with pytest.raises(PolicyNotCompiled):
                 reader.get_acl(("long",), inline=False)
             await asyncio.gather(*(reader.precompile(("long",)) for _ in range(5)))
             assert reader.get_acl(("long",), inline=False).capabilities("secret/data/7/a") == ["read"]
-    assert found.longest < 0.1  # a rule takes 20 us and more: all at once are 0.3 s
+    assert measured.longest < 0.1  # at 20 us or more per rule, compiling inline would take 0.3 s
     await policies.write("other", READ_A)
     assert policies.get_acl(("long",), inline=False).capabilities("a") == ["deny"]
 
 
-async def test_many_templates_hold_up_nobody(policies):
+async def test_many_templated_rules_are_not_compiled_inline(policies):
     await policies.write("own", "".join(f'path "{n}/{{{{identity.entity.name}}}}" {{ }}\n' for n in range(1_000)))
     for name in ("ann", "bob"):
         with pytest.raises(PolicyNotCompiled):
@@ -169,20 +169,20 @@ async def test_many_templates_hold_up_nobody(policies):
         assert policies.get_acl(("own",), IdentityContext(name, name), inline=False)
 
 
-def test_passwords_without_a_policy(policies):
-    made = {policies.generate_password("") for _ in range(50)}
-    assert len(made) == 50
-    for password in made:
+def test_default_password_has_all_character_classes(policies):
+    passwords = {policies.generate_password("") for _ in range(50)}
+    assert len(passwords) == 50
+    for password in passwords:
         assert re.fullmatch(r"(?=.*[a-z])(?=.*[A-Z])(?=.*[0-9])(?=.*-)[a-zA-Z0-9-]{20}", password)
 
 
-async def test_password_policies(policies):
+async def test_password_policy_can_be_written_used_and_deleted(policies):
     text = 'length = 20 rule "charset" { charset = "abcde" min-chars = 1 }'
     await policies.write_password_policy("spp", text)
     assert policies.read_password_policy("spp") == text
     assert policies.list_password_policies() == ["spp"]
-    made = policies.generate_password("spp")
-    assert len(made) == 20
+    password = policies.generate_password("spp")
+    assert len(password) == 20
     await policies.delete_password_policy("spp")
     await policies.delete_password_policy("spp")
     assert policies.read_password_policy("spp") is None
@@ -195,6 +195,6 @@ async def test_password_policies(policies):
         ("p", text + " " * 65536, "a password policy has at most 65536 characters"),
         ("p", "length = 3", "invalid password policy: 1 error occurred:\n\t* no charset specified\n\n"),
     ]:
-        with pytest.raises(BadRequest) as refused:
+        with pytest.raises(BadRequest) as raised:
             await policies.write_password_policy(name, bad)
-        assert refused.value.messages == (f"1 error occurred:\n\t* {reason}\n\n",)
+        assert raised.value.messages == (f"1 error occurred:\n\t* {reason}\n\n",)

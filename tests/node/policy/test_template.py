@@ -49,7 +49,7 @@ ANN = IdentityContext(
         ("", None),
     ],
 )
-def test_selectors(selector, value):
+def test_selector_renders_its_value_or_fails(selector, value):
     path = "x/{{" + selector + "}}/y"
     assert render_template(path, ANN, PATH_MARKS) == (None if value is None else f"x/{value}/y")
     assert render_template(path, None, PATH_MARKS) is None
@@ -81,15 +81,15 @@ def test_unresolved_blocks_are_dropped_and_others_stay():
 
 
 @pytest.mark.parametrize("path", ["a}}", "{{a", "{{a}}}}", "{{{{a}}", "a}}b{{c"])
-def test_unbalanced_braces(path):
+def test_unbalanced_braces_are_rejected(path):
     with pytest.raises(TemplateInvalid):
         check_template(path)
     assert check_template("{{a}}/{{b}}")
     assert not check_template("a{b}")
 
 
-def refused(team, text, path):
-    """Whether a caller of a team may not read a path below a grant of everything, with a policy beside it."""
+def is_denied(team, text, path):
+    """Return whether a team's member is denied a path, given `text` and a policy that grants `kv/*`."""
     caller = IdentityContext("e", "ann", metadata={} if team is None else {"team": team})
     policies = [parse_policy("all", 'path "kv/*" { capabilities = ["read"] }'), parse_policy("p", text)]
     return not compile_policies(policies, identity=caller).check(Operation.READ, path).allowed
@@ -99,19 +99,19 @@ TEAM = "{{identity.entity.metadata.team}}"
 
 
 @pytest.mark.parametrize("team", ["red/one", "red*", "+", "*", "a+b"])
-def test_a_denial_whose_value_means_something_in_a_path_denies_every_segment_in_its_place(team):
+def test_deny_with_an_unsafe_template_value_matches_any_segment(team):
     text = f'path "kv/{TEAM}/*" {{ capabilities = ["deny"] }} path "kv/open/x" {{ capabilities = ["read"] }}'
-    assert refused(team, text, "kv/red/one")
-    assert refused(team, text, "kv/any/thing/else")
-    assert not refused(team, text, "kv/red")
-    assert not refused(team, text, "kv/open/x")
+    assert is_denied(team, text, "kv/red/one")
+    assert is_denied(team, text, "kv/any/thing/else")
+    assert not is_denied(team, text, "kv/red")
+    assert not is_denied(team, text, "kv/open/x")
 
 
-def test_a_denial_without_any_value_is_left_out():
-    assert not refused(None, f'path "kv/{TEAM}/*" {{ capabilities = ["deny"] }}', "kv/red/one")
+def test_deny_with_a_missing_template_value_is_skipped():
+    assert not is_denied(None, f'path "kv/{TEAM}/*" {{ capabilities = ["deny"] }}', "kv/red/one")
 
 
-def test_a_denial_that_cannot_be_filled_ends_in_time():
+def test_deny_with_an_unsafe_template_value_still_expires():
     text = (
         f'path "kv/{TEAM}/*" {{ capabilities = ["deny"] expiration = 100 }} path "kv/*" {{ capabilities = ["read"] }}'
     )
@@ -123,28 +123,28 @@ def test_a_denial_that_cannot_be_filled_ends_in_time():
 
 SEGMENT = st.sampled_from(["a", "b", "ab", "+", "", TEAM, f"a{TEAM}", f"{TEAM}b"])
 DENIALS = st.builds(
-    lambda parts, star: "/".join(["kv", *parts]) + star,
+    lambda segments, star: "/".join(["kv", *segments]) + star,
     st.lists(SEGMENT, min_size=1, max_size=3),
     st.sampled_from(["", "*"]),
 ).filter(lambda pattern: "+*" not in pattern)
 GRANTS = st.lists(st.sampled_from(["kv/*", "kv/a/*", "kv/+/b", "kv/a/b", "kv/+/+/*", "kv/ab*", "kv/+"]), min_size=1)
-ASKED = st.lists(st.sampled_from(["a", "b", "ab", "aab", "bb"]), min_size=1, max_size=4).map(
-    lambda parts: "/".join(["kv", *parts])
+PATHS = st.lists(st.sampled_from(["a", "b", "ab", "aab", "bb"]), min_size=1, max_size=4).map(
+    lambda segments: "/".join(["kv", *segments])
 )
 
 
 @pytest.mark.integration
 @settings(max_examples=500)
-@given(st.lists(DENIALS, min_size=1, max_size=3), GRANTS, ASKED, st.sampled_from(["a", "b", "ab", "aa"]))
-def test_no_value_permits_more_than_another(denials, grants, path, team):
-    """Whoever has a value that cannot stand in a path may do nothing that any other value forbids."""
+@given(st.lists(DENIALS, min_size=1, max_size=3), GRANTS, PATHS, st.sampled_from(["a", "b", "ab", "aa"]))
+def test_unsafe_template_value_never_permits_more_than_a_safe_one(denials, grants, path, team):
+    """A value that is not valid in a path must be denied whatever any other value is denied."""
     text = "".join(f'path "{pattern}" {{ capabilities = ["deny"] }} ' for pattern in denials)
     text += "".join(f'path "{pattern}" {{ capabilities = ["read"] }} ' for pattern in grants)
     policy = parse_policy("p", text)
 
-    def may(value):
+    def is_allowed(value):
         caller = IdentityContext("e", "ann", metadata={"team": value})
         return compile_policies([policy], identity=caller).check(Operation.READ, path).allowed
 
-    if not may(team):
-        assert not may("x/y")
+    if not is_allowed(team):
+        assert not is_allowed("x/y")

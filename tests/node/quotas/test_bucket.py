@@ -1,4 +1,4 @@
-"""Rate-limit buckets against a plain model, and the choice of the closest quota."""
+"""Rate-limit buckets against a reference model, and the selection of the most specific quota."""
 
 import pytest
 from hypothesis import given
@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from strongroom_node.quotas.bucket import TABLE_BYTES, RateLimit, RateLimitBuckets, RateLimits
 
 
-def test_a_window_lets_the_rate_pass_and_then_refuses():
+def test_window_allows_the_rate_and_then_rejects():
     rule = RateLimit(name="q", rate=2.0, interval=60.0)
     buckets = RateLimitBuckets()
     assert [buckets.count_request(rule, "10.0.0.1", 0.0).allowed for _ in range(3)] == [True, True, False]
@@ -17,33 +17,33 @@ def test_a_window_lets_the_rate_pass_and_then_refuses():
 
 def test_processes_that_share_a_table_share_the_rate():
     rule, table = RateLimit(name="q", rate=2.0, interval=60.0), bytearray(TABLE_BYTES)
-    first, second, stranger = (
+    first, second, other_key = (
         RateLimitBuckets(table, b"k"),
         RateLimitBuckets(table, b"k"),
         RateLimitBuckets(table, b"other"),
     )
-    assert [each.count_request(rule, "a", 0.0).allowed for each in (first, second, first, second)] == [
+    assert [buckets.count_request(rule, "a", 0.0).allowed for buckets in (first, second, first, second)] == [
         True,
         True,
         False,
         False,
     ]
-    assert stranger.count_request(rule, "a", 0.0).allowed
+    assert other_key.count_request(rule, "a", 0.0).allowed
 
 
-def test_a_blocked_client_stays_out_though_its_window_is_over():
+def test_blocked_client_is_rejected_after_its_window_ends():
     rule = RateLimit(name="q", rate=1.0, interval=1.0, block_interval=30.0)
     buckets = RateLimitBuckets()
     assert buckets.count_request(rule, "c", 0.0).allowed
-    refused = buckets.count_request(rule, "c", 0.5)
-    assert (refused.allowed, refused.retry_after_seconds) == (False, 30.0)
+    rejected = buckets.count_request(rule, "c", 0.5)
+    assert (rejected.allowed, rejected.retry_after_seconds) == (False, 30.0)
     assert not buckets.count_request(rule, "c", 20.0).allowed
     assert buckets.count_request(rule, "c", 31.0).allowed
 
 
 @pytest.mark.integration
 @given(st.lists(st.floats(0, 5), max_size=60), st.integers(1, 5))
-def test_never_more_than_the_rate_in_one_window(gaps, rate):
+def test_window_never_allows_more_than_the_rate(gaps, rate):
     rule, buckets, now = RateLimit(name="q", rate=float(rate), interval=3.0), RateLimitBuckets(), 0.0
     start, used = None, 0
     for gap in gaps:
@@ -55,17 +55,17 @@ def test_never_more_than_the_rate_in_one_window(gaps, rate):
         used += allowed
 
 
-def test_the_longest_fitting_path_governs():
+def test_quota_with_the_longest_matching_path_applies():
     rules = [
         RateLimit(name="all", rate=1),
         RateLimit(name="mount", rate=1, path="kv/"),
         RateLimit(name="glob", rate=1, path="kv/team*"),
         RateLimit(name="exact", rate=1, path="kv/team/x"),
     ]
-    found = [
+    names = [
         RateLimits(rules).find_most_specific(path).name for path in ("sys/mounts", "kv/a", "kv/team/y", "kv/team/x")
     ]
-    assert found == ["all", "mount", "glob", "exact"]
+    assert names == ["all", "mount", "glob", "exact"]
     assert RateLimits(rules[1:]).find_most_specific("sys/mounts") is None
 
 
@@ -82,10 +82,10 @@ _PATHS = st.lists(st.sampled_from(["a", "b", "ab", ""]), min_size=1, max_size=4)
 @given(
     st.lists(st.builds(lambda path, end: path + end, _PATHS, st.sampled_from(["", "/", "*", "/*"])), max_size=8), _PATHS
 )
-def test_the_closest_is_the_first_of_the_highest_rank(written, path):
+def test_most_specific_quota_has_the_highest_rank(written, path):
     rules = [RateLimit(name=str(number), rate=1.0, path=text) for number, text in enumerate(dict.fromkeys(written))]
-    found = RateLimits(rules).find_most_specific(path)
-    fitting = [rule for rule in rules if rule.rank_match(path) >= 0]
-    assert (found is None) == (not fitting)
-    if found is not None:
-        assert found.rank_match(path) == max(rule.rank_match(path) for rule in fitting)
+    selected = RateLimits(rules).find_most_specific(path)
+    matching = [rule for rule in rules if rule.rank_match(path) >= 0]
+    assert (selected is None) == (not matching)
+    if selected is not None:
+        assert selected.rank_match(path) == max(rule.rank_match(path) for rule in matching)

@@ -1,4 +1,4 @@
-"""`list_changes` names the keys of a folder that differ from an earlier state."""
+"""`list_changes` lists the keys under a prefix that differ from an earlier state."""
 
 from support.harness.node import running_node
 from support.samples.crowds import put_all

@@ -11,36 +11,36 @@ from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 
 @pytest.fixture
 async def server():
-    async with FakeAccounts() as made:
-        yield made
+    async with FakeAccounts() as server:
+        yield server
 
 
 @pytest.fixture
 async def node(server):
-    """A node with the engine at `accounts/`, and a role."""
-    async with running_node() as made:
-        made.core.components.plugins.register(ENGINE)
-        await made.request("update", "sys/mounts/accounts", type="example")
-        await made.request("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
-        await made.request("update", "accounts/roles/dev", group="people", ttl="1h")
-        yield made
+    """Run a node with the engine at `accounts/`, and a role."""
+    async with running_node() as node:
+        node.core.components.plugins.register(ENGINE)
+        await node.request("update", "sys/mounts/accounts", type="example")
+        await node.request("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
+        await node.request("update", "accounts/roles/dev", group="people", ttl="1h")
+        yield node
 
 
-async def test_an_account_lasts_as_long_as_its_lease(node, server):
-    made = await node.request("read", "accounts/creds/dev")
-    assert made.secret.ttl == 3600
-    assert server.accounts == {made.data["username"]: (made.data["password"], "people")}
-    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+async def test_account_is_created_with_its_lease_and_deleted_on_revocation(node, server):
+    response = await node.request("read", "accounts/creds/dev")
+    assert response.secret.ttl == 3600
+    assert server.accounts == {response.data["username"]: (response.data["password"], "people")}
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert not server.accounts
 
 
-async def test_records_are_read_without_what_is_secret(node, server):
+async def test_record_reads_omit_secret_fields(node, server):
     assert (await node.request("read", "accounts/config")).data == {"host": "127.0.0.1", "port": server.port}
     assert (await node.request("read", "accounts/roles/dev")).data == {"group": "people", "ttl": 3600}
     assert (await node.request("list", "accounts/roles")).data["keys"] == ["dev"]
 
 
-async def test_refusals_name_their_cause(node):
+async def test_errors_report_their_cause(node):
     assert isinstance(await node.expect_error("update", "accounts/config", port=0), BadRequest)
     assert (await node.expect_error("read", "accounts/creds/other")).messages == ("unknown role",)
     await node.request("update", "accounts/roles/dev", group="nobody")
@@ -52,12 +52,12 @@ async def test_the_engine_connects_again_after_an_outage(node, server):
     await server.close()
     assert isinstance(await node.expect_error("read", "accounts/creds/dev"), SystemUnreachable)
     await server.open()
-    node.time += 1  # it is not tried at once
+    node.time += 1  # wait out the backoff
     await node.request("read", "accounts/creds/dev")
     assert len(server.accounts) == 2
 
 
-async def test_a_late_answer_is_not_taken_for_the_next(node, server, monkeypatch):
+async def test_late_response_is_not_mistaken_for_the_next_one(node, server, monkeypatch):
     await node.request("update", "accounts/roles/other", group="nobody")
     server.may_answer.clear()
     with monkeypatch.context() as patched:
@@ -65,11 +65,11 @@ async def test_a_late_answer_is_not_taken_for_the_next(node, server, monkeypatch
         assert isinstance(await node.expect_error("read", "accounts/creds/other"), SystemUnreachable)
     server.may_answer.set()
     node.time += 1
-    made = await node.request("read", "accounts/creds/dev")
-    assert list(server.accounts) == [made.data["username"]]
+    response = await node.request("read", "accounts/creds/dev")
+    assert list(server.accounts) == [response.data["username"]]
 
 
-async def test_the_connection_is_let_go_with_the_mount(node, server):
+async def test_connection_is_closed_when_the_mount_is_reloaded(node, server):
     await node.request("read", "accounts/creds/dev")
     await node.request("read", "accounts/creds/dev")
     assert len(server.connections) == 1

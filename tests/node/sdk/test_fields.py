@@ -1,4 +1,4 @@
-"""Weak typing of fields: what Vault's clients send and what is refused."""
+"""Weak typing of fields: the values that Vault's clients send, and those that are rejected."""
 
 import pytest
 from hypothesis import given
@@ -17,17 +17,17 @@ ALL = {kind.__name__: kind() for kind in fields.Field.__subclasses__()}
 
 @pytest.mark.integration
 @given(st.sampled_from(sorted(ALL)), json_values)
-def test_any_json_is_read_or_refused(name, value):
-    refusal = name
+def test_any_json_value_is_coerced_or_rejected(name, value):
+    message = name
     try:
         fields.coerce_fields(ALL, {name: value})
     except BadRequest as error:
-        refusal = str(error)
-    assert name in refusal
+        message = str(error)
+    assert name in message
 
 
 @pytest.mark.parametrize(
-    ("field", "given_", "read"),
+    ("field", "value", "expected"),
     [
         (fields.Text(), 5, "5"),
         (fields.Text(), True, "1"),
@@ -49,8 +49,8 @@ def test_any_json_is_read_or_refused(name, value):
         (fields.Map(), '{"a": [1]}', {"a": [1]}),
     ],
 )
-def test_weak_typing(field, given_, read):
-    assert field.coerce(given_) == read
+def test_value_is_coerced_to_the_field_type(field, value, expected):
+    assert field.coerce(value) == expected
 
 
 @pytest.mark.parametrize(
@@ -70,17 +70,17 @@ def test_weak_typing(field, given_, read):
         (fields.Text(), {}),
     ],
 )
-def test_what_does_not_fit_is_refused_without_its_value(field, bad):
-    with pytest.raises(BadRequest) as refused:
+def test_invalid_value_is_rejected_with_the_field_name(field, bad):
+    with pytest.raises(BadRequest) as raised:
         fields.coerce_fields({"f": field}, {"f": bad})
-    assert '"f"' in str(refused.value)
+    assert '"f"' in str(raised.value)
 
 
-def test_unknown_fields_are_left_out():
+def test_unknown_fields_are_dropped():
     assert fields.coerce_fields({"a": fields.Text()}, {"b": 1}) == {}
 
 
 @pytest.mark.parametrize("kind", [fields.Number(), fields.Duration(), fields.Int()])
-def test_a_number_of_any_length_is_out_of_range_and_no_fault_of_the_server(kind):
+def test_huge_number_is_invalid_instead_of_a_server_error(kind):
     with pytest.raises(fields.FieldInvalid):
         kind.coerce(10**400)

@@ -1,4 +1,4 @@
-"""Finding the declared path that a request means."""
+"""Matching a request to its declared path."""
 
 import time
 
@@ -23,40 +23,40 @@ TABLE = PathTable(
 )
 
 
-def found(relative, operation=Operation.READ):
+def match_path(relative, operation=Operation.READ):
     match = TABLE.match(relative, operation)
     return None if match is None else (match[0].pattern, match[1])
 
 
-def test_segments_and_rests():
-    assert found("config") == ("config", {})
-    assert found("users/ann") == ("users/{name}", {"name": "ann"})
-    assert found("users/ann/password", Operation.UPDATE) == ("users/{name}/password", {"name": "ann"})
-    assert found("data/a/b/") == ("data/{path+}", {"path": "a/b/"})
-    assert found("data/") is None
-    assert found("users/a/b") is None
-    assert found("config/") is None
+def test_patterns_capture_one_segment_or_the_rest():
+    assert match_path("config") == ("config", {})
+    assert match_path("users/ann") == ("users/{name}", {"name": "ann"})
+    assert match_path("users/ann/password", Operation.UPDATE) == ("users/{name}/password", {"name": "ann"})
+    assert match_path("data/a/b/") == ("data/{path+}", {"path": "a/b/"})
+    assert match_path("data/") is None
+    assert match_path("users/a/b") is None
+    assert match_path("config/") is None
 
 
 def test_a_list_drops_its_slash():
-    assert found("users/", Operation.LIST) == ("users", {})
+    assert match_path("users/", Operation.LIST) == ("users", {})
 
 
 def test_a_later_pattern_with_the_operation_wins():
-    assert found("roles/x/", Operation.LIST) == ("roles/{path+}", {"path": "x"})
-    assert found("roles/x", Operation.DELETE) == ("roles/{name}", {"name": "x"})
+    assert match_path("roles/x/", Operation.LIST) == ("roles/{path+}", {"path": "x"})
+    assert match_path("roles/x", Operation.DELETE) == ("roles/{name}", {"name": "x"})
 
 
 def test_a_newline_does_not_end_a_segment():
-    assert found("users/ann\n") == ("users/{name}", {"name": "ann\n"})
-    assert found("config\n") is None
+    assert match_path("users/ann\n") == ("users/{name}", {"name": "ann\n"})
+    assert match_path("config\n") is None
 
 
 def test_matching_a_huge_path_is_linear():
     def seconds(size):
         start = time.perf_counter()
         for _ in range(20):
-            found("users/" + "a/" * size)
+            match_path("users/" + "a/" * size)
         return time.perf_counter() - start
 
     seconds(1000)

@@ -1,4 +1,4 @@
-"""Records: each declared kind as clients use it, and what `on_change` and `change` promise to engines."""
+"""Records: each declared kind as clients use it, and the guarantees of `on_change` and `change`."""
 
 from dataclasses import replace
 from types import SimpleNamespace
@@ -23,7 +23,7 @@ SECRETS = [f"secrets/{name}" if name in auth.BUILTIN else name for name in engin
 """Names of the secrets engines; some have the name of an auth method."""
 
 
-def type_named(name, identity=None):
+def load_type(name, identity=None):
     if name == "identity":
         return declare_identity_engine(identity, {}.get, list)
     if name == "token":
@@ -45,7 +45,7 @@ async def mount():
         store = await open_memory(clock)
         stores.append(store)
         if isinstance(kind, str):
-            kind = type_named(kind, IdentityStore(store.barrier, clock))
+            kind = load_type(kind, IdentityStore(store.barrier, clock))
         return Mounted(store, kind, a_mount(kind.name, is_auth=kind.is_auth), clock)
 
     yield mounted
@@ -55,7 +55,7 @@ async def mount():
 
 def test_every_kind_has_an_example():
     names = ("identity", "token", *SECRETS, *auth.BUILTIN)
-    declared = {name: {path.pattern for path in record_paths(type_named(name).paths)} for name in names}
+    declared = {name: {path.pattern for path in record_paths(load_type(name).paths)} for name in names}
     assert {name: patterns for name, patterns in declared.items() if patterns} == {
         name: set(examples) for name, examples in EXAMPLES.items()
     }
@@ -65,7 +65,7 @@ def test_every_kind_has_an_example():
     ("name", "pattern"),
     [(name, pattern) for name, kinds in EXAMPLES.items() for pattern in kinds if isinstance(kinds[pattern], dict)],
 )
-async def test_a_kind_of_record(mount, name, pattern):
+async def test_record_kind_passes_the_shared_suite(mount, name, pattern):
     mounted = await mount(name)
     path = next(path for path in record_paths(mounted.table.paths) if path.pattern == pattern)
     await check_records(mounted, path, EXAMPLES[name][pattern])
@@ -74,14 +74,14 @@ async def test_a_kind_of_record(mount, name, pattern):
 
 
 async def _check_written_back(mounted, path, example):
-    """Else it is no setting: say `setting=False`."""
-    folder, brace, _ = path.pattern.partition("{")
-    relative = folder + NAMES.get(path.pattern, ("a",))[0] if brace else path.pattern
+    """Assert that a read can be written back. A path without that property must declare `setting=False`."""
+    prefix, brace, _ = path.pattern.partition("{")
+    relative = prefix + NAMES.get(path.pattern, ("a",))[0] if brace else path.pattern
     await mounted.request("update", relative, example)
-    shown = await mounted.body("read", relative)
-    assert shown.keys() <= path.response_fields.keys(), "declare the others as its `response_fields`"
-    await mounted.request("update", relative, shown)
-    assert await mounted.body("read", relative) == shown
+    data = await mounted.body("read", relative)
+    assert data.keys() <= path.response_fields.keys(), "declare the others as its `response_fields`"
+    await mounted.request("update", relative, data)
+    assert await mounted.body("read", relative) == data
 
 
 class Shelf(msgspec.Struct, frozen=True):
@@ -89,21 +89,21 @@ class Shelf(msgspec.Struct, frozen=True):
     width: int = 0
 
 
-def _note(tx, key, before, after):
-    """Where each shelf's width is kept beside it; a full one stays."""
+def _record_width(tx, key, before, after):
+    """Store each shelf's width under a second key, and reject the deletion of a shelf with books."""
     if after is None and before.books:
         raise BadRequest("the shelf is not empty")
     tx.put(f"width/{key}", b"gone" if after is None else b"%d" % after.width)
 
 
-def _changed(before, request):
+def _update_shelf(before, request):
     shelf = apply_request_fields(before or Shelf(), request)
     if shelf.width < 0:
         raise BadRequest("width cannot be negative")
     return shelf
 
 
-SHELVES = Records("shelf/", Shelf, on_change=_note, count_max=3)
+SHELVES = Records("shelf/", Shelf, on_change=_record_width, count_max=3)
 LIBRARY = EngineType(
     name="library",
     summary="",
@@ -112,13 +112,13 @@ LIBRARY = EngineType(
         "shelves/{name}",
         fields={"name": Text(), "books": StringList(), "width": Int()},
         describe=msgspec.structs.asdict,
-        decide=_changed,
+        decide=_update_shelf,
         help="Manage shelves.",
     ),
 )
 
 
-async def test_a_write_changes_what_is_given(mount):
+async def test_write_keeps_omitted_fields(mount):
     library = await mount(LIBRARY)
     await library.request("update", "shelves/a", {"books": "x,y", "width": 3})
     await library.request("update", "shelves/a", {"width": 4})
@@ -126,7 +126,7 @@ async def test_a_write_changes_what_is_given(mount):
     assert SHELVES.get(library.view, "a") == Shelf(("x", "y"), 4)
 
 
-async def test_what_belongs_to_a_record_changes_with_it_or_not_at_all(mount):
+async def test_on_change_is_atomic_with_the_record(mount):
     library = await mount(LIBRARY)
     await library.request("update", "shelves/a", {"books": "x", "width": 3})
     with pytest.raises(BadRequest, match="negative"):
@@ -141,7 +141,7 @@ async def test_what_belongs_to_a_record_changes_with_it_or_not_at_all(mount):
     assert library.view.get("width/b") is None, "nothing changed there"
 
 
-async def test_a_mount_takes_so_many_records(mount):
+async def test_record_count_is_limited(mount):
     library = await mount(LIBRARY)
     for name in "abc":
         await library.request("update", f"shelves/{name}", {"width": 1})

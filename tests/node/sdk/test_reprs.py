@@ -1,4 +1,4 @@
-"""Objects that hold secrets: their texts end up in error reports and logs."""
+"""Objects that hold secrets, whose reprs end up in error reports and logs."""
 
 import pytest
 
@@ -22,5 +22,5 @@ from strongroom_node.seals.transit.client import TransitResponse
     ],
     ids=lambda holder: type(holder).__name__,
 )
-def test_a_secret_does_not_show(holder):
+def test_repr_omits_the_secret(holder):
     assert "hidden" not in repr(holder)

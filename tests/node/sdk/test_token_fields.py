@@ -20,13 +20,13 @@ def parse(before=None, **data):
     return parse_token_params(request, before)
 
 
-def test_every_field_has_its_place():
+def test_token_fields_match_the_stored_struct():
     stored = {name.removeprefix("token_").replace("alias_", "alias_custom_") for name in TOKEN_FIELDS}
     assert stored == set(TokenParams.__struct_fields__) - {"replaced", "policies_as_given"}
     assert set(TokenParams().describe()) == set(TOKEN_FIELDS)
 
 
-def test_what_is_given_changes_and_the_rest_stays():
+def test_update_keeps_omitted_token_fields():
     first = parse(token_ttl="1h", token_policies="B, a,b", token_type="batch")
     assert (first.ttl, first.policies, first.type) == (3600, ("a", "b"), "batch")
     second = parse(first, token_ttl=0, token_type="")
@@ -34,11 +34,11 @@ def test_what_is_given_changes_and_the_rest_stays():
     assert parse(second) == second
 
 
-def test_a_replaced_name_is_shown_until_the_new_one_is_given():
+def test_deprecated_field_is_returned_until_its_replacement_is_written():
     first = parse(policies="B", ttl="1m", period=5, num_uses=2, bound_cidrs="::1")
-    shown = first.describe()
-    assert (shown["policies"], shown["token_policies"], shown["ttl"], shown["token_ttl"]) == (["B"], ["B"], 60, 60)
-    assert "max_ttl" not in shown
+    data = first.describe()
+    assert (data["policies"], data["token_policies"], data["ttl"], data["token_ttl"]) == (["B"], ["B"], 60, 60)
+    assert "max_ttl" not in data
     second = parse(first, token_ttl=30, ttl=40, max_ttl=50).describe()
     assert "ttl" not in second
     assert (second["token_ttl"], second["max_ttl"], second["policies"]) == (30, 50, ["B"])
@@ -56,18 +56,18 @@ def test_a_replaced_name_is_shown_until_the_new_one_is_given():
         {"token_bound_cidrs": "10.0.0.0/8,nonsense"},
     ],
 )
-def test_what_does_not_fit_is_refused(data):
+def test_invalid_token_fields_are_rejected(data):
     with pytest.raises(BadRequest):
         parse(**data)
 
 
-def test_a_later_change_is_checked_against_what_was_there():
+def test_update_is_validated_against_the_stored_fields():
     with pytest.raises(BadRequest, match="token_ttl"):
         parse(parse(token_max_ttl=60), token_ttl=61)
 
 
-def test_a_list_of_policies_comes_back_as_it_was_written():
-    """Terraform compares; the token's own list is another thing."""
+def test_policy_list_is_returned_as_written():
+    """Terraform compares this list with its configuration. The token's own list is normalized separately."""
     first = parse(token_policies=["zeta", "Alpha", "default"])
     assert first.describe()["token_policies"] == ["zeta", "Alpha", "default"]
     assert first.policies == ("alpha", "default", "zeta")
@@ -77,10 +77,10 @@ def test_a_list_of_policies_comes_back_as_it_was_written():
     assert parse(first, token_policies=[]).describe()["token_policies"] == []
 
 
-def test_a_method_adds_policies_of_its_own():
+def test_auth_method_can_add_policies():
     params = parse(token_policies="a,b", token_period=60).adding(["c", "a"])
     assert (params.policies, params.period) == (("c", "a", "b"), 60)
 
 
-def test_policies():
+def test_policy_names_are_lowercased_sorted_and_deduplicated():
     assert sanitize_policies([" B", "a", "b ", ""]) == ("a", "b")

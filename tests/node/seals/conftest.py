@@ -1,4 +1,4 @@
-"""The services behind seals: one of each a test process, started when the first test asks for it."""
+"""Key services for the seal tests. Each test process starts each service once, on first use."""
 
 import itertools
 
@@ -17,7 +17,7 @@ def transit_server(request):
 
 @pytest.fixture
 def transit_key(transit_server):
-    """The name of a new key of the transit engine."""
+    """Create a transit key and return its name."""
     name = f"key-{next(_numbers)}"
     transit_server.make_key(name)
     return name

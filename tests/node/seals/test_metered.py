@@ -1,4 +1,4 @@
-"""A counted seal is the seal it counts, and loses no call."""
+"""`MeteredSeal` behaves like the seal that it wraps, and records every call."""
 
 import pytest
 from support.fakes.kms import FakeKMS
@@ -8,21 +8,21 @@ from strongroom_node.seals.metered import MeteredSeal
 from strongroom_storage.seal.errors import SealUnavailable
 
 
-def counted(service, calls=None):
+def create_metered_seal(service, calls=None):
     ticks = iter(range(1000))
     return MeteredSeal(
         service.seal(), lambda *call: None if calls is None else calls.append(call), lambda: float(next(ticks))
     )
 
 
-class TestCounted(SealSuite):
+class TestMetered(SealSuite):
     service = pytest.fixture(lambda _self: FakeKMS())
-    stranger = pytest.fixture(lambda _self: counted(FakeKMS("another")))
+    stranger = pytest.fixture(lambda _self: create_metered_seal(FakeKMS("another")))
     away = pytest.fixture(lambda _self: None)
 
     @pytest.fixture
     def seal(self, service):
-        return counted(service)
+        return create_metered_seal(service)
 
     @pytest.fixture
     def rotate(self, service, seal):
@@ -35,7 +35,7 @@ class TestCounted(SealSuite):
 
 async def test_every_call_is_counted():
     service, calls = FakeKMS(), []
-    seal = counted(service, calls)
+    seal = create_metered_seal(service, calls)
     blob = await seal.wrap(KEY)
     await seal.unwrap(blob)
     service.failure = SealUnavailable("gone")

@@ -25,12 +25,12 @@ SETTINGS = {"lib": "/nonexistent/libhsm.so", "slot": "0", "pin": "marked-pin", "
         ("generate_key", "maybe"),
     ],
 )
-def test_an_invalid_setting_is_named(name, value):
+def test_invalid_setting_is_rejected_by_name(name, value):
     with pytest.raises(SealConfigInvalid, match=name):
         pkcs11.create_seal(SETTINGS | {name: value})
 
 
-def test_a_missing_extra_is_named(monkeypatch):
+def test_missing_extra_error_says_how_to_install_it(monkeypatch):
     monkeypatch.setattr(pkcs11, "find_spec", lambda _name: None)
     with pytest.raises(SealConfigInvalid, match=r"strongroom\[pkcs11\]"):
         pkcs11.create_seal(SETTINGS)

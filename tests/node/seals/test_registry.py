@@ -1,4 +1,4 @@
-"""The registry finds every seal, and says by name what it does not find."""
+"""The seal registry: built-in seals, plugins and errors for unknown types."""
 
 from types import SimpleNamespace
 
@@ -10,7 +10,7 @@ from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_storage.seal.errors import SealConfigInvalid, SealUnavailable, UnwrapFailed
 
 
-async def test_a_shamir_seal_without_its_key_can_do_nothing():
+async def test_shamir_seal_without_a_key_is_unavailable():
     with pytest.raises(SealUnavailable):
         await ShamirSeal().wrap(b"x")
     with pytest.raises(SealUnavailable):
@@ -20,7 +20,7 @@ async def test_a_shamir_seal_without_its_key_can_do_nothing():
     assert "with key" in repr(ShamirSeal().with_key(bytes(32)))
 
 
-def test_kinds_and_who_holds_what():
+def test_default_seal_is_shamir_and_static_seal_stores_keys():
     assert (create_seal().kind, create_seal().stores_keys) == ("shamir", False)
     static = create_seal("static", {"current_key_id": "k1", "current_key": "00" * 32})
     assert (static.kind, static.stores_keys) == ("static", True)
@@ -36,12 +36,12 @@ def test_kinds_and_who_holds_what():
         ("awskms", {}, 'seal "awskms": kms_key_id is required'),
     ],
 )
-def test_what_is_missing_is_said_by_name(kind, settings, message):
+def test_unknown_type_or_missing_setting_is_reported_by_name(kind, settings, message):
     with pytest.raises(SealConfigInvalid, match=message):
         create_seal(kind, settings)
 
 
-def test_a_package_may_bring_a_seal(monkeypatch):
+def test_plugin_package_can_provide_a_seal(monkeypatch):
     def install(plugin):
         point = SimpleNamespace(name="vendor", dist=None, module="vendor", value="vendor:SEAL", load=lambda: plugin)
         monkeypatch.setattr(

@@ -1,4 +1,4 @@
-"""The static seal's key: where it may come from, and that it is never told."""
+"""The static seal: the sources of its key, which must never appear in errors."""
 
 import base64
 
@@ -24,33 +24,33 @@ KEY = bytes(range(200, 232))
         base64.b64encode(KEY).rstrip(b"="),
     ],
 )
-def test_a_file_may_hold_the_key_in_any_spelling(tmp_path, content):
+def test_key_file_accepts_raw_hex_and_base64(tmp_path, content):
     path = tmp_path / "key"
     path.write_bytes(content)
     assert read_key("current_key", f"file://{path}").reveal() == KEY
 
 
-def test_the_environment_or_the_setting_itself_may_hold_it():
-    spelled = base64.b64encode(KEY).decode()
-    assert read_key("current_key", "env://SEAL_KEY", {"SEAL_KEY": spelled}).reveal() == KEY
-    assert read_key("current_key", spelled).reveal() == KEY
+def test_key_can_come_from_the_environment_or_the_setting():
+    encoded = base64.b64encode(KEY).decode()
+    assert read_key("current_key", "env://SEAL_KEY", {"SEAL_KEY": encoded}).reveal() == KEY
+    assert read_key("current_key", encoded).reveal() == KEY
     assert read_key("current_key", "x" * 32).reveal() == b"x" * 32
 
 
 @pytest.mark.parametrize("value", ["", "short", "00" * 31, "00" * 33, base64.b64encode(b"x" * 31).decode(), "é" * 20])
-def test_what_is_no_key_is_refused_without_repeating_it(value):
-    with pytest.raises(SealConfigInvalid, match="current_key must be a 32-byte key") as refused:
+def test_invalid_key_is_rejected_without_echoing_it(value):
+    with pytest.raises(SealConfigInvalid, match="current_key must be a 32-byte key") as raised:
         read_key("current_key", value)
-    assert not value or value not in str(refused.value)
+    assert not value or value not in str(raised.value)
 
 
 @pytest.mark.parametrize("value", ["file:///no/such/file", "file:///", "file://\x00", "env://NOT_SET", "env://"])
-def test_what_cannot_be_read_is_said(value):
+def test_unreadable_key_source_is_reported(value):
     with pytest.raises(SealConfigInvalid, match="previous_key: "):
         read_key("previous_key", value, {})
 
 
-def test_an_endless_file_is_not_read_to_its_end():
+def test_endless_key_file_is_read_only_up_to_a_limit():
     with pytest.raises(SealConfigInvalid, match="32-byte key"):
         read_key("current_key", "file:///dev/zero")
 
@@ -67,14 +67,14 @@ def test_an_endless_file_is_not_read_to_its_end():
         ({"previous_key_id": "a", "previous_key": "11" * 32}, "must differ"),
     ],
 )
-def test_stanzas_that_cannot_work_are_refused(settings, message):
+def test_invalid_stanza_is_rejected(settings, message):
     good = {} if "is required" in message else {"current_key_id": "a", "current_key": "00" * 32}
-    with pytest.raises(SealConfigInvalid, match=message) as refused:
+    with pytest.raises(SealConfigInvalid, match=message) as raised:
         create_seal({**good, **settings})
-    assert "00" * 32 not in str(refused.value)
+    assert "00" * 32 not in str(raised.value)
 
 
-async def test_a_blob_of_the_previous_key_opens_and_asks_to_be_wrapped_again():
+async def test_blob_of_the_previous_key_unwraps_and_is_not_current():
     old = create_seal({"current_key_id": "a", "current_key": "00" * 32})
     blob = await old.wrap(b"root key")
     new = create_seal(

@@ -1,4 +1,4 @@
-"""Seals that need no service, and the envelope of those that do, keep the promises of every seal."""
+"""The shared seal suite, run against the seals without a service and against the KMS envelope."""
 
 import pytest
 from support.fakes.kms import FakeKMS

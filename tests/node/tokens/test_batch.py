@@ -26,11 +26,11 @@ ENTRY = TokenEntry(
 )
 
 
-def test_a_batch_token_says_what_it_was_made_of():
-    read = batch.decrypt_token(KEY, batch.encrypt_token(KEY, ENTRY), "hkey")
-    assert read is not None
-    assert (read.key, read.type, read.renewable, read.accessor) == ("hkey", "batch", False, "")
-    assert (read.expire_time, read.ttl) == (160.5, 60.0)
+def test_batch_token_round_trips_its_entry():
+    decrypted = batch.decrypt_token(KEY, batch.encrypt_token(KEY, ENTRY), "hkey")
+    assert decrypted is not None
+    assert (decrypted.key, decrypted.type, decrypted.renewable, decrypted.accessor) == ("hkey", "batch", False, "")
+    assert (decrypted.expire_time, decrypted.ttl) == (160.5, 60.0)
     for name in (
         "parent",
         "policies",
@@ -42,15 +42,15 @@ def test_a_batch_token_says_what_it_was_made_of():
         "role",
         "bound_cidrs",
     ):
-        assert getattr(read, name) == getattr(ENTRY, name)
+        assert getattr(decrypted, name) == getattr(ENTRY, name)
 
 
 @pytest.mark.parametrize("policies", [("root",), ("default", "root")])
-def test_root_is_refused_whoever_has_the_key(policies):
+def test_batch_token_with_the_root_policy_is_rejected(policies):
     assert batch.decrypt_token(KEY, batch.encrypt_token(KEY, replace(ENTRY, policies=policies)), "k") is None
 
 
-def test_nothing_of_it_can_be_read_and_no_two_are_alike():
+def test_batch_token_is_opaque_and_randomized():
     tokens = {batch.encrypt_token(KEY, ENTRY) for _ in range(10)}
     assert len(tokens) == 10
     raw = base64.urlsafe_b64decode(next(iter(tokens)).removeprefix("hvb.") + "==")
@@ -59,7 +59,7 @@ def test_nothing_of_it_can_be_read_and_no_two_are_alike():
 
 @pytest.mark.integration
 @given(st.integers(0), st.integers(1, 255))
-def test_any_change_of_any_byte_is_refused(position, change):
+def test_modified_batch_token_is_rejected(position, change):
     token = batch.encrypt_token(KEY, ENTRY)
     raw = bytearray(base64.urlsafe_b64decode(token[4:] + "=" * (-len(token[4:]) % 4)))
     raw[position % len(raw)] ^= change
@@ -69,27 +69,27 @@ def test_any_change_of_any_byte_is_refused(position, change):
 
 @pytest.mark.integration
 @given(st.text(max_size=200))
-def test_no_text_passes_or_fails_otherwise_than_by_being_refused(text):
+def test_arbitrary_text_is_rejected_without_an_exception(text):
     assert batch.decrypt_token(KEY, "hvb." + text, "k") is None
 
 
-def test_a_token_of_another_cluster_is_refused():
+def test_batch_token_of_another_cluster_is_rejected():
     assert batch.decrypt_token(b"\x01" * 32, batch.encrypt_token(KEY, ENTRY), "k") is None
 
 
 @pytest.mark.parametrize("cut", [1, 5, 20, 60])
-def test_a_cut_token_is_refused(cut):
+def test_truncated_batch_token_is_rejected(cut):
     assert batch.decrypt_token(KEY, batch.encrypt_token(KEY, ENTRY)[:-cut], "k") is None
 
 
-def test_one_that_could_not_be_sent_is_not_made():
+def test_oversized_batch_token_is_not_created():
     from msgspec.structs import replace
 
     with pytest.raises(BadRequest):
         batch.encrypt_token(KEY, replace(ENTRY, meta={"x": "y" * 10_000}))
 
 
-async def test_the_store_makes_and_reads_them_without_writing(harness):
+async def test_batch_token_is_created_and_looked_up_without_storage(harness):
     token, entry = await harness.token(type="batch", ttl=60, renewable=False)
     assert token.startswith("hvb.")
     assert harness.records() == []
@@ -99,7 +99,7 @@ async def test_the_store_makes_and_reads_them_without_writing(harness):
     assert harness.tokens.lookup(token) is None
 
 
-async def test_a_batch_token_dies_with_its_parent(harness):
+async def test_batch_token_is_invalid_once_its_parent_expires_or_is_revoked(harness):
     _, parent = await harness.token(ttl=100)
     token, _ = await harness.token(parent, type="batch", ttl=1000)
     orphan, _ = await harness.token(type="batch", ttl=1000)

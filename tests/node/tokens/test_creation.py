@@ -1,4 +1,4 @@
-"""What a token may be that another token asks for: every way up must be refused."""
+"""Rules for child tokens: every privilege escalation must be rejected."""
 
 import pytest
 from hypothesis import given
@@ -25,100 +25,100 @@ PARENT = TokenEntry(
 ROOT = TokenEntry(key="hr", policies=("root",))
 
 
-def around(*, is_sudo=False, **more):
+def build_context(*, is_sudo=False, **overrides):
     return CreationContext(
-        path="auth/token/create", is_orphan_path=False, is_sudo=is_sudo, limits=LIMITS, now=10.0, **more
+        path="auth/token/create", is_orphan_path=False, is_sudo=is_sudo, limits=LIMITS, now=10.0, **overrides
     )
 
 
-def make(wish=None, parent=PARENT, role=None, *, is_sudo=False, orphan_path=False):
-    place = CreationContext("auth/token/create", orphan_path, is_sudo, LIMITS, 10.0)
-    return draft_token(wish or TokenRequest(), parent, role, place).entry
+def draft_entry(request=None, parent=PARENT, role=None, *, is_sudo=False, orphan_path=False):
+    context = CreationContext("auth/token/create", orphan_path, is_sudo, LIMITS, 10.0)
+    return draft_token(request or TokenRequest(), parent, role, context).entry
 
 
-def refused(wish, parent=PARENT, role=None, *, is_sudo=False):
+def expect_rejection(request, parent=PARENT, role=None, *, is_sudo=False):
     with pytest.raises(BadRequest) as caught:
-        make(wish, parent, role, is_sudo=is_sudo)
+        draft_entry(request, parent, role, is_sudo=is_sudo)
     return caught.value.messages[0]
 
 
-def test_without_a_wish_it_is_like_its_parent():
-    entry = make()
+def test_child_inherits_from_its_parent_by_default():
+    entry = draft_entry()
     assert entry.policies == ("a", "b", "default")
     assert (entry.parent, entry.entity_id, entry.bound_cidrs) == ("hp", "e1", ("10.0.0.0/8",))
     assert (entry.creation_ttl, entry.expire_time, entry.renewable, entry.display_name) == (100.0, 110.0, True, "token")
 
 
 def test_policies_are_a_subset_unless_sudo():
-    assert make(TokenRequest(policies=("a",))).policies == ("a", "default")
-    assert make(TokenRequest(policies=("A",), no_default_policy=True)).policies == ("a",)
-    assert refused(TokenRequest(policies=("c",))) == "child policies must be subset of parent"
-    assert make(TokenRequest(policies=("c",)), is_sudo=True).policies == ("c", "default")
+    assert draft_entry(TokenRequest(policies=("a",))).policies == ("a", "default")
+    assert draft_entry(TokenRequest(policies=("A",), no_default_policy=True)).policies == ("a",)
+    assert expect_rejection(TokenRequest(policies=("c",))) == "child policies must be subset of parent"
+    assert draft_entry(TokenRequest(policies=("c",)), is_sudo=True).policies == ("c", "default")
 
 
 def test_default_is_passed_on_only_by_a_parent_that_has_it():
     parent = TokenEntry(key="hp", policies=("a",))
-    assert make(TokenRequest(policies=("a",)), parent).policies == ("a",)
-    assert refused(TokenRequest(policies=("default",)), parent) == "child policies must be subset of parent"
+    assert draft_entry(TokenRequest(policies=("a",)), parent).policies == ("a",)
+    assert expect_rejection(TokenRequest(policies=("default",)), parent) == "child policies must be subset of parent"
 
 
 @pytest.mark.parametrize("name", ["root", "ROOT", " root "])
-def test_root_comes_from_root_only(name):
+def test_only_a_root_token_can_create_a_root_token(name):
     message = "root tokens may not be created without parent token being root"
-    assert refused(TokenRequest(policies=(name,)), is_sudo=True) == message
+    assert expect_rejection(TokenRequest(policies=(name,)), is_sudo=True) == message
     role = TokenRole(name="r", allowed_policies=("root",))
-    assert refused(TokenRequest(), role=role, is_sudo=True) == message
+    assert expect_rejection(TokenRequest(), role=role, is_sudo=True) == message
     role = TokenRole(name="r", allowed_policies_glob=("*",))
-    assert refused(TokenRequest(policies=("a", name)), role=role, is_sudo=True) == message
-    assert make(TokenRequest(policies=(name, "a")), ROOT, is_sudo=True).policies == ("root",)
+    assert expect_rejection(TokenRequest(policies=("a", name)), role=role, is_sudo=True) == message
+    assert draft_entry(TokenRequest(policies=(name, "a")), ROOT, is_sudo=True).policies == ("root",)
 
 
 @pytest.mark.parametrize("name", ["response-wrapping", "control-group", "Response-Wrapping"])
-def test_some_policies_are_given_by_nobody(name):
-    assert refused(TokenRequest(policies=(name,)), ROOT, is_sudo=True).startswith("cannot assign policy")
+def test_internal_policies_cannot_be_assigned(name):
+    assert expect_rejection(TokenRequest(policies=(name,)), ROOT, is_sudo=True).startswith("cannot assign policy")
 
 
-def test_what_needs_sudo():
-    assert refused(TokenRequest(id="mine")) == "root or sudo privileges required to specify token id"
-    assert refused(TokenRequest(no_parent=True)) == "root or sudo privileges required to create orphan token"
-    assert refused(TokenRequest(period=5)) == "root or sudo privileges required to create periodic token"
-    assert make(TokenRequest(no_parent=True), is_sudo=True).is_orphan
-    wishes = (
+def test_custom_id_orphan_and_period_require_sudo():
+    assert expect_rejection(TokenRequest(id="mine")) == "root or sudo privileges required to specify token id"
+    assert expect_rejection(TokenRequest(no_parent=True)) == "root or sudo privileges required to create orphan token"
+    assert expect_rejection(TokenRequest(period=5)) == "root or sudo privileges required to create periodic token"
+    assert draft_entry(TokenRequest(no_parent=True), is_sudo=True).is_orphan
+    requests = (
         TokenRequest(id="mine"),
         TokenRequest(no_parent=True),
         TokenRequest(period=5),
         TokenRequest(policies=("a",)),
     )
-    assert all(wish.needs_sudo for wish in wishes)
+    assert all(request.needs_sudo for request in requests)
     assert not TokenRequest(ttl=5, num_uses=1, no_default_policy=True).needs_sudo
-    assert make(orphan_path=True).is_orphan
+    assert draft_entry(orphan_path=True).is_orphan
 
 
 @pytest.mark.parametrize("token", ["s.x", "a.b", "hvs.abc", "hvb.abc"])
-def test_a_chosen_id_cannot_look_like_one_of_ours(token):
-    assert refused(TokenRequest(id=token), is_sudo=True).startswith("custom token ID cannot have")
+def test_custom_id_cannot_use_a_reserved_prefix_or_a_dot(token):
+    assert expect_rejection(TokenRequest(id=token), is_sudo=True).startswith("custom token ID cannot have")
 
 
-def test_an_orphan_inherits_neither_entity_nor_networks():
-    entry = make(TokenRequest(no_parent=True), is_sudo=True)
+def test_orphan_inherits_neither_entity_nor_bound_cidrs():
+    entry = draft_entry(TokenRequest(no_parent=True), is_sudo=True)
     assert (entry.entity_id, entry.bound_cidrs) == ("", ())
 
 
-def test_root_tokens_without_end_and_with_one():
-    entry = make(parent=ROOT, is_sudo=True)
+def test_root_token_expires_only_with_a_ttl_and_cannot_shed_it():
+    entry = draft_entry(parent=ROOT, is_sudo=True)
     assert (entry.creation_ttl, entry.expire_time, entry.renewable) == (0.0, 0.0, False)
-    entry = make(TokenRequest(ttl=60), ROOT, is_sudo=True)
+    entry = draft_entry(TokenRequest(ttl=60), ROOT, is_sudo=True)
     assert (entry.expire_time, entry.renewable) == (70.0, True)
-    entry = make(TokenRequest(explicit_max_ttl=60), ROOT, is_sudo=True)
+    entry = draft_entry(TokenRequest(explicit_max_ttl=60), ROOT, is_sudo=True)
     assert entry.expire_time == 70.0
-    ending = TokenEntry(key="hr", policies=("root",), creation_ttl=60.0)
+    expiring = TokenEntry(key="hr", policies=("root",), creation_ttl=60.0)
     message = "expiring root tokens cannot create non-expiring root tokens"
-    assert refused(TokenRequest(), ending, is_sudo=True) == message
+    assert expect_rejection(TokenRequest(), expiring, is_sudo=True) == message
     bound = TokenEntry(key="hr", policies=("root",), bound_cidrs=("10.0.0.0/8",))
-    assert make(parent=bound, is_sudo=True).bound_cidrs == ()
+    assert draft_entry(parent=bound, is_sudo=True).bound_cidrs == ()
 
 
-def test_who_cannot_have_children():
+def test_missing_batch_or_limited_use_parent_is_rejected():
     assert require_parent(PARENT) is PARENT
     for parent, message in (
         (None, "no parent found"),
@@ -130,23 +130,23 @@ def test_who_cannot_have_children():
             require_parent(parent)
 
 
-def test_batch_tokens_have_no_limits_and_no_renewal():
-    for wish, name in (
+def test_batch_token_rejects_limits_and_is_not_renewable():
+    for request, name in (
         (TokenRequest(type="batch", num_uses=1), "num_uses"),
         (TokenRequest(type="batch", period=5), "period"),
         (TokenRequest(type="batch", explicit_max_ttl=5), "explicit_max_ttl"),
     ):
-        assert refused(wish) == f'batch tokens cannot have "{name}" set'
+        assert expect_rejection(request) == f'batch tokens cannot have "{name}" set'
     assert (
-        refused(TokenRequest(type="batch", policies=("root",)), ROOT, is_sudo=True)
+        expect_rejection(TokenRequest(type="batch", policies=("root",)), ROOT, is_sudo=True)
         == "batch tokens cannot be root tokens"
     )
-    assert refused(TokenRequest(type="other")) == "invalid 'token_type' value"
-    entry = make(TokenRequest(type="batch", renewable=True))
+    assert expect_rejection(TokenRequest(type="other")) == "invalid 'token_type' value"
+    entry = draft_entry(TokenRequest(type="batch", renewable=True))
     assert (entry.type, entry.renewable, entry.num_uses) == ("batch", False, 0)
 
 
-def test_a_role_rules_type_uses_orphans_renewal_and_networks():
+def test_role_controls_type_uses_orphan_renewal_and_cidrs():
     role = TokenRole(
         name="r",
         orphan=True,
@@ -158,7 +158,7 @@ def test_a_role_rules_type_uses_orphans_renewal_and_networks():
         token_explicit_max_ttl=30.0,
         token_no_default_policy=True,
     )
-    entry = make(TokenRequest(num_uses=9), role=role)
+    entry = draft_entry(TokenRequest(num_uses=9), role=role)
     assert (entry.is_orphan, entry.renewable, entry.num_uses, entry.bound_cidrs) == (True, False, 5, ("1.2.3.4",))
     assert (entry.path, entry.role, entry.creation_ttl, entry.policies) == (
         "auth/token/create/v2",
@@ -166,53 +166,57 @@ def test_a_role_rules_type_uses_orphans_renewal_and_networks():
         20.0,
         ("a", "b"),
     )
-    assert make(TokenRequest(policies=("a", "default")), role=role).policies == ("a", "default")
-    assert make(TokenRequest(policies=("a", "default"), no_default_policy=True), role=role).policies == ("a",)
-    assert make(TokenRequest(num_uses=3), role=role).num_uses == 3
-    assert make(TokenRequest(), role=role).num_uses == 5
-    assert make(TokenRequest(type="batch"), role=TokenRole(name="r", token_type="service")).type == "service"
-    assert make(role=TokenRole(name="r", token_type="default-batch")).type == "batch"
-    assert make(TokenRequest(type="service"), role=TokenRole(name="r", token_type="default-batch")).type == "service"
+    assert draft_entry(TokenRequest(policies=("a", "default")), role=role).policies == ("a", "default")
+    assert draft_entry(TokenRequest(policies=("a", "default"), no_default_policy=True), role=role).policies == ("a",)
+    assert draft_entry(TokenRequest(num_uses=3), role=role).num_uses == 3
+    assert draft_entry(TokenRequest(), role=role).num_uses == 5
+    assert draft_entry(TokenRequest(type="batch"), role=TokenRole(name="r", token_type="service")).type == "service"
+    assert draft_entry(role=TokenRole(name="r", token_type="default-batch")).type == "batch"
+    assert (
+        draft_entry(TokenRequest(type="service"), role=TokenRole(name="r", token_type="default-batch")).type
+        == "service"
+    )
 
 
 @pytest.mark.parametrize("limit", [{"token_explicit_max_ttl": 30.0}, {"token_num_uses": 1}, {"token_period": 20.0}])
 @pytest.mark.parametrize("kind", ["default-service", "default-batch", "batch"])
-def test_no_batch_token_escapes_the_limits_of_its_role(limit, kind):
+def test_batch_token_cannot_escape_the_limits_of_its_role(limit, kind):
     role = TokenRole(name="r", token_type=kind, **limit)
-    for wish in (
+    for request in (
         (TokenRequest(type="batch"), TokenRequest()) if kind != "default-service" else (TokenRequest(type="batch"),)
     ):
-        assert refused(wish, role=role).startswith(f'the role sets "{next(iter(limit))}"')
+        assert expect_rejection(request, role=role).startswith(f'the role sets "{next(iter(limit))}"')
     if kind != "batch":
-        assert make(TokenRequest(type="service"), role=role).type == "service"
+        assert draft_entry(TokenRequest(type="service"), role=role).type == "service"
 
 
-def test_the_lesser_of_role_and_wish_with_a_warning():
+def test_lesser_of_role_and_request_applies_with_a_warning():
     role = TokenRole(name="r", token_explicit_max_ttl=30.0, token_period=20.0)
-    found = draft_token(TokenRequest(explicit_max_ttl=40, period=10), PARENT, role, around(is_sudo=True))
-    assert found.entry.creation_ttl == 10
-    assert found.warnings == [
+    draft = draft_token(TokenRequest(explicit_max_ttl=40, period=10), PARENT, role, build_context(is_sudo=True))
+    assert draft.entry.creation_ttl == 10
+    assert draft.warnings == [
         "Explicit max TTL specified both during creation call and in role; using the lesser value of 30 seconds",
         "Period specified both during creation call and in role; using the lesser value of 10 seconds",
     ]
 
 
-def test_a_role_rules_policies():
+def test_role_allows_and_disallows_policies():
     role = TokenRole(name="r", allowed_policies=("x", "y"), disallowed_policies=("y",))
-    assert make(TokenRequest(policies=("x",)), role=role).policies == ("default", "x")
-    assert refused(TokenRequest(policies=("z",)), role=role) == (
+    assert draft_entry(TokenRequest(policies=("x",)), role=role).policies == ("default", "x")
+    assert expect_rejection(TokenRequest(policies=("z",)), role=role) == (
         'token policies (["default" "z"]) must be subset of the role\'s allowed policies (["default" "x" "y"]) '
         "or glob policies ([])"
     )
-    assert refused(TokenRequest(), role=role) == 'token policy "y" is disallowed by this role'
+    assert expect_rejection(TokenRequest(), role=role) == 'token policy "y" is disallowed by this role'
     role = TokenRole(name="r", disallowed_policies_glob=("d*",))
-    assert make(TokenRequest(policies=("anything",)), role=role).policies == ("anything",)
+    assert draft_entry(TokenRequest(policies=("anything",)), role=role).policies == ("anything",)
     assert (
-        refused(TokenRequest(policies=("default",)), role=role) == 'token policy "default" is disallowed by this role'
+        expect_rejection(TokenRequest(policies=("default",)), role=role)
+        == 'token policy "default" is disallowed by this role'
     )
     role = TokenRole(name="r", allowed_policies_glob=("team-*",))
-    assert make(TokenRequest(policies=("team-x",)), role=role).policies == ("default", "team-x")
-    assert make(TokenRequest(), role=role).policies == ("default",)
+    assert draft_entry(TokenRequest(policies=("team-x",)), role=role).policies == ("default", "team-x")
+    assert draft_entry(TokenRequest(), role=role).policies == ("default",)
 
 
 def test_an_entity_alias_needs_a_role_that_allows_it():
@@ -227,11 +231,11 @@ def test_an_entity_alias_needs_a_role_that_allows_it():
 
 
 @pytest.mark.parametrize(
-    ("name", "shown"),
+    ("name", "expected"),
     [("My App!", "token-My-App"), ("", "token"), ("a/b", "token-a-b"), ("x--_ y!!", "token-x----y-"), ("é", "token-")],
 )
-def test_display_names_are_cleaned(name, shown):
-    assert make(TokenRequest(display_name=name)).display_name == shown
+def test_display_name_is_sanitized(name, expected):
+    assert draft_entry(TokenRequest(display_name=name)).display_name == expected
 
 
 @pytest.mark.parametrize(
@@ -245,7 +249,7 @@ def test_display_names_are_cleaned(name, shown):
         ({"lease": "-5"}, "lease must be positive"),
     ],
 )
-def test_what_cannot_be_meant(fields, message):
+def test_negative_or_malformed_field_is_rejected(fields, message):
     with pytest.raises(BadRequest) as caught:
         parse_token_request(Request(Operation.UPDATE, "auth/token/create", fields=fields))
     assert caught.value.messages == (message,)
@@ -261,11 +265,11 @@ names = st.sets(st.sampled_from(["a", "b", "c", "root", "default", "response-wra
 
 @pytest.mark.integration
 @given(names, names, st.booleans(), st.booleans(), st.sampled_from(["", "service", "batch"]))
-def test_without_sudo_no_child_has_more_than_its_parent(theirs, wanted, no_default, renewable, kind):
-    parent = TokenEntry(key="hp", policies=tuple(theirs - {"response-wrapping"}))
-    wish = TokenRequest(policies=tuple(wanted), no_default_policy=no_default, renewable=renewable, type=kind)
+def test_without_sudo_no_child_has_more_than_its_parent(parent_policies, requested, no_default, renewable, kind):
+    parent = TokenEntry(key="hp", policies=tuple(parent_policies - {"response-wrapping"}))
+    request = TokenRequest(policies=tuple(requested), no_default_policy=no_default, renewable=renewable, type=kind)
     try:
-        entry = make(wish, parent)
+        entry = draft_entry(request, parent)
     except BadRequest:
         return
     assert set(entry.policies) <= set(parent.policies) or "root" in parent.policies

@@ -11,15 +11,15 @@ LIMITS = TTLLimits(100.0, 1000.0)
 
 
 async def log_in(harness, login, *identity_policies, kind="default-service"):
-    """The answer's `auth` and its warnings."""
-    place = LoginContext("auth/userpass/login/ann", kind, LIMITS)
-    decided = draft_login_token(login, "e1", identity_policies, place, harness.clock())
+    """Create the token of a login, and return the response's `auth` and its warnings."""
+    context = LoginContext("auth/userpass/login/ann", kind, LIMITS)
+    decided = draft_login_token(login, "e1", identity_policies, context, harness.clock())
     token, entry = await harness.tokens.create(decided.entry)
     return responses.build_auth(entry, token, identity_policies), decided.warnings
 
 
 @pytest.mark.parametrize(
-    ("wished", "of_mount", "kind"),
+    ("role_type", "mount_type", "kind"),
     [
         ("default", "", "service"),
         ("default", "default-service", "service"),
@@ -33,11 +33,11 @@ async def log_in(harness, login, *identity_policies, kind="default-service"):
         ("", "", "service"),
     ],
 )
-def test_types(wished, of_mount, kind):
-    assert get_token_type(wished, of_mount) == kind
+def test_token_type_combines_the_role_and_mount_settings(role_type, mount_type, kind):
+    assert get_token_type(role_type, mount_type) == kind
 
 
-async def test_the_answer_describes_the_token(harness):
+async def test_login_response_describes_the_token(harness):
     login = Login(
         records=(),
         metadata={"username": "ann"},
@@ -58,14 +58,14 @@ async def test_the_answer_describes_the_token(harness):
     assert entry.lease_id == f"auth/userpass/login/ann/{entry.key}"
 
 
-async def test_lengths_are_cut(harness):
+async def test_login_ttl_is_capped_with_a_warning(harness):
     auth, warnings = await log_in(harness, Login(records=(), token=TokenParams(ttl=5000)))
     assert auth.lease_duration == 1000
     assert len(warnings) == 1
 
 
 @pytest.mark.parametrize("policies", [("root",), ("x", "ROOT")])
-async def test_no_login_makes_root(harness, policies):
+async def test_login_cannot_create_a_root_token(harness, policies):
     with pytest.raises(BadRequest, match="auth methods cannot create root tokens"):
         await log_in(harness, Login(records=(), token=TokenParams(policies=policies)))
     with pytest.raises(BadRequest, match="auth methods cannot create root tokens"):
@@ -75,8 +75,8 @@ async def test_no_login_makes_root(harness, policies):
     assert harness.records() == []
 
 
-async def test_a_number_of_uses_goes_before_the_default_of_the_mount(harness):
-    """Nobody counts the uses of a batch token."""
+async def test_num_uses_overrides_the_default_batch_type(harness):
+    """The uses of a batch token are not counted."""
     once = Login(records=(), token=TokenParams(num_uses=1))
     auth, warnings = await log_in(harness, once, kind="default-batch")
     assert (auth.token_type, auth.num_uses, warnings) == ("service", 1, [])

@@ -10,38 +10,38 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.tokens import revocation
 
 
-async def tree(harness, parents):
-    """Tokens whose i-th has the parent `parents[i]` (an index, or None)."""
-    made = []
+async def create_tree(harness, parents):
+    """Create tokens where the i-th has the parent `parents[i]`, an index or None."""
+    tokens = []
     for parent in parents:
-        made.append(await harness.token(None if parent is None else made[parent][1]))
-    return made
+        tokens.append(await harness.token(None if parent is None else tokens[parent][1]))
+    return tokens
 
 
-def alive(harness, made):
-    return [number for number, (token, _) in enumerate(made) if harness.tokens.lookup(token) is not None]
+def list_valid(harness, tokens):
+    return [number for number, (token, _) in enumerate(tokens) if harness.tokens.lookup(token) is not None]
 
 
-async def test_children_go_along_and_others_stay(harness):
-    made = await tree(harness, [None, 0, 1, None, 0])
-    await harness.tokens.revoke(made[0][1].key)
-    assert alive(harness, made) == [3]
-    assert len(harness.records()) == len(await_records(harness, 1))
+async def test_revocation_includes_descendants_and_spares_other_tokens(harness):
+    tokens = await create_tree(harness, [None, 0, 1, None, 0])
+    await harness.tokens.revoke(tokens[0][1].key)
+    assert list_valid(harness, tokens) == [3]
+    assert len(harness.records()) == len(count_orphan_records(harness, 1))
 
 
-def await_records(harness, tokens):
-    # an orphan has: id, accessor, lease, due
+def count_orphan_records(harness, tokens):
+    # an orphan has four records: id, accessor, lease and due
     return range(4 * tokens)
 
 
 async def test_revoke_orphan_spares_the_children(harness):
-    made = await tree(harness, [None, 0, 1, 0])
-    await harness.tokens.revoke_orphan(made[0][1].key)
-    assert alive(harness, made) == [1, 2, 3]
-    assert [harness.tokens.lookup(token).is_orphan for token, _ in made[1:]] == [True, False, True]
+    tokens = await create_tree(harness, [None, 0, 1, 0])
+    await harness.tokens.revoke_orphan(tokens[0][1].key)
+    assert list_valid(harness, tokens) == [1, 2, 3]
+    assert [harness.tokens.lookup(token).is_orphan for token, _ in tokens[1:]] == [True, False, True]
 
 
-async def test_cubbyhole_and_leases_go_with_the_token(harness):
+async def test_revocation_deletes_the_cubbyhole_and_revokes_the_leases(harness):
     _, entry = await harness.token()
     await harness.lease(entry)
     with harness.barrier.view("cubbyhole/").transaction() as tx:
@@ -55,29 +55,29 @@ async def test_cubbyhole_and_leases_go_with_the_token(harness):
     assert len(harness.revoked) == 1
 
 
-async def test_many_leases_and_children_take_many_small_transactions(harness, monkeypatch):
+async def test_large_tree_is_revoked_in_small_transactions(harness, monkeypatch):
     monkeypatch.setattr(revocation, "STEPS_MAX", 5)
-    made = await tree(harness, [None] + [0] * 23 + [5] * 7)
+    tokens = await create_tree(harness, [None] + [0] * 23 + [5] * 7)
     for _ in range(12):
-        await harness.lease(made[3][1])
-    await harness.tokens.revoke(made[0][1].key)
-    assert alive(harness, made) == []
+        await harness.lease(tokens[3][1])
+    await harness.tokens.revoke(tokens[0][1].key)
+    assert list_valid(harness, tokens) == []
     await revoke_all_due(harness.worker)
     assert harness.records() == []
 
 
 @pytest.mark.integration
-async def test_a_chain_deeper_than_the_stack_of_calls(harness, monkeypatch):
+async def test_chain_deeper_than_the_recursion_limit_is_revoked(harness, monkeypatch):
     monkeypatch.setattr(revocation, "STEPS_MAX", 64)
-    made = await tree(harness, [None, *range(1500)])
-    await harness.tokens.revoke(made[0][1].key)
+    tokens = await create_tree(harness, [None, *range(1500)])
+    await harness.tokens.revoke(tokens[0][1].key)
     assert harness.records() == []
 
 
-@pytest.mark.parametrize("how", ["revoke", "revoke_orphan"])
-async def test_a_revocation_that_was_cut_off_is_carried_on_by_the_next_node(harness, monkeypatch, how):
+@pytest.mark.parametrize("method", ["revoke", "revoke_orphan"])
+async def test_interrupted_revocation_is_resumed_by_the_next_node(harness, monkeypatch, method):
     monkeypatch.setattr(revocation, "STEPS_MAX", 4)
-    made = await tree(harness, [None] + [0] * 10)
+    tokens = await create_tree(harness, [None] + [0] * 10)
     commits = 0
 
     async def fail_second(tx):
@@ -92,28 +92,28 @@ async def test_a_revocation_that_was_cut_off_is_carried_on_by_the_next_node(harn
     original = Transaction.commit
     monkeypatch.setattr(Transaction, "commit", fail_second)
     with pytest.raises(asyncio.CancelledError):
-        await getattr(harness.tokens, how)(made[0][1].key)
+        await getattr(harness.tokens, method)(tokens[0][1].key)
     monkeypatch.setattr(Transaction, "commit", original)
     await asyncio.sleep(0)
-    assert harness.tokens.lookup(made[0][0]) is None
+    assert harness.tokens.lookup(tokens[0][0]) is None
     with pytest.raises(BadRequest):
-        await harness.token(made[0][1])
+        await harness.token(tokens[0][1])
     harness.attach()
     await revoke_all_due(harness.worker)
-    assert alive(harness, made) == ([] if how == "revoke" else list(range(1, 11)))
-    if how == "revoke":
+    assert list_valid(harness, tokens) == ([] if method == "revoke" else list(range(1, 11)))
+    if method == "revoke":
         assert harness.records() == []
 
 
-async def test_a_child_made_while_its_parent_goes_is_refused_or_goes_too(harness, monkeypatch):
+async def test_child_created_during_the_parent_revocation_is_rejected_or_revoked(harness, monkeypatch):
     monkeypatch.setattr(revocation, "STEPS_MAX", 3)
-    made = await tree(harness, [None] + [0] * 9)
+    tokens = await create_tree(harness, [None] + [0] * 9)
 
-    async def breed(entry):
+    async def create_child(entry):
         return await harness.token(entry)
 
     results = await asyncio.gather(
-        harness.tokens.revoke(made[0][1].key), *(breed(entry) for _, entry in made), return_exceptions=True
+        harness.tokens.revoke(tokens[0][1].key), *(create_child(entry) for _, entry in tokens), return_exceptions=True
     )
     for result in results[1:]:
         if isinstance(result, Exception):
@@ -124,35 +124,35 @@ async def test_a_child_made_while_its_parent_goes_is_refused_or_goes_too(harness
 
 
 async def test_dangling_index_entries_do_not_stop_a_revocation_and_are_tidied(harness):
-    made = await tree(harness, [None, 0])
+    tokens = await create_tree(harness, [None, 0])
     with harness.tokens.view.transaction() as tx:
-        tx.put(f"parent/{made[0][1].key}/hghost", b"")
+        tx.put(f"parent/{tokens[0][1].key}/hghost", b"")
         tx.put("parent/hghost/hghost2", b"")
-        tx.delete(f"id/{made[1][1].key}")
+        tx.delete(f"id/{tokens[1][1].key}")
         tx.at(harness.barrier.view("cubbyhole/")).put("hghost/x", b"1")
     await tx.commit()
-    await harness.tokens.revoke(made[0][1].key)
+    await harness.tokens.revoke(tokens[0][1].key)
     assert await harness.tokens.tidy() == 1
     assert [key for key in harness.records() if not key.startswith("lease/")] == []
 
 
-async def test_tidy_leaves_what_is_sound(harness):
-    made = await tree(harness, [None, 0])
+async def test_tidy_keeps_valid_records(harness):
+    tokens = await create_tree(harness, [None, 0])
     with harness.barrier.view("cubbyhole/").transaction() as tx:
-        tx.put(f"{made[1][1].key}/x", b"1")
+        tx.put(f"{tokens[1][1].key}/x", b"1")
     await tx.commit()
     before = harness.records()
     assert await harness.tokens.tidy() == 0
     assert harness.records() == before
 
 
-async def test_requests_have_their_turn_while_sound_tokens_are_tidied(harness, monkeypatch):
-    await tree(harness, [None, 0, 0, 0, 0, 0, 0, 0])
+async def test_token_tidy_yields_to_the_event_loop(harness, monkeypatch):
+    await create_tree(harness, [None, 0, 0, 0, 0, 0, 0, 0])
     monkeypatch.setattr(revocation, "STEPS_MAX", 2)
     read = Stretches(harness.barrier.read)
     monkeypatch.setattr(harness.barrier, "read", read)
     assert await harness.tokens.tidy() == 0
-    assert 0 < max(read.counts) <= 2 * 2  # the entry of an index, and its token
+    assert 0 < max(read.counts) <= 2 * 2  # an index entry and its token
 
 
 steps = st.lists(
@@ -163,34 +163,34 @@ steps = st.lists(
 @pytest.mark.integration
 @settings(max_examples=25, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(steps, st.integers(1, 8))
-def test_the_tree_is_as_the_model(plan, steps_max):
-    asyncio.run(compare(plan, steps_max))
+def test_token_tree_matches_the_reference_model(plan, steps_max):
+    asyncio.run(compare_with_model(plan, steps_max))
 
 
-async def compare(plan, steps_max):
+async def compare_with_model(plan, steps_max):
     harness = await TokenHarness.open()
     before, revocation.STEPS_MAX = revocation.STEPS_MAX, steps_max
-    parents, made, living = {}, [], set()
+    parents, tokens, valid = {}, [], set()
     try:
-        for what, number in plan:
-            chosen = number % (len(made) + 1) - 1
-            if what == "make":
-                parent = chosen if chosen in living else None
-                parents[len(made)] = parent
-                living.add(len(made))
-                made.append(await harness.token(None if parent is None else made[parent][1]))
-            elif chosen >= 0 and what == "revoke":
-                await harness.tokens.revoke(made[chosen][1].key)
-                gone = {chosen} if chosen in living else set()
-                while more := {n for n in living - gone if parents[n] in gone}:
-                    gone |= more
-                living -= gone
+        for action, number in plan:
+            chosen = number % (len(tokens) + 1) - 1
+            if action == "make":
+                parent = chosen if chosen in valid else None
+                parents[len(tokens)] = parent
+                valid.add(len(tokens))
+                tokens.append(await harness.token(None if parent is None else tokens[parent][1]))
+            elif chosen >= 0 and action == "revoke":
+                await harness.tokens.revoke(tokens[chosen][1].key)
+                revoked = {chosen} if chosen in valid else set()
+                while children := {n for n in valid - revoked if parents[n] in revoked}:
+                    revoked |= children
+                valid -= revoked
             elif chosen >= 0:
-                await harness.tokens.revoke_orphan(made[chosen][1].key)
-                living.discard(chosen)
+                await harness.tokens.revoke_orphan(tokens[chosen][1].key)
+                valid.discard(chosen)
                 parents = {n: None if p == chosen else p for n, p in parents.items()}
-            assert set(alive(harness, made)) == living
-        assert len(harness.records()) == 4 * len(living) + sum(parents[n] is not None for n in living)
+            assert set(list_valid(harness, tokens)) == valid
+        assert len(harness.records()) == 4 * len(valid) + sum(parents[n] is not None for n in valid)
     finally:
         revocation.STEPS_MAX = before
         await harness.close()

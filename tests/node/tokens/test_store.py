@@ -9,19 +9,19 @@ from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.ttl import GrantedTTL
 
 
-async def test_a_token_is_found_and_nothing_stored_tells_it(harness):
+async def test_token_is_found_but_never_stored_in_plaintext(harness):
     token, entry = await harness.token()
     assert token.startswith("hvs.")
     assert len(token) >= 28
     assert harness.tokens.lookup(token) == entry
     assert entry.lease_id == f"auth/token/create/{entry.key}"
     view = harness.barrier.view("")
-    everything = b"".join(key.encode() + (view.get(key) or b"") for key in harness.records())
-    assert token.encode() not in everything
-    assert token.removeprefix("hvs.").encode() not in everything
+    stored = b"".join(key.encode() + (view.get(key) or b"") for key in harness.records())
+    assert token.encode() not in stored
+    assert token.removeprefix("hvs.").encode() not in stored
 
 
-async def test_a_token_is_refused_at_the_moment_it_ends_whether_swept_or_not(harness):
+async def test_token_is_rejected_at_its_expiry_before_any_sweep(harness):
     token, entry = await harness.token(ttl=10)
     harness.clock.pass_(9.999)
     assert harness.tokens.lookup(token) is not None
@@ -32,7 +32,7 @@ async def test_a_token_is_refused_at_the_moment_it_ends_whether_swept_or_not(har
     assert harness.tokens.get_stored(entry.key) is not None
 
 
-async def test_an_accessor_leads_to_the_token_but_is_none(harness):
+async def test_accessor_finds_the_entry_but_is_not_a_token(harness):
     token, entry = await harness.token()
     assert harness.tokens.lookup_accessor(entry.accessor) == entry
     assert harness.tokens.lookup(entry.accessor) is None
@@ -45,7 +45,7 @@ async def test_an_accessor_leads_to_the_token_but_is_none(harness):
 @pytest.mark.parametrize(
     "text", ["", "x", "hvs.", "hvs." + "é" * 24, "\udcff", "a/../b", "x" * 100_000, "hvb.", "\x00"]
 )
-async def test_anything_else_is_no_token(harness, text):
+async def test_malformed_token_or_accessor_finds_nothing(harness, text):
     assert harness.tokens.lookup(text) is None
     assert harness.tokens.lookup_accessor(text) is None
 
@@ -62,7 +62,7 @@ async def test_lookup_works_in_a_new_process_and_after_seal_and_unseal(harness):
     assert harness.tokens.lookup_accessor(entry.accessor) == entry
 
 
-async def test_a_restored_cluster_with_another_salt_is_noticed(harness):
+async def test_stale_salt_is_reloaded_after_a_restore(harness):
     token, _ = await harness.token()
     assert harness.tokens.lookup(token) is not None
     with harness.tokens.view.transaction() as tx:
@@ -78,7 +78,7 @@ async def test_a_restored_cluster_with_another_salt_is_noticed(harness):
     assert harness.tokens.lookup(fresh) is not None
 
 
-async def test_of_two_last_uses_at_once_exactly_one_wins(harness):
+async def test_exactly_one_concurrent_last_use_succeeds(harness):
     token, entry = await harness.token(num_uses=1)
     results = await asyncio.gather(*(harness.tokens.consume_use(entry) for _ in range(8)), return_exceptions=True)
     winners = [result for result in results if not isinstance(result, Exception)]
@@ -89,12 +89,12 @@ async def test_of_two_last_uses_at_once_exactly_one_wins(harness):
     assert harness.records() == []
 
 
-async def test_uses_are_counted_down_and_then_over(harness):
+async def test_uses_count_down_until_the_token_is_invalid(harness):
     token, _ = await harness.token(num_uses=3)
-    left = []
+    remaining = []
     for _ in range(3):
-        left.append((await harness.tokens.consume_use(harness.tokens.lookup(token))).num_uses)
-    assert left == [2, 1, LAST_USE]
+        remaining.append((await harness.tokens.consume_use(harness.tokens.lookup(token))).num_uses)
+    assert remaining == [2, 1, LAST_USE]
     assert harness.tokens.lookup(token) is None
 
 
@@ -110,7 +110,7 @@ async def test_a_last_use_that_a_crash_interrupted_is_swept(harness):
     assert harness.tokens.get_stored(entry.key) is None
 
 
-async def test_a_revoked_parent_has_no_more_children(harness):
+async def test_revoked_parent_cannot_create_children(harness):
     _, parent = await harness.token()
     await harness.tokens.revoke(parent.key)
     with pytest.raises(BadRequest, match="no parent found"):
@@ -120,14 +120,14 @@ async def test_a_revoked_parent_has_no_more_children(harness):
     assert harness.records() == []
 
 
-async def test_an_id_is_given_once(harness):
+async def test_duplicate_token_id_is_rejected(harness):
     await harness.tokens.create_root(token_id="mine")
     with pytest.raises(BadRequest, match="duplicate ID"):
         await harness.tokens.create_root(token_id="mine")
     assert harness.tokens.lookup("mine").is_root
 
 
-async def test_two_creations_of_one_id_at_once_make_one(harness):
+async def test_concurrent_creations_with_one_id_yield_one_token(harness):
     results = await asyncio.gather(
         *(harness.tokens.create_root(token_id="mine") for _ in range(4)), return_exceptions=True
     )
@@ -144,7 +144,7 @@ async def test_the_first_root_token_has_no_lease_and_cannot_be_renewed(harness):
         await harness.tokens.renew(leased, lambda _: GrantedTTL(1, 1))
 
 
-async def test_renewing_moves_the_end_and_the_place_in_the_index(harness):
+async def test_renewal_updates_the_expiry_and_the_due_index(harness):
     token, entry = await harness.token(ttl=100)
     harness.clock.pass_(50)
     renewed, _ = await harness.tokens.renew(entry, lambda _: GrantedTTL(200, harness.clock() + 200))
@@ -159,7 +159,7 @@ async def test_renewing_moves_the_end_and_the_place_in_the_index(harness):
     assert harness.records() == []
 
 
-async def test_renewing_what_ended_or_is_revoked_is_refused(harness):
+async def test_expired_or_revoked_token_cannot_be_renewed(harness):
     _, entry = await harness.token(ttl=10)
     harness.clock.pass_(10)
     with pytest.raises(BadRequest, match="lease expired"):
@@ -171,18 +171,18 @@ async def test_renewing_what_ended_or_is_revoked_is_refused(harness):
     assert harness.tokens.get_stored(other.key) is None
 
 
-async def test_accessors_are_listed_by_page_and_dead_tokens_left_out(harness):
-    made = {(await harness.token())[1].accessor for _ in range(7)}
+async def test_accessor_pages_omit_expired_tokens(harness):
+    accessors = {(await harness.token())[1].accessor for _ in range(7)}
     await harness.token(ttl=1)
     harness.clock.pass_(2)
-    found, after = [], ""
+    listed, after = [], ""
     while True:
         page, after = harness.tokens.list_accessors(after, 3)
-        found += page
+        listed += page
         if not after:
             break
-    assert set(found) == made
-    assert len(found) == 7
+    assert set(listed) == accessors
+    assert len(listed) == 7
 
 
 async def test_lookup_costs_microseconds(harness):
@@ -190,13 +190,13 @@ async def test_lookup_costs_microseconds(harness):
     lookup = harness.tokens.lookup
     for _ in range(100):
         lookup(token)
-    best = min(_seconds(lookup, token) for _ in range(5))
-    # 2 us on the machine this was written on; the limit only catches a lookup that began to decrypt or decode.
+    best = min(_measure_seconds(lookup, token) for _ in range(5))
+    # Typically 2 us. The limit only catches a lookup that decrypts or decodes.
     assert best < 40e-6
 
 
-def _seconds(lookup, token):
-    begin = time.process_time()
+def _measure_seconds(lookup, token):
+    start = time.process_time()
     for _ in range(200):
         lookup(token)
-    return (time.process_time() - begin) / 200
+    return (time.process_time() - start) / 200

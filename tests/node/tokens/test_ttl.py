@@ -13,13 +13,13 @@ LIMITS = TTLLimits(768 * HOUR, 768 * HOUR)
 NOW = 1_700_000_000.25
 
 
-def test_the_callers_wish_goes_first_then_the_issuers_then_the_mounts():
+def test_increment_precedes_ttl_which_precedes_the_mount_default():
     assert compute_ttl(RequestedTTL(increment=60, ttl=120), LIMITS, NOW, NOW).ttl == 60
     assert compute_ttl(RequestedTTL(ttl=120), LIMITS, NOW, NOW).ttl == 120
     assert compute_ttl(RequestedTTL(), TTLLimits(HOUR, 2 * HOUR), NOW, NOW).ttl == HOUR
 
 
-def test_what_is_too_long_is_cut_with_a_warning():
+def test_excessive_ttl_is_capped_with_a_warning():
     granted = compute_ttl(RequestedTTL(ttl=10_000 * HOUR), LIMITS, NOW, NOW)
     assert granted.ttl == 768 * HOUR
     assert granted.warnings == [
@@ -27,24 +27,24 @@ def test_what_is_too_long_is_cut_with_a_warning():
     ]
 
 
-def test_a_renewal_is_cut_at_what_is_left_since_the_beginning():
+def test_renewal_is_capped_at_the_remaining_max_ttl():
     granted = compute_ttl(RequestedTTL(increment=HOUR, explicit_max_ttl=90 * 60), LIMITS, NOW, NOW + HOUR)
     assert granted.ttl == 30 * 60
     assert granted.expire_time == NOW + 90 * 60
     assert granted.warnings == ['TTL of "1h" exceeded the effective max_ttl of "30m"; TTL value is capped accordingly']
 
 
-def test_past_the_limit_nothing_is_granted():
+def test_renewal_past_the_max_ttl_is_rejected():
     with pytest.raises(BadRequest, match="past the max TTL, cannot renew"):
         compute_ttl(RequestedTTL(explicit_max_ttl=60), LIMITS, NOW, NOW + 60)
 
 
-def test_a_period_begins_anew_for_ever_and_takes_no_wish():
-    wish = RequestedTTL(increment=5 * HOUR, period=HOUR / 2)
-    assert compute_ttl(wish, LIMITS, NOW, NOW + 10_000 * HOUR).ttl == HOUR / 2
+def test_periodic_token_renews_indefinitely_and_ignores_the_increment():
+    requested = RequestedTTL(increment=5 * HOUR, period=HOUR / 2)
+    assert compute_ttl(requested, LIMITS, NOW, NOW + 10_000 * HOUR).ttl == HOUR / 2
 
 
-def test_a_period_is_cut_by_the_maximum_and_ends_at_the_explicit_one():
+def test_period_is_capped_by_max_ttl_and_explicit_max_ttl():
     granted = compute_ttl(RequestedTTL(period=10_000 * HOUR), LIMITS, NOW, NOW)
     assert granted.warnings == [
         'period of "10000h" exceeded the effective max_ttl of "768h"; period value is capped accordingly'
@@ -55,7 +55,7 @@ def test_a_period_is_cut_by_the_maximum_and_ends_at_the_explicit_one():
         compute_ttl(RequestedTTL(period=HOUR / 2, explicit_max_ttl=HOUR), LIMITS, NOW, NOW + HOUR)
 
 
-def test_a_maximum_of_nothing_is_an_error():
+def test_max_ttl_of_zero_is_an_error():
     with pytest.raises(BadRequest, match="max TTL must be greater than zero"):
         compute_ttl(RequestedTTL(), TTLLimits(0, 0), NOW, NOW)
 
@@ -77,36 +77,38 @@ fractions = st.integers(0, 999).map(lambda n: n / 1000)
     fractions,
     fractions,
 )
-def test_as_the_slow_oracle(increment, ttl, period, max_ttl, explicit, default, maximum, age, of_start, of_now):
-    start = 1_000_000 + of_start
-    now = max(start, 1_000_000 + age + of_now)
-    wish = RequestedTTL(increment, ttl, period, max_ttl, explicit)
-    expected = oracle(increment, ttl, period, max_ttl, explicit, default, maximum, start, now)
+def test_compute_ttl_matches_the_reference_model(
+    increment, ttl, period, max_ttl, explicit, default, maximum, age, start_fraction, now_fraction
+):
+    start = 1_000_000 + start_fraction
+    now = max(start, 1_000_000 + age + now_fraction)
+    requested = RequestedTTL(increment, ttl, period, max_ttl, explicit)
+    expected = compute_reference_ttl(increment, ttl, period, max_ttl, explicit, default, maximum, start, now)
     if expected is None:
         with pytest.raises(BadRequest):
-            compute_ttl(wish, TTLLimits(default, maximum), start, now)
+            compute_ttl(requested, TTLLimits(default, maximum), start, now)
         return
-    granted = compute_ttl(wish, TTLLimits(default, maximum), start, now)
+    granted = compute_ttl(requested, TTLLimits(default, maximum), start, now)
     assert (granted.ttl, len(granted.warnings)) == expected
     assert now < granted.expire_time <= now + granted.ttl
     if explicit:
         assert granted.expire_time <= start + explicit
 
 
-def oracle(increment, ttl, period, max_ttl, explicit, default, maximum, start, now):
-    """Every length of whole seconds is tried, longest first, against what forbids it."""
+def compute_reference_ttl(increment, ttl, period, max_ttl, explicit, default, maximum, start, now):
+    """Try every whole-second TTL, longest first, against all limits."""
     caps = [maximum] + [cap for cap in (max_ttl, explicit) if cap]
     hard = [explicit] if period else caps
     hard = [cap for cap in hard if cap]
     if any(Fraction(start) + cap <= Fraction(now) for cap in hard):
         return None
-    wanted = period or increment or ttl or default
+    requested_ttl = period or increment or ttl or default
     warnings = 0
-    if period and any(wanted > cap for cap in caps):
-        wanted, warnings = min(caps), 1
-    for length in range(wanted, 0, -1):
+    if period and any(requested_ttl > cap for cap in caps):
+        requested_ttl, warnings = min(caps), 1
+    for length in range(requested_ttl, 0, -1):
         if all(math.floor(now) + length <= math.floor(start) + cap for cap in hard):
-            return length, warnings + (length < wanted)
+            return length, warnings + (length < requested_ttl)
     return None
 
 
@@ -123,11 +125,11 @@ def oracle(increment, ttl, period, max_ttl, explicit, default, maximum, start, n
         (36000, "10h"),
     ],
 )
-def test_durations_are_short(seconds, text):
+def test_durations_are_formatted_without_zero_units(seconds, text):
     assert short(seconds) == text
 
 
-def test_lesser_ignores_what_is_unset():
+def test_min_positive_ignores_zeros():
     assert min_positive(0, 5, 3) == 3
     assert min_positive(0, 0) == 0
     assert min_positive() == 0

@@ -1,4 +1,4 @@
-"""A collector that answers well, badly or not at all."""
+"""The HTTP audit device, against a collector that accepts, rejects or fails."""
 
 import asyncio
 import json
@@ -21,37 +21,37 @@ def collector():
         yield fake
 
 
-def sink(collector, **options):
+def create_sink(collector, **options):
     return http.create_sink({"uri": f"{collector.address}/v1/logs", **options}, AllowedDirectories())
 
 
-async def test_records_come_in_groups(collector, monkeypatch):
+async def test_records_are_sent_in_batches_with_the_configured_headers(collector, monkeypatch):
     monkeypatch.setattr(http, "BODY_BYTES_MAX", 10)
     collector.answer("POST", "logs", status=204)
-    made = sink(collector, headers=json.dumps({"Authorization": ["Bearer x"]}), prefix="-")
-    await asyncio.to_thread(made.write, [b"1234", b"5678", b"9" * 99])
-    assert [asked.body for asked in collector.asked] == [b"-1234\n-5678\n", b"-" + b"9" * 99 + b"\n"]
+    sink = create_sink(collector, headers=json.dumps({"Authorization": ["Bearer x"]}), prefix="-")
+    await asyncio.to_thread(sink.write, [b"1234", b"5678", b"9" * 99])
+    assert [request.body for request in collector.asked] == [b"-1234\n-5678\n", b"-" + b"9" * 99 + b"\n"]
     assert collector.asked[0].headers["Authorization"] == "Bearer x"
 
 
-async def test_what_was_taken_is_not_sent_again(collector, monkeypatch):
+async def test_accepted_batch_is_not_sent_again(collector, monkeypatch):
     monkeypatch.setattr(http, "BODY_BYTES_MAX", 1)
     for status in (200, 500, 200):
         collector.answer("POST", "logs", status=status)
-    made = sink(collector)
+    sink = create_sink(collector)
     with pytest.raises(SinkFailed, match="status 500"):
-        await asyncio.to_thread(made.write, [b"1", b"2"])
-    await asyncio.to_thread(made.write, [b"1", b"2", b"3"])
-    assert [asked.body for asked in collector.asked] == [b"1\n", b"2\n", b"2\n", b"3\n"]
+        await asyncio.to_thread(sink.write, [b"1", b"2"])
+    await asyncio.to_thread(sink.write, [b"1", b"2", b"3"])
+    assert [request.body for request in collector.asked] == [b"1\n", b"2\n", b"2\n", b"3\n"]
 
 
 @pytest.mark.parametrize(
-    ("status", "is_good"), [(200, True), (400, True), (307, False), (401, False), (404, False), (500, False)]
+    ("status", "is_accepted"), [(200, True), (400, True), (307, False), (401, False), (404, False), (500, False)]
 )
-async def test_a_collector_is_tried_first(collector, status, is_good):
+async def test_collector_is_probed_when_the_device_opens(collector, status, is_accepted):
     collector.answer("POST", "logs", status=status)
-    with nullcontext() if is_good else pytest.raises(SinkFailed):
-        await asyncio.to_thread(sink(collector).open)
+    with nullcontext() if is_accepted else pytest.raises(SinkFailed):
+        await asyncio.to_thread(create_sink(collector).open)
 
 
 @pytest.mark.parametrize(
@@ -67,6 +67,6 @@ async def test_a_collector_is_tried_first(collector, status, is_good):
         {"ca_cert": "nonsense"},
     ],
 )
-async def test_options_that_are_refused(options):
+async def test_invalid_http_options_are_rejected(options):
     with pytest.raises(BadRequest):
         http.create_sink({"uri": "http://127.0.0.1/", **options}, AllowedDirectories())

@@ -1,4 +1,4 @@
-"""Receivers over the network, and the local syslog daemon. Dead and slow ones: see `test_auditing`."""
+"""The socket and syslog audit devices. `test_manager.py` covers unreachable and slow receivers in a node."""
 
 import socket
 import threading
@@ -27,12 +27,12 @@ from strongroom_node.sdk.errors import BadRequest
         {"address": "a:1", "prefix": "a\nb"},
     ],
 )
-def test_options_that_are_refused(options):
+def test_invalid_socket_options_are_rejected(options):
     with pytest.raises(BadRequest):
         create_sink("socket", options, AllowedDirectories())
 
 
-def test_datagrams():
+def test_udp_sends_one_truncated_datagram_per_record():
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as receiver:
         receiver.bind(("127.0.0.1", 0))
         receiver.settimeout(5)
@@ -44,12 +44,12 @@ def test_datagrams():
         sink.close()
 
 
-def test_a_host_that_can_be_no_name():
+def test_invalid_hostname_fails_the_write():
     with pytest.raises(SinkFailed, match="no name of a host"):
         create_sink("socket", {"address": "a..b:9"}, AllowedDirectories()).write([b"one"])
 
 
-def test_syslog(tmp_path, monkeypatch):
+def test_syslog_message_has_the_facility_and_tag(tmp_path, monkeypatch):
     monkeypatch.setattr(syslog, "DAEMON_SOCKET", str(tmp_path / "log"))
     sink = create_sink("syslog", {"facility": "local0", "tag": "secrets"}, AllowedDirectories())
     with pytest.raises(OSError, match="No such file"):
@@ -67,8 +67,8 @@ def test_syslog(tmp_path, monkeypatch):
             create_sink("syslog", options, AllowedDirectories())
 
 
-def test_a_daemon_that_reads_a_stream(tmp_path, monkeypatch):
-    """As syslog-ng's `unix-stream`. Then another one takes its place, which reads datagrams."""
+def test_syslog_switches_between_stream_and_datagram_sockets(tmp_path, monkeypatch):
+    """The first daemon behaves like syslog-ng's `unix-stream`. Its replacement reads datagrams."""
     monkeypatch.setattr(syslog, "DAEMON_SOCKET", str(tmp_path / "log"))
     sink = create_sink("syslog", {"prefix": "p "}, AllowedDirectories())
     with socket.socket(socket.AF_UNIX) as listener:
@@ -77,10 +77,10 @@ def test_a_daemon_that_reads_a_stream(tmp_path, monkeypatch):
         sink.open()
         daemon, _ = listener.accept()
         with daemon, daemon.makefile("rb") as lines:
-            taken = threading.Thread(target=sink.write, args=([b"one", b"two"],))
-            taken.start()
+            writer = threading.Thread(target=sink.write, args=([b"one", b"two"],))
+            writer.start()
             assert [lines.readline().rpartition(b"]: ")[2] for _ in range(2)] == [b"p one\n", b"p two\n"]
-            taken.join()
+            writer.join()
     (tmp_path / "log").unlink()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon:
         daemon.bind(str(tmp_path / "log"))
@@ -92,7 +92,7 @@ def test_a_daemon_that_reads_a_stream(tmp_path, monkeypatch):
 
 
 @pytest.mark.integration
-def test_a_slow_daemon_gets_nothing_twice(tmp_path, monkeypatch):
+def test_slow_syslog_daemon_gets_no_duplicates(tmp_path, monkeypatch):
     monkeypatch.setattr(syslog, "DAEMON_SOCKET", str(tmp_path / "log"))
     monkeypatch.setattr(syslog, "WRITE_TIMEOUT_SECONDS", 0.01)
     sink = create_sink("syslog", {}, AllowedDirectories())

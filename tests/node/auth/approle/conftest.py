@@ -7,14 +7,14 @@ from strongroom_node.auth.approle import ENGINE
 
 
 class Roles(Mounted):
-    """A mount with short ways to make roles and secret ids."""
+    """An approle mount with helpers that create roles and secret IDs."""
 
-    async def role(self, name="web", **given):
-        """A role whose role id is its name."""
-        await self.request("update", f"role/{name}", {"role_id": name, **given})
+    async def role(self, name="web", **fields):
+        """Write a role whose role ID equals its name."""
+        await self.request("update", f"role/{name}", {"role_id": name, **fields})
 
-    async def secret_id(self, name="web", **given):
-        return (await self.body("update", f"role/{name}/secret-id", given))["secret_id"]
+    async def secret_id(self, name="web", **fields):
+        return (await self.body("update", f"role/{name}/secret-id", fields))["secret_id"]
 
     async def login(self, role_id, secret_id, address="127.0.0.1"):
         data = {"role_id": role_id, "secret_id": secret_id}

@@ -1,4 +1,4 @@
-"""Logging in, renewing, and what an attacker would try."""
+"""AppRole login and renewal, including guessing and misuse of secret IDs."""
 
 import asyncio
 
@@ -10,35 +10,40 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
 
-async def test_a_login_gives_what_role_and_secret_id_say(roles):
+async def test_login_combines_the_role_and_secret_id_settings(roles):
     await roles.role(token_policies="dev", token_ttl=60, token_bound_cidrs="127.0.0.0/8", token_type="batch")
     metadata = '{"host": "h1", "role_name": "admin"}'
     secret_id = await roles.secret_id(metadata=metadata, token_bound_cidrs="127.0.0.1")
-    answer = await roles.login("web", secret_id)
-    assert (answer.token.policies, answer.token.ttl, answer.token.type) == (("dev",), 60, "batch")
-    assert answer.token.bound_cidrs == ("127.0.0.1/32",)
-    assert answer.metadata == {"host": "h1", "role_name": "web"}, "no secret id speaks for another role"
-    assert answer.alias_metadata == {"role_name": "web"}, "policies have templates for it"
-    assert (answer.alias, answer.records) == ("web", ("role/web",))
+    result = await roles.login("web", secret_id)
+    assert (result.token.policies, result.token.ttl, result.token.type) == (("dev",), 60, "batch")
+    assert result.token.bound_cidrs == ("127.0.0.1/32",)
+    assert result.metadata == {"host": "h1", "role_name": "web"}, "no secret id speaks for another role"
+    assert result.alias_metadata == {"role_name": "web"}, "policies have templates for it"
+    assert (result.alias, result.records) == ("web", ("role/web",))
 
 
-async def test_nobody_learns_what_was_wrong(roles):
+async def test_login_error_does_not_reveal_which_credential_was_wrong(roles):
     await roles.role()
     await roles.role("other")
-    of_other = await roles.secret_id("other")
-    told = []
-    for role_id, secret_id in (("web", "nope"), ("nope", of_other), ("web", of_other), ("\ud800", "\ud800")):
+    other_secret_id = await roles.secret_id("other")
+    messages = []
+    for role_id, secret_id in (
+        ("web", "nope"),
+        ("nope", other_secret_id),
+        ("web", other_secret_id),
+        ("\ud800", "\ud800"),
+    ):
         with pytest.raises(CredentialsInvalid) as caught:
             await roles.login(role_id, secret_id)
-        told.append(caught.value.messages)
-    assert set(told) == {("invalid role or secret ID",)}
+        messages.append(caught.value.messages)
+    assert set(messages) == {("invalid role or secret ID",)}
     for role_id in ("web", "nope"):
         with pytest.raises(BadRequest, match="missing secret_id"):
             await roles.login(role_id, "")
 
 
-async def test_a_guess_meets_hashes_only(roles):
-    """A secret id is found by its keyed hash: the time of a look-up cannot tell how much of a guess was right."""
+async def test_secret_id_is_stored_and_looked_up_only_by_its_hmac(roles):
+    """With a keyed hash, the lookup time does not reveal how much of a guess was correct."""
     await roles.role()
     secret_id = await roles.secret_id()
     stored = [path for path in roles.view.walk() if path.startswith("secret-id/")]
@@ -50,15 +55,15 @@ async def test_a_guess_meets_hashes_only(roles):
     assert near[:24] != stored[0].removeprefix("secret-id/")[:24] != far[:24]
 
 
-async def test_a_secret_id_is_good_for_its_uses_however_many_try_at_once(roles):
+async def test_concurrent_logins_do_not_exceed_secret_id_num_uses(roles):
     await roles.role(secret_id_num_uses=2)
     secret_id = await roles.secret_id()
-    tries = await asyncio.gather(*(roles.login("web", secret_id) for _ in range(8)), return_exceptions=True)
-    assert sum(not isinstance(result, CredentialsInvalid) for result in tries) == 2
+    results = await asyncio.gather(*(roles.login("web", secret_id) for _ in range(8)), return_exceptions=True)
+    assert sum(not isinstance(result, CredentialsInvalid) for result in results) == 2
     assert not [path for path in roles.view.walk() if path.startswith(("secret-id/", "accessor/"))]
 
 
-async def test_a_secret_id_ends_at_its_time(roles):
+async def test_secret_id_expires_after_its_ttl(roles):
     await roles.role(secret_id_ttl=10)
     secret_id = await roles.secret_id()
     roles.clock.advance(9.9)
@@ -68,7 +73,7 @@ async def test_a_secret_id_ends_at_its_time(roles):
         await roles.login("web", secret_id)
 
 
-async def test_addresses_are_told_to_who_has_the_secret_id_and_cost_no_use(roles):
+async def test_cidr_error_needs_a_valid_secret_id_and_consumes_no_use(roles):
     await roles.role(secret_id_bound_cidrs="10.0.0.0/8", secret_id_num_uses=1)
     secret_id = await roles.secret_id(cidr_list="10.1.0.0/16")
     with pytest.raises(CredentialsInvalid):
@@ -86,7 +91,7 @@ async def test_a_role_without_secret_ids_is_bound_to_addresses(roles):
         await roles.login("web", "anything", "192.0.2.1")
 
 
-async def test_a_secret_id_never_reaches_further_than_its_role_does_now(roles):
+async def test_secret_id_token_cidrs_are_narrowed_to_the_current_role(roles):
     await roles.role(token_bound_cidrs="10.0.0.0/8")
     secret_id = await roles.secret_id(token_bound_cidrs="10.1.0.0/16,10.2.0.0/16")
     await roles.role(token_bound_cidrs="10.2.0.0/15")
@@ -96,7 +101,7 @@ async def test_a_secret_id_never_reaches_further_than_its_role_does_now(roles):
             await roles.login("web", secret_id, address)
 
 
-async def test_a_role_made_anew_knows_no_old_secret_id(roles):
+async def test_recreated_role_rejects_earlier_secret_ids(roles):
     await roles.role()
     secret_id = await roles.secret_id()
     await roles.request("delete", "role/web")
@@ -111,14 +116,14 @@ async def test_renewal_follows_the_role(roles):
     await roles.role(token_ttl=60, token_max_ttl=120)
     token = TokenEntry(key="h", policies=("default",), meta={"role_name": "web"})
     request = Request(Operation.RENEW, "auth/token/renew-self", auth=token)
-    answer = (await ENGINE.renew_login(roles.engine, request)).login
-    assert (answer.token.ttl, answer.token.max_ttl) == (60, 120)
+    response = (await ENGINE.renew_login(roles.engine, request)).login
+    assert (response.token.ttl, response.token.max_ttl) == (60, 120)
     await roles.request("delete", "role/web")
     with pytest.raises(BadRequest, match="no longer exists"):
         await ENGINE.renew_login(roles.engine, request)
 
 
-def test_strangers_cannot_fill_the_memory_that_counts_failures():
+def test_oversized_role_id_is_not_tracked_for_lockout():
     def alias(role_id):
         return ENGINE.alias_of_login(Request(Operation.UPDATE, "auth/approle/login", fields={"role_id": role_id}))
 

@@ -5,17 +5,17 @@ import pytest
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 
 
-async def test_a_role_keeps_what_an_update_does_not_give(roles):
+async def test_role_update_keeps_omitted_fields(roles):
     await roles.role(token_policies="dev", secret_id_ttl="10m", bound_cidr_list="10.0.0.1", period=60)
     await roles.request("update", "role/WEB", {"secret_id_num_uses": 3})
-    shown = await roles.body("read", "role/web")
-    assert (shown["token_policies"], shown["token_period"], shown["secret_id_ttl"]) == (["dev"], 60, 600)
-    assert (shown["secret_id_num_uses"], shown["secret_id_bound_cidrs"]) == (3, ["10.0.0.1/32"])
+    data = await roles.body("read", "role/web")
+    assert (data["token_policies"], data["token_period"], data["secret_id_ttl"]) == (["dev"], 60, 600)
+    assert (data["secret_id_num_uses"], data["secret_id_bound_cidrs"]) == (3, ["10.0.0.1/32"])
     assert await roles.body("read", "role/web/role-id") == {"role_id": "web"}
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({"role_id": "taken"}, "role_id already in use"),
         ({"role_id": ""}, "role_id must have 1 to"),
@@ -27,17 +27,17 @@ async def test_a_role_keeps_what_an_update_does_not_give(roles):
         ({"local_secret_ids": True}, "only be modified during role creation"),
     ],
 )
-async def test_what_is_refused_changes_nothing(roles, given, told):
+async def test_invalid_role_update_is_rejected_and_changes_nothing(roles, fields, message):
     await roles.role("taken")
     await roles.role()
     before = await roles.body("read", "role/web")
-    with pytest.raises(BadRequest, match=told):
-        await roles.request("update", "role/web", given)
+    with pytest.raises(BadRequest, match=message):
+        await roles.request("update", "role/web", fields)
     assert await roles.body("read", "role/web") == before
     assert await roles.login("web", await roles.secret_id())
 
 
-async def test_a_role_id_that_was_given_up_is_free_for_another_role(roles):
+async def test_released_role_id_can_be_used_by_another_role(roles):
     await roles.role("one")
     await roles.request("update", "role/one/role-id", {"role_id": "new"})
     await roles.role("two", role_id="one")
@@ -48,7 +48,7 @@ async def test_a_role_id_that_was_given_up_is_free_for_another_role(roles):
 
 
 @pytest.mark.parametrize(
-    ("path", "field", "given", "shown", "reset"),
+    ("path", "field", "value", "expected", "reset"),
     [
         ("bind-secret-id", "bind_secret_id", True, True, True),
         ("bound-cidr-list", "secret_id_bound_cidrs", "10.0.0.0/8", ["10.0.0.0/8"], None),
@@ -63,31 +63,31 @@ async def test_a_role_id_that_was_given_up_is_free_for_another_role(roles):
         ("token-ttl", "token_ttl", 120, 120, 0),
     ],
 )
-async def test_each_field_has_a_path(roles, path, field, given, shown, reset):
+async def test_each_role_field_has_its_own_endpoint(roles, path, field, value, expected, reset):
     for operation in ("read", "delete"):
         assert await roles.request(operation, f"role/none/{path}") is None
     with pytest.raises(UnsupportedPath):
-        await roles.request("update", f"role/none/{path}", {field: given})
+        await roles.request("update", f"role/none/{path}", {field: value})
     await roles.role()
-    await roles.request("update", f"role/web/{path}", {field: given, "role_id": "ignored"})
+    await roles.request("update", f"role/web/{path}", {field: value, "role_id": "ignored"})
     if field == "token_bound_cidrs":
         await roles.request("update", f"role/web/{path}", {})
     else:
         with pytest.raises(BadRequest, match=f"missing {field}"):
             await roles.request("update", f"role/web/{path}", {})
-    assert await roles.body("read", f"role/web/{path}") == {field: shown}
+    assert await roles.body("read", f"role/web/{path}") == {field: expected}
     await roles.request("delete", f"role/web/{path}")
     assert await roles.body("read", f"role/web/{path}") == {field: reset}
     assert await roles.body("read", "role/web/role-id") == {"role_id": "web"}
 
 
-async def test_an_old_client_may_give_a_field_by_its_old_name(roles):
+async def test_legacy_policies_field_is_accepted(roles):
     await roles.role()
     await roles.request("update", "role/web/policies", {"policies": "old"})
     assert await roles.body("read", "role/web/policies") == {"policies": ["old"], "token_policies": ["old"]}
 
 
-async def test_whether_secret_ids_are_local_is_fixed(roles):
+async def test_local_secret_ids_survives_a_role_update(roles):
     assert await roles.request("read", "role/web/local-secret-ids") is None
     await roles.role(local_secret_ids=True)
     await roles.role(token_ttl=5)
@@ -95,12 +95,12 @@ async def test_whether_secret_ids_are_local_is_fixed(roles):
 
 
 @pytest.mark.parametrize("name", ["*", "a+", "-a", "a b", "..", "a" * 257, "größe"])
-async def test_names_that_could_mean_something_in_a_policy_do_not_exist(roles, name):
+async def test_role_name_with_special_characters_is_rejected(roles, name):
     with pytest.raises(UnsupportedPath):
         await roles.request("update", f"role/{name}", {})
 
 
-async def test_nothing_shows_the_key_of_the_hashes(roles):
+async def test_hmac_key_is_absent_from_repr_and_read(roles):
     await roles.role()
     role = roles.engine.get_role("web")
     assert "hash_key" not in repr(role)

@@ -1,17 +1,17 @@
-"""Secret ids: made, looked at, taken back."""
+"""Secret IDs: generation, lookup and destruction."""
 
 import pytest
 
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, NotFound
 
 
-async def test_a_secret_id_is_known_by_itself_and_by_its_accessor(roles):
+async def test_secret_id_can_be_looked_up_and_destroyed_by_its_accessor(roles):
     await roles.role(secret_id_num_uses=5, secret_id_ttl="1h")
     response = await roles.request("update", "role/web/secret-id", {"ttl": 90, "metadata": {"k": "v"}})
     secret_id, accessor = response.data["secret_id"], response.data["secret_id_accessor"]
     assert response.accessor == accessor, "told beside the wrapping token"
-    shown = await roles.body("update", "role/web/secret-id/lookup", {"secret_id": secret_id})
-    assert shown == {
+    data = await roles.body("update", "role/web/secret-id/lookup", {"secret_id": secret_id})
+    assert data == {
         "cidr_list": [],
         "creation_time": "2023-11-14T22:13:20Z",
         "expiration_time": "2023-11-14T22:14:50Z",
@@ -23,7 +23,7 @@ async def test_a_secret_id_is_known_by_itself_and_by_its_accessor(roles):
         "token_bound_cidrs": [],
     }
     by_accessor = {"secret_id_accessor": accessor}
-    assert await roles.body("update", "role/web/secret-id-accessor/lookup", by_accessor) == shown
+    assert await roles.body("update", "role/web/secret-id-accessor/lookup", by_accessor) == data
     assert await roles.body("list", "role/web/secret-id") == {"keys": [accessor]}
     await roles.request("update", "role/web/secret-id-accessor/destroy", by_accessor)
     with pytest.raises(CredentialsInvalid):
@@ -33,19 +33,19 @@ async def test_a_secret_id_is_known_by_itself_and_by_its_accessor(roles):
             await roles.request("update", f"role/web/secret-id-accessor/{path}", by_accessor)
 
 
-async def test_an_accessor_of_one_role_is_nothing_in_another(roles):
+async def test_accessor_is_not_valid_for_another_role(roles):
     await roles.role()
     await roles.role("other")
-    made = await roles.body("update", "role/web/secret-id")
-    folder = roles.engine.get_role("web").folder
-    for accessor in (made["secret_id_accessor"], f"../{folder}/{made['secret_id_accessor']}", "", "/"):
+    data = await roles.body("update", "role/web/secret-id")
+    prefix = roles.engine.get_role("web").folder
+    for accessor in (data["secret_id_accessor"], f"../{prefix}/{data['secret_id_accessor']}", "", "/"):
         with pytest.raises((NotFound, BadRequest)):
             await roles.request("update", "role/other/secret-id-accessor/destroy", {"secret_id_accessor": accessor})
-    assert await roles.login("web", made["secret_id"])
+    assert await roles.login("web", data["secret_id"])
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({"num_uses": 0}, "num_uses cannot be higher"),
         ({"num_uses": 3}, "num_uses cannot be higher"),
@@ -58,19 +58,19 @@ async def test_an_accessor_of_one_role_is_nothing_in_another(roles):
         ({"metadata": {"k": "v" * 4096}}, "metadata must have at most"),
     ],
 )
-async def test_a_secret_id_reaches_no_further_than_its_role(roles, given, told):
+async def test_secret_id_cannot_exceed_the_limits_of_its_role(roles, fields, message):
     cidrs = {"secret_id_bound_cidrs": "10.0.0.0/8", "token_bound_cidrs": "10.0.0.0/8"}
     await roles.role(secret_id_num_uses=2, secret_id_ttl="10m", **cidrs)
-    for path, more in (("secret-id", {}), ("custom-secret-id", {"secret_id": "mine"})):
-        with pytest.raises(BadRequest, match=told):
-            await roles.request("update", f"role/web/{path}", {**given, **more})
+    for path, extra_fields in (("secret-id", {}), ("custom-secret-id", {"secret_id": "mine"})):
+        with pytest.raises(BadRequest, match=message):
+            await roles.request("update", f"role/web/{path}", {**fields, **extra_fields})
     assert await roles.body("list", "role/web/secret-id") == {}
 
 
-async def test_a_secret_id_of_ones_own(roles):
+async def test_custom_secret_id_must_be_unique_until_it_expires(roles):
     await roles.role()
-    made = await roles.body("update", "role/web/custom-secret-id", {"secret_id": "mine", "ttl": 10})
-    assert made["secret_id"] == "mine"
+    data = await roles.body("update", "role/web/custom-secret-id", {"secret_id": "mine", "ttl": 10})
+    assert data["secret_id"] == "mine"
     with pytest.raises(BadRequest, match="already registered"):
         await roles.request("update", "role/web/custom-secret-id", {"secret_id": "mine"})
     roles.clock.advance(10)
@@ -81,29 +81,29 @@ async def test_a_secret_id_of_ones_own(roles):
             await roles.request("update", "role/web/custom-secret-id", {"secret_id": secret_id})
 
 
-async def test_a_role_that_binds_none_has_none(roles):
+async def test_secret_id_generation_requires_bind_secret_id(roles):
     await roles.role(bind_secret_id=False, secret_id_bound_cidrs="10.0.0.0/8")
     with pytest.raises(BadRequest, match="bind_secret_id is not set"):
         await roles.request("update", "role/web/secret-id")
 
 
-async def test_no_secret_id_outlives_the_mounts_limit(roles):
+async def test_secret_id_ttl_is_capped_by_the_mount_max_ttl(roles):
     await roles.role()
-    made = await roles.body("update", "role/web/secret-id", {"ttl": "1000d"})
-    assert made["secret_id_ttl"] == roles.system.max_lease_ttl()
+    data = await roles.body("update", "role/web/secret-id", {"ttl": "1000d"})
+    assert data["secret_id_ttl"] == roles.system.max_lease_ttl()
 
 
-@pytest.mark.parametrize(("by", "uses"), [("secret_id", 0), ("secret_id", 1), ("secret_id_accessor", 0)])
-async def test_a_login_that_waits_for_its_second_factor_ends_with_its_secret_id(roles, by, uses):
+@pytest.mark.parametrize(("field", "uses"), [("secret_id", 0), ("secret_id", 1), ("secret_id_accessor", 0)])
+async def test_destroying_the_secret_id_invalidates_a_pending_mfa_login(roles, field, uses):
     await roles.role()
-    made = await roles.body("update", "role/web/secret-id", {"num_uses": uses})
-    login = await roles.login("web", made["secret_id"])
+    data = await roles.body("update", "role/web/secret-id", {"num_uses": uses})
+    login = await roles.login("web", data["secret_id"])
     before = roles.standing(login)
-    await roles.request("update", f"role/WEB/{by.replace('_', '-')}/destroy", {by: made[by]})
+    await roles.request("update", f"role/WEB/{field.replace('_', '-')}/destroy", {field: data[field]})
     assert roles.standing(login) != before
 
 
-async def test_a_login_that_waits_for_its_second_factor_outlives_the_last_use_of_its_secret_id(roles):
+async def test_pending_mfa_login_survives_the_last_use_of_its_secret_id(roles):
     await roles.role()
     secret_id = await roles.secret_id(num_uses=2)
     login = await roles.login("web", secret_id)

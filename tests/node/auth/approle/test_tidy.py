@@ -1,4 +1,4 @@
-"""Nothing is left of what has ended."""
+"""Cleanup of expired and orphaned secret IDs."""
 
 import pytest
 
@@ -10,18 +10,20 @@ def _small_pages(monkeypatch):
     monkeypatch.setattr(tidy, "PAGE_SIZE", 2)
 
 
-def left(roles):
+def list_secret_id_records(roles):
     return [path for path in roles.view.walk() if not path.startswith(("role/", "role-id/"))]
 
 
-async def test_what_has_expired_is_removed_and_nothing_else(roles):
+async def test_tidy_deletes_only_expired_secret_ids(roles):
     await roles.role()
     for ttl in (5, 10, 10, 10, 10, 20):
         await roles.secret_id(ttl=ttl)
     forever = await roles.secret_id()
     roles.clock.advance(10)
     await ENGINE.periodic(roles.engine)
-    assert len(left(roles)) == 5, "three records of the one that still lives, two of the one that lives for ever"
+    assert len(list_secret_id_records(roles)) == 5, (
+        "three records of the one that still lives, two of the one that lives for ever"
+    )
     assert await roles.login("web", forever)
 
 
@@ -34,4 +36,4 @@ async def test_the_secret_ids_of_a_deleted_role_are_removed(roles):
     assert response.status == 202
     roles.clock.advance(60)
     await ENGINE.periodic(roles.engine)
-    assert left(roles) == []
+    assert list_secret_id_records(roles) == []

@@ -1,4 +1,4 @@
-"""An aws mount that asks a stand-in for AWS, which checks signatures."""
+"""An aws auth mount that calls a fake AWS, which verifies signatures."""
 
 import pytest
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory
@@ -16,14 +16,14 @@ def aws():
 
 @pytest.fixture(scope="package")
 def instance(aws):
-    """The id of a running instance."""
-    made = aws.call("ec2", "RunInstances", ImageId="ami-12c6146b", MinCount="1", MaxCount="1")
-    return made.findtext(".//{*}instanceId")
+    """Start an instance and return its ID."""
+    response = aws.call("ec2", "RunInstances", ImageId="ami-12c6146b", MinCount="1", MaxCount="1")
+    return response.findtext(".//{*}instanceId")
 
 
 @pytest.fixture
 async def bare():
-    """A mount that was not configured."""
+    """Mount the auth method without a configuration."""
     clock = Clock()
     store = await open_memory(clock)
     yield Mounted(store, ENGINE, a_mount("aws", is_auth=True), clock)

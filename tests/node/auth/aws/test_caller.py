@@ -1,4 +1,4 @@
-"""Requests that a caller would like us to send in their place."""
+"""Validation of the signed STS request that a caller sends for the node to forward."""
 
 import json
 
@@ -13,40 +13,42 @@ from strongroom_node.sdk.parsing.encoding import decode_base64
 ID = "X-Vault-AWS-IAM-Server-ID"
 
 
-def headers_of(given):
-    return json.loads(decode_base64(given["iam_request_headers"]))
+def decode_headers(signed):
+    return json.loads(decode_base64(signed["iam_request_headers"]))
 
 
-def test_what_is_sent_is_what_was_signed():
-    given = proof(ANYBODY, **{ID: "vault.test"})
-    sent = parse_signed_request(given, ClientConfig(iam_server_id_header_value="vault.test"))
+def test_forwarded_request_equals_the_signed_request():
+    signed = proof(ANYBODY, **{ID: "vault.test"})
+    sent = parse_signed_request(signed, ClientConfig(iam_server_id_header_value="vault.test"))
     assert (sent.url, sent.body) == (STS, b"Action=GetCallerIdentity&Version=2011-06-15")
-    assert sent.headers == {name.lower(): value for name, value in headers_of(given).items()}
+    assert sent.headers == {name.lower(): value for name, value in decode_headers(signed).items()}
 
 
-def test_headers_come_in_three_forms():
-    given = proof(ANYBODY)
-    plain = headers_of(given)
-    first = parse_signed_request(given, ClientConfig())
+def test_headers_are_accepted_as_map_lists_or_json():
+    signed = proof(ANYBODY)
+    plain = decode_headers(signed)
+    first = parse_signed_request(signed, ClientConfig())
     for form in (plain, {name: [value] for name, value in plain.items()}, json.dumps(plain)):
-        assert parse_signed_request({**given, "iam_request_headers": form}, ClientConfig()) == first
+        assert parse_signed_request({**signed, "iam_request_headers": form}, ClientConfig()) == first
 
 
-def test_what_was_not_signed_is_not_sent():
-    given = proof(ANYBODY)
-    more = {
+def test_unsigned_headers_are_not_forwarded():
+    signed = proof(ANYBODY)
+    unsigned = {
         "Accept": "application/json",
         "X-Forwarded-For": "127.0.0.1",
         "Cookie": "a=b",
         "Transfer-Encoding": "chunked",
     }
-    sent = parse_signed_request({**given, "iam_request_headers": {**headers_of(given), **more}}, ClientConfig())
-    assert sent == parse_signed_request(given, ClientConfig())
+    sent = parse_signed_request(
+        {**signed, "iam_request_headers": {**decode_headers(signed), **unsigned}}, ClientConfig()
+    )
+    assert sent == parse_signed_request(signed, ClientConfig())
 
 
-def refused(given, client=None, **changes):
+def expect_rejection(signed, client=None, **changes):
     with pytest.raises(BadRequest) as caught:
-        parse_signed_request({**given, **changes}, client or ClientConfig())
+        parse_signed_request({**signed, **changes}, client or ClientConfig())
     return caught.value.messages[0]
 
 
@@ -63,8 +65,8 @@ def refused(given, client=None, **changes):
         b"action=GetCallerIdentity&Version=2011-06-15",
     ],
 )
-def test_only_one_question_is_asked(body):
-    assert "only the GetCallerIdentity" in refused(proof(ANYBODY, body=body))
+def test_only_get_caller_identity_is_forwarded(body):
+    assert "only the GetCallerIdentity" in expect_rejection(proof(ANYBODY, body=body))
 
 
 @pytest.mark.parametrize(
@@ -84,85 +86,91 @@ def test_only_one_question_is_asked(body):
         "",
     ],
 )
-def test_urls_that_lead_elsewhere(url):
+def test_url_other_than_sts_is_rejected(url):
     changed = {"iam_request_url": encoded(url.encode())}
-    assert "iam_request_url" in refused(proof(ANYBODY), **changed)
+    assert "iam_request_url" in expect_rejection(proof(ANYBODY), **changed)
 
 
-def test_a_host_header_that_leads_elsewhere():
-    given = proof(ANYBODY)
-    headers = {**headers_of(given), "Host": "attacker.test"}
-    assert "iam_request_url" in refused(given, iam_request_headers=headers)
-    assert "iam_request_url" in refused(proof(ANYBODY, url="https://attacker.test/"))
+def test_host_header_other_than_sts_is_rejected():
+    signed = proof(ANYBODY)
+    headers = {**decode_headers(signed), "Host": "attacker.test"}
+    assert "iam_request_url" in expect_rejection(signed, iam_request_headers=headers)
+    assert "iam_request_url" in expect_rejection(proof(ANYBODY, url="https://attacker.test/"))
 
 
-def test_where_it_goes_is_the_operators_choice():
-    given = proof(ANYBODY, url="https://sts.eu-west-1.amazonaws.com/", region="eu-west-1")
-    assert parse_signed_request(given, ClientConfig()).url == STS
-    assert parse_signed_request(given, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
+def test_sts_endpoint_is_chosen_by_the_mount_config():
+    signed = proof(ANYBODY, url="https://sts.eu-west-1.amazonaws.com/", region="eu-west-1")
+    assert parse_signed_request(signed, ClientConfig()).url == STS
+    assert parse_signed_request(signed, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
     assert parse_signed_request(
         proof(ANYBODY, url="https://proxy.test/"), ClientConfig(sts_endpoint="https://proxy.test")
     )
     follows = ClientConfig(use_sts_region_from_client=True)
-    assert parse_signed_request(given, follows).url == "https://sts.eu-west-1.amazonaws.com"
+    assert parse_signed_request(signed, follows).url == "https://sts.eu-west-1.amazonaws.com"
     china = proof(ANYBODY, url="https://sts.cn-north-1.amazonaws.com.cn/", region="cn-north-1")
     assert parse_signed_request(china, follows).url == "https://sts.cn-north-1.amazonaws.com.cn"
     sovereign = proof(ANYBODY, url="https://sts.eusc-de-east-1.amazonaws.eu/", region="eusc-de-east-1")
     assert parse_signed_request(sovereign, follows).url == "https://sts.eusc-de-east-1.amazonaws.eu"
     assert parse_signed_request(sovereign, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
     for region in ("s3", "x/../y", "eu-west-1.attacker.test#", "us-east"):
-        assert "Authorization" in refused(proof(ANYBODY, region=region), follows)
+        assert "Authorization" in expect_rejection(proof(ANYBODY, region=region), follows)
 
 
-def test_a_request_for_another_server_is_no_proof():
+def test_server_id_header_must_be_signed_and_match():
     client = ClientConfig(iam_server_id_header_value="prod.test")
-    assert "missing header" in refused(proof(ANYBODY), client)
-    assert "another server" in refused(proof(ANYBODY, **{ID: "dev.test"}), client)
-    given = proof(ANYBODY)
-    assert "wasn't signed" in refused(given, client, iam_request_headers={**headers_of(given), ID: "prod.test"})
-    headers = headers_of(proof(ANYBODY, **{ID: "dev.test"}))
+    assert "missing header" in expect_rejection(proof(ANYBODY), client)
+    assert "another server" in expect_rejection(proof(ANYBODY, **{ID: "dev.test"}), client)
+    signed = proof(ANYBODY)
+    assert "wasn't signed" in expect_rejection(
+        signed, client, iam_request_headers={**decode_headers(signed), ID: "prod.test"}
+    )
+    headers = decode_headers(proof(ANYBODY, **{ID: "dev.test"}))
     for smuggled in (
         {**headers, ID.lower(): "prod.test"},
         {**headers, ID: ["dev.test", "prod.test"]},
         {**headers, ID: "prod.test\r\nX: y"},
     ):
-        assert "one plain value" in refused(given, client, iam_request_headers=smuggled)
+        assert "one plain value" in expect_rejection(signed, client, iam_request_headers=smuggled)
 
 
-def test_headers_that_may_not_be_signed():
-    given = proof(ANYBODY, Accept="application/json")
-    assert "invalid request header: accept" in refused(given)
+def test_unlisted_signed_header_is_rejected():
+    signed = proof(ANYBODY, Accept="application/json")
+    assert "invalid request header: accept" in expect_rejection(signed)
     assert (
-        parse_signed_request(given, ClientConfig(allowed_sts_header_values=("Accept",))).headers["accept"]
+        parse_signed_request(signed, ClientConfig(allowed_sts_header_values=("Accept",))).headers["accept"]
         == "application/json"
     )
-    given = proof(ANYBODY, **{"Content-Type": "application/x-amz-json-1.1"})
-    assert "Content-Type" in refused(given)
+    signed = proof(ANYBODY, **{"Content-Type": "application/x-amz-json-1.1"})
+    assert "Content-Type" in expect_rejection(signed)
 
 
 @pytest.mark.parametrize("headers", ["", "{", "[]", "e30", {}, [], 5, {"a": 5}, "[" * 5000, "{" * 5000, "ä"])
-def test_headers_that_are_none(headers):
-    refused(proof(ANYBODY), iam_request_headers=headers)
+def test_malformed_headers_are_rejected(headers):
+    expect_rejection(proof(ANYBODY), iam_request_headers=headers)
 
 
-def test_other_methods_and_signatures():
-    given = proof(ANYBODY)
-    assert "POST" in refused(given, iam_http_request_method="GET")
-    assert "base64" in refused(given, iam_request_body="%%%")
-    right = headers_of(given)["Authorization"]
+def test_wrong_method_body_encoding_or_authorization_is_rejected():
+    signed = proof(ANYBODY)
+    assert "POST" in expect_rejection(signed, iam_http_request_method="GET")
+    assert "base64" in expect_rejection(signed, iam_request_body="%%%")
+    valid = decode_headers(signed)["Authorization"]
     for wrong in (
-        right.replace("/sts/", "/iam/"),
-        right.replace("AWS4-HMAC-SHA256", "AWS4-HMAC-SHA256 "),
-        right.replace("SignedHeaders=", "SignedHeaders=a, SignedHeaders="),
-        right + ", Signature=0",
+        valid.replace("/sts/", "/iam/"),
+        valid.replace("AWS4-HMAC-SHA256", "AWS4-HMAC-SHA256 "),
+        valid.replace("SignedHeaders=", "SignedHeaders=a, SignedHeaders="),
+        valid + ", Signature=0",
         "Bearer x",
     ):
-        assert "Authorization" in refused(given, iam_request_headers={**headers_of(given), "Authorization": wrong})
+        assert "Authorization" in expect_rejection(
+            signed, iam_request_headers={**decode_headers(signed), "Authorization": wrong}
+        )
 
 
-def test_headers_are_few_and_short():
-    """Anybody may send them, and no other limit holds for what stands in base64."""
-    given = proof(ANYBODY)
+def test_header_count_and_size_are_limited():
+    """The caller is unauthenticated, and no other limit applies to base64 content."""
+    signed = proof(ANYBODY)
     lists = encoded(b'{"a":[' + b"[]," * 200_000 + b"[]]}")
-    assert "characters" in refused(given, iam_request_headers=lists)
-    assert "more than 100 headers" in refused(given, iam_request_headers=dict.fromkeys(map(str, range(101)), ""))
+    assert "characters" in expect_rejection(signed, iam_request_headers=lists)
+    assert "more than 100 headers" in expect_rejection(
+        signed, iam_request_headers=dict.fromkeys(map(str, range(101)), "")
+    )

@@ -1,25 +1,25 @@
-"""What may be configured; nothing here asks AWS."""
+"""Configuration of the aws auth method. These tests do not call AWS."""
 
 import pytest
 
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 
 
-async def test_the_secret_key_is_never_shown(bare):
+async def test_secret_key_is_absent_from_read_and_repr(bare):
     assert await bare.request("read", "config/client") is None
     await bare.request(
         "update", "config/client", {"access_key": "AK", "secret_key": "s3cret", "sts_region": "eu-west-1"}
     )
     await bare.request("update", "config/client", {"iam_server_id_header_value": "vault.test"})
-    shown = await bare.body("read", "config/client")
-    assert (shown["access_key"], shown["sts_region"], shown["max_retries"]) == ("AK", "eu-west-1", -1)
-    assert "s3cret" not in f"{shown}{bare.engine.get_client_config()}"
+    data = await bare.body("read", "config/client")
+    assert (data["access_key"], data["sts_region"], data["max_retries"]) == ("AK", "eu-west-1", -1)
+    assert "s3cret" not in f"{data}{bare.engine.get_client_config()}"
     assert bare.engine.get_client_config().secret_key == "s3cret"
     await bare.request("delete", "config/client")
     assert await bare.request("read", "config/client") is None
 
 
-async def test_accounts(bare):
+async def test_sts_role_can_be_written_listed_and_deleted(bare):
     path, role = "config/sts/111122223333", "arn:aws:iam::111122223333:role/ask"
     await bare.request("update", path, {"sts_role": role})
     assert await bare.body("read", path) == {"sts_role": role, "external_id": ""}
@@ -30,18 +30,18 @@ async def test_accounts(bare):
         await bare.request("update", "config/sts/12", {"sts_role": role})
 
 
-async def test_identity(bare):
+async def test_identity_config_is_read_back_and_accepts_default(bare):
     await bare.request(
         "update", "config/identity", {"iam_alias": "unique_id", "iam_metadata": [], "ec2_metadata": "region"}
     )
-    shown = await bare.body("read", "config/identity")
-    assert (shown["iam_alias"], shown["iam_metadata"], shown["ec2_metadata"]) == ("unique_id", [], ["region"])
+    data = await bare.body("read", "config/identity")
+    assert (data["iam_alias"], data["iam_metadata"], data["ec2_metadata"]) == ("unique_id", [], ["region"])
     await bare.request("update", "config/identity", {"iam_metadata": "default"})
     assert (await bare.body("read", "config/identity"))["iam_metadata"] == ["account_id", "auth_type"]
 
 
 @pytest.mark.parametrize(
-    ("path", "given", "told"),
+    ("path", "fields", "message"),
     [
         ("client", {"sts_endpoint": "file:///etc/passwd"}, "sts_endpoint"),
         ("client", {"iam_endpoint": "https://a:b@iam.test"}, "iam_endpoint"),
@@ -51,9 +51,9 @@ async def test_identity(bare):
         ("sts/111122223333", {"sts_role": "admin"}, "sts_role"),
     ],
 )
-async def test_what_is_refused(bare, path, given, told):
-    with pytest.raises(BadRequest, match=told):
-        await bare.request("update", f"config/{path}", given)
+async def test_invalid_config_is_rejected(bare, path, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await bare.request("update", f"config/{path}", fields)
 
 
 async def test_endpoints_need_no_scheme_and_read_back_as_written(bare):

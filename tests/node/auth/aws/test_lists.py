@@ -1,4 +1,4 @@
-"""Entries that end by time."""
+"""Expiry and tidy of the identity access list."""
 
 from strongroom_node.auth.aws import ENGINE
 from strongroom_node.auth.aws.lists import INSTANCES, PAGE_SIZE, SAFETY_BUFFER_SECONDS, ListEntry, load_entry, put_entry
@@ -10,11 +10,11 @@ async def put(mount, name, expires):
     await tx.commit()
 
 
-async def test_what_ended_is_removed_after_a_while(bare):
+async def test_expired_entries_are_deleted_after_the_safety_buffer(bare):
     start = bare.clock()
     for number in range(PAGE_SIZE + 5):
         await put(bare, f"i-{number}", start + 10)
-    await put(bare, "i-0", start + 20)  # it logged in again
+    await put(bare, "i-0", start + 20)  # a second login extends the entry
     bare.clock.advance(SAFETY_BUFFER_SECONDS + 9)
     await ENGINE.periodic(bare.engine)
     assert len((await bare.body("list", INSTANCES))["keys"]) == PAGE_SIZE + 5
@@ -24,7 +24,7 @@ async def test_what_ended_is_removed_after_a_while(bare):
     assert bare.view.walk("due/") == [f"{INSTANCES}/{round((start + 20) * 1_000_000):016x}/aS0w"]
 
 
-async def test_tidying_may_be_left_to_the_operator(bare):
+async def test_manual_tidy_works_while_periodic_tidy_is_disabled(bare):
     path = f"config/tidy/{INSTANCES}"
     assert await bare.request("read", path) is None
     await bare.request(

@@ -1,4 +1,4 @@
-"""Logging in as a principal of IAM."""
+"""Logins with the `iam` auth type."""
 
 import pytest
 from support.servers.moto import ANYBODY, proof
@@ -16,34 +16,34 @@ pytestmark = pytest.mark.integration
 ACCOUNT = "arn:aws:iam::123456789012"
 
 
-async def login(mount, keys, role="r", **more):
-    return (await mount.request("update", "login", {"role": role, **proof(keys, **more)})).login
+async def login(mount, keys, role="r", **overrides):
+    return (await mount.request("update", "login", {"role": role, **proof(keys, **overrides)})).login
 
 
-async def role(mount, name="r", **fields):
+async def write_role(mount, name="r", **fields):
     await mount.request("update", f"role/{name}", fields)
 
 
-async def test_a_role_that_goes_while_aws_is_asked_lets_nobody_in(mount, aws, monkeypatch):
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/*")
+async def test_login_fails_if_the_role_is_deleted_during_the_aws_call(mount, aws, monkeypatch):
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/*")
     real = login_module._check_principal
 
-    async def slow(*asked):
+    async def delete_role_first(*arguments):
         await mount.request("delete", "role/r")
-        return await real(*asked)
+        return await real(*arguments)
 
-    monkeypatch.setattr(login_module, "_check_principal", slow)
+    monkeypatch.setattr(login_module, "_check_principal", delete_role_first)
     with pytest.raises(BadRequest, match="changed during the login"):
         await login(mount, aws.make_user("late"))
 
 
-async def test_a_user_is_bound_by_its_id(mount, aws):
+async def test_user_is_bound_by_its_unique_id(mount, aws):
     ann = aws.make_user("ann", "/team/")
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/team/ann", token_policies="p")
-    answer = await login(mount, ann)
-    assert (answer.token.policies, answer.display_name) == (("p",), "ann")
-    assert answer.metadata == answer.alias_metadata == {"account_id": "123456789012", "auth_type": "iam"}
-    assert (answer.alias, answer.records) == (mount.engine.get_role("r").role_id, ("role/r",))
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/team/ann", token_policies="p")
+    result = await login(mount, ann)
+    assert (result.token.policies, result.display_name) == (("p",), "ann")
+    assert result.metadata == result.alias_metadata == {"account_id": "123456789012", "auth_type": "iam"}
+    assert (result.alias, result.records) == (mount.engine.get_role("r").role_id, ("role/r",))
     with pytest.raises(PermissionDenied, match="does not belong"):
         await login(mount, aws.make_user("bob", "/team/"))
     aws.call("iam", "DeleteAccessKey", UserName="ann", AccessKeyId=ann.access_key)
@@ -51,69 +51,71 @@ async def test_a_user_is_bound_by_its_id(mount, aws):
     with pytest.raises(PermissionDenied, match="InvalidClientTokenId"):
         await login(mount, ann)
     with pytest.raises(PermissionDenied, match="does not belong"):
-        await login(mount, aws.make_user("ann", "/team/"))  # of the same name, and somebody else
+        await login(mount, aws.make_user("ann", "/team/"))  # same name, different unique ID
 
 
-async def test_a_role_is_bound_by_name_or_by_path(mount, aws):
+async def test_iam_role_is_bound_by_id_name_or_wildcard(mount, aws):
     session = aws.make_session("web", "one", "/apps/")
-    await role(mount, "id", bound_iam_principal_arn=f"{ACCOUNT}:role/apps/web")
-    await role(mount, "name", bound_iam_principal_arn=f"{ACCOUNT}:role/web", resolve_aws_unique_ids=False)
-    await role(mount, "all", bound_iam_principal_arn=f"{ACCOUNT}:role/*")
-    await role(mount, "path", bound_iam_principal_arn=f"{ACCOUNT}:role/apps/*")
+    await write_role(mount, "id", bound_iam_principal_arn=f"{ACCOUNT}:role/apps/web")
+    await write_role(mount, "name", bound_iam_principal_arn=f"{ACCOUNT}:role/web", resolve_aws_unique_ids=False)
+    await write_role(mount, "all", bound_iam_principal_arn=f"{ACCOUNT}:role/*")
+    await write_role(mount, "path", bound_iam_principal_arn=f"{ACCOUNT}:role/apps/*")
     for bound in ("id", "name", "all", "path"):
         assert (await login(mount, session, bound)).display_name == "web"
-    await role(mount, "like", bound_iam_principal_arn=f"{ACCOUNT}:role/we*")  # paths begin at the top
-    await role(mount, "users", bound_iam_principal_arn=f"{ACCOUNT}:user/*")
-    await role(mount, "others", bound_iam_principal_arn="arn:aws:iam::999999999999:*")
+    await write_role(
+        mount, "like", bound_iam_principal_arn=f"{ACCOUNT}:role/we*"
+    )  # a wildcard is matched against the full path
+    await write_role(mount, "users", bound_iam_principal_arn=f"{ACCOUNT}:user/*")
+    await write_role(mount, "others", bound_iam_principal_arn="arn:aws:iam::999999999999:*")
     for bound in ("like", "users", "others"):
         with pytest.raises(PermissionDenied, match="does not belong"):
             await login(mount, session, bound)
 
 
-async def test_the_role_is_named_by_the_principal_if_nobody_else_does(mount, aws):
-    await role(mount, "carl", bound_iam_principal_arn=f"{ACCOUNT}:user/*")
+async def test_role_defaults_to_the_principal_name(mount, aws):
+    await write_role(mount, "carl", bound_iam_principal_arn=f"{ACCOUNT}:user/*")
     carl = aws.make_user("Carl")
     assert await login(mount, carl, "")
     with pytest.raises(BadRequest, match="not found"):
         await login(mount, carl, "other")
 
 
-async def test_what_aws_does_not_confirm_is_no_proof(mount, aws):
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:*")
+async def test_login_fails_if_sts_rejects_the_request_or_a_field_is_missing(mount, aws):
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:*")
     dora = aws.make_user("dora")
-    for keys, told in ((AWSKeys(dora.access_key, "x"), "SignatureDoesNotMatch"), (ANYBODY, "InvalidClientTokenId")):
-        with pytest.raises(PermissionDenied, match=told):
+    for keys, message in ((AWSKeys(dora.access_key, "x"), "SignatureDoesNotMatch"), (ANYBODY, "InvalidClientTokenId")):
+        with pytest.raises(PermissionDenied, match=message):
             await login(mount, keys)
     for name in ("method", "url", "body", "headers"):
-        given = proof(dora)
-        del given[next(field for field in given if name in field)]
+        signed = proof(dora)
+        del signed[next(field for field in signed if name in field)]
         with pytest.raises(BadRequest, match="authentication values"):
-            await mount.request("update", "login", {"role": "r", **given})
+            await mount.request("update", "login", {"role": "r", **signed})
 
 
-async def test_identity_gets_to_know_what_is_configured(mount, aws):
+async def test_alias_and_metadata_follow_the_identity_config(mount, aws):
     emma = aws.make_user("emma")
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:*")
-    await role(mount, "name", bound_iam_principal_arn=f"{ACCOUNT}:user/emma", resolve_aws_unique_ids=False)
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:*")
+    await write_role(mount, "name", bound_iam_principal_arn=f"{ACCOUNT}:user/emma", resolve_aws_unique_ids=False)
     assert await login(mount, emma, "name")
     for alias, name in (("canonical_arn", f"{ACCOUNT}:user/emma"), ("full_arn", f"{ACCOUNT}:user/emma")):
         await mount.request("update", "config/identity", {"iam_alias": alias, "iam_metadata": "client_arn"})
-        answer = await login(mount, emma)
-        assert (answer.alias, answer.metadata) == (name, {"client_arn": f"{ACCOUNT}:user/emma"})
+        result = await login(mount, emma)
+        assert (result.alias, result.metadata) == (name, {"client_arn": f"{ACCOUNT}:user/emma"})
     await mount.request("update", "config/identity", {"iam_alias": "unique_id"})
-    assert (await login(mount, emma)).alias == answer.internal["user_id"]
+    assert (await login(mount, emma)).alias == result.internal["user_id"]
 
 
-async def test_addresses_are_bound(mount, aws):
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:*", token_bound_cidrs="10.0.0.0/8")
+async def test_token_bound_cidrs_restrict_the_login(mount, aws):
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:*", token_bound_cidrs="10.0.0.0/8")
     with pytest.raises(PermissionDenied):
         await mount.request("update", "login", {"role": "r", **proof(aws.admin)}, address="192.0.2.1")
 
 
-async def test_a_session_may_speak_for_an_instance(mount, aws, instance):
-    infers = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": "eu-west-1"}
-    await role(mount, "ami", bound_ami_id="ami-12c6146b", **infers)
-    await role(mount, "other", bound_ami_id="ami-other", **infers)
+async def test_inferred_ec2_instance_must_match_the_bindings(mount, aws, instance):
+    inference = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": "eu-west-1"}
+    await write_role(mount, "ami", bound_ami_id="ami-12c6146b", **inference)
+    await write_role(mount, "other", bound_ami_id="ami-other", **inference)
     session = aws.make_session("node", instance)
     assert (await login(mount, session, "ami")).internal["arn"].endswith(instance)
     with pytest.raises(PermissionDenied, match="bound_ami_id"):
@@ -122,36 +124,36 @@ async def test_a_session_may_speak_for_an_instance(mount, aws, instance):
         await login(mount, aws.make_session("liar", "i-0123456789abcdef0"), "ami")
 
 
-async def test_renewal_looks_at_the_role_again(mount, aws):
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/*", token_ttl=60)
-    known = (await login(mount, aws.make_user("finn"))).internal
+async def test_renewal_rechecks_the_role(mount, aws):
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/*", token_ttl=60)
+    internal = (await login(mount, aws.make_user("finn"))).internal
     token = TokenEntry(key="h", policies=("default",))
-    asked = Request(Operation.RENEW, "auth/token/renew-self", auth=token, secret_data=known)
-    assert (await ENGINE.renew_login(mount.engine, asked)).login.token.ttl == 60
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:role/*")
+    request = Request(Operation.RENEW, "auth/token/renew-self", auth=token, secret_data=internal)
+    assert (await ENGINE.renew_login(mount.engine, request)).login.token.ttl == 60
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:role/*")
     with pytest.raises(PermissionDenied, match="does not belong"):
-        await ENGINE.renew_login(mount.engine, asked)
+        await ENGINE.renew_login(mount.engine, request)
     await mount.request("delete", "role/r")
     with pytest.raises(BadRequest, match="no longer exists"):
-        await ENGINE.renew_login(mount.engine, asked)
+        await ENGINE.renew_login(mount.engine, request)
 
 
-async def test_without_keys_those_of_the_node_are_taken(mount, aws, monkeypatch):
+async def test_node_credentials_are_used_without_configured_keys(mount, aws, monkeypatch):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", aws.admin.access_key)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", aws.admin.secret_key)
     monkeypatch.setattr(calls, "_session", calls._session.__wrapped__)
     await mount.request("update", "config/client", {"access_key": "", "secret_key": ""})
     aws.make_user("gina")
-    await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
     monkeypatch.setattr(calls, "_session", lambda: None)
     with pytest.raises(UpstreamFailed, match="no AWS keys"):
-        await role(mount, "other", bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
+        await write_role(mount, "other", bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
 
 
-async def test_a_role_speaks_for_another_account(mount, aws):
+async def test_sts_role_is_assumed_for_its_account(mount, aws):
     trusted = aws.make_session("asker", "x")
     assert trusted.session_token
     await mount.request("update", "config/sts/123456789012", {"sts_role": f"{ACCOUNT}:role/asker"})
     aws.make_user("hugo")
-    with pytest.raises(BadRequest, match="AccessDenied"):  # the role may not ask IAM
-        await role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/hugo")
+    with pytest.raises(BadRequest, match="AccessDenied"):  # the assumed role has no IAM permissions
+        await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/hugo")

@@ -1,4 +1,4 @@
-"""Roles: what they take, keep and refuse. Nothing here asks AWS."""
+"""Validation and updates of roles. These tests do not call AWS."""
 
 import pytest
 
@@ -6,33 +6,33 @@ from strongroom_node.sdk.errors import BadRequest
 
 WILD = "arn:aws:iam::123456789012:*"
 EC2 = {"auth_type": "ec2", "bound_ami_id": "ami-1"}
-INFERS = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": "eu-west-1"}
+INFERENCE = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": "eu-west-1"}
 
 
-async def test_updates_keep_the_rest(bare):
+async def test_role_update_keeps_omitted_fields_and_ignores_case(bare):
     await bare.request("update", "role/Dev", {**EC2, "ttl": "1m", "role_tag": "Strongroom"})
     first = await bare.body("read", "role/dev")
     await bare.request("update", "role/dEV", {"bound_region": "eu-west-1,eu-west-2"})
-    shown = await bare.body("read", "role/DEV")
-    assert (shown["bound_ami_id"], shown["bound_region"], shown["ttl"]) == (["ami-1"], ["eu-west-1", "eu-west-2"], 60)
-    assert (shown["role_id"], shown["role_tag"], shown["auth_type"]) == (first["role_id"], "Strongroom", "ec2")
-    assert not any("key" in name for name in shown)
+    data = await bare.body("read", "role/DEV")
+    assert (data["bound_ami_id"], data["bound_region"], data["ttl"]) == (["ami-1"], ["eu-west-1", "eu-west-2"], 60)
+    assert (data["role_id"], data["role_tag"], data["auth_type"]) == (first["role_id"], "Strongroom", "ec2")
+    assert not any("key" in name for name in data)
     assert await bare.body("list", "roles") == await bare.body("list", "role") == {"keys": ["dev"]}
     await bare.request("delete", "role/DEV")
     assert await bare.request("read", "role/dev") is None
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({}, "at least one bound"),
         ({"auth_type": "odd"}, "unrecognized auth_type"),
         ({"bound_ami_id": "ami-1"}, "not allowing ec2"),
         ({"bound_account_id": "123456789012", "bound_iam_principal_arn": WILD}, "not allowing ec2"),
         ({**EC2, "bound_iam_principal_arn": WILD}, "not allowing iam"),
-        ({**EC2, **INFERS}, "inferred_entity_type"),
-        ({"bound_ami_id": "ami-1", **INFERS, "inferred_entity_type": "odd"}, "inferred_entity_type"),
-        ({"bound_ami_id": "ami-1", **INFERS, "inferred_aws_region": "attacker.test/"}, "inferred_aws_region"),
+        ({**EC2, **INFERENCE}, "inferred_entity_type"),
+        ({"bound_ami_id": "ami-1", **INFERENCE, "inferred_entity_type": "odd"}, "inferred_entity_type"),
+        ({"bound_ami_id": "ami-1", **INFERENCE, "inferred_aws_region": "attacker.test/"}, "inferred_aws_region"),
         ({"bound_iam_principal_arn": WILD, "inferred_aws_region": "eu-west-1"}, "inferred_aws_region"),
         ({**EC2, "allow_instance_migration": True, "disallow_reauthentication": True}, "cannot specify both"),
         ({"bound_iam_principal_arn": WILD, "role_tag": "x"}, "ec2 only"),
@@ -44,13 +44,13 @@ async def test_updates_keep_the_rest(bare):
         ({"bound_iam_principal_arn": [WILD] * 65}, "more than"),
     ],
 )
-async def test_what_is_refused(bare, given, told):
-    with pytest.raises(BadRequest, match=told):
-        await bare.request("update", "role/r", given)
+async def test_invalid_role_is_rejected(bare, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await bare.request("update", "role/r", fields)
     assert await bare.request("read", "role/r") is None
 
 
-async def test_what_stays_as_it_was_made(bare):
+async def test_auth_type_and_unique_id_resolution_cannot_be_changed(bare):
     await bare.request("update", "role/r", {"bound_iam_principal_arn": WILD})
     with pytest.raises(BadRequest, match="auth_type"):
         await bare.request("update", "role/r", EC2)

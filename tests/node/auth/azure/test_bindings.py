@@ -11,13 +11,15 @@ MACHINES = st.tuples(NAMES, NAMES, NAMES).map(lambda names: NamedResource(*names
 
 
 @given(MACHINES, MACHINES, MACHINES)
-def test_a_machine_is_confirmed_only_if_one_claim_has_all_of_its_names(named, one, other):
-    one_id, other_id = (machine.build_id(VIRTUAL_MACHINES, machine.vm_name) for machine in (one, other))
-    confirmed = select_confirmed_fields(named, IdentityClaims(oid="a", xms_mirid=one_id.lower(), xms_az_rid=other_id))
-    assert (confirmed == named) is (str(named).lower() in {str(one).lower(), str(other).lower()})
+def test_a_machine_is_confirmed_only_if_one_claim_has_all_of_its_names(named, first, second):
+    first_id, second_id = (machine.build_id(VIRTUAL_MACHINES, machine.vm_name) for machine in (first, second))
+    confirmed = select_confirmed_fields(
+        named, IdentityClaims(oid="a", xms_mirid=first_id.lower(), xms_az_rid=second_id)
+    )
+    assert (confirmed == named) is (str(named).lower() in {str(first).lower(), str(second).lower()})
 
 
-def test_letters_that_only_fold_alike_differ():
+def test_case_insensitive_comparison_does_not_use_unicode_folding():
     assert is_same("Über", "üBER")
     assert not is_same("\N{KELVIN SIGN}ey", "key")
     assert not is_same("maße", "masse")

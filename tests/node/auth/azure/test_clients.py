@@ -69,7 +69,7 @@ async def test_the_agent_logs_in(azure, server, root, tmp_path, monkeypatch, sou
     assert root.auth.token.lookup(read(tmp_path / "token"))["data"]["meta"]["app_id"] == identity.client_id
 
 
-def test_one_identity_is_selected():
+def test_client_id_and_object_id_are_mutually_exclusive():
     with pytest.raises(SettingsInvalid, match="only one of"):
         auth.azure("web", client_id="a", object_id="b")
 

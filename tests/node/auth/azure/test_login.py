@@ -119,7 +119,7 @@ async def test_a_role_for_the_whole_tenant_admits_no_login(node, azure, vm, both
 
 
 @pytest.mark.parametrize("field", ["bound_service_principal_ids", "bound_group_ids"])
-async def test_a_wildcard_without_another_binding_is_warned_about(node, field):
+async def test_wildcard_without_another_binding_gets_a_warning(node, field):
     assert "guests" in (await node.request("update", "auth/azure/role/app", **{field: "*"})).warnings[0]
     assert await node.request("update", "auth/azure/role/app", bound_resource_groups="web") is None
 
@@ -168,7 +168,7 @@ async def test_a_machine_outside_the_bindings_is_rejected(node, azure, permit, b
         await log_in(node, token, named[0], vm_name=named[1])
 
 
-async def test_a_recreated_machine_does_not_admit_its_predecessor(node, azure, vm, permit):
+async def test_token_of_a_deleted_machine_fails_against_its_recreation(node, azure, vm, permit):
     permit(READ_VMS)
     await write_role(node, bound_resource_groups="web")
     azure.add_resource("web", VM, "web")
@@ -217,7 +217,7 @@ async def test_any_resource_logs_in_with_its_id(node, azure, permit):
 async def test_a_workload_identity_must_be_in_an_allowed_resource_group(node, azure, permit):
     permit(READ_IDENTITIES)
     azure.page_size = 1
-    _, allowed, other = (azure.add_user_identity(*each) for each in (("web", "a"), ("web", "b"), ("web2", "b")))
+    _, allowed, other = (azure.add_user_identity(*item) for item in (("web", "a"), ("web", "b"), ("web2", "b")))
     await write_role(node, bound_resource_groups="missing,web")
     assert (await log_in(node, azure.issue_token(allowed), "nodes")).metadata["resource_group_name"] == "web"
     with pytest.raises(BadRequest, match="resource group not authorized"):
@@ -227,7 +227,7 @@ async def test_a_workload_identity_must_be_in_an_allowed_resource_group(node, az
         await log_in(node, azure.issue_token(allowed))
 
 
-async def test_failures_of_azure_name_their_cause(node, azure, vm, permit):
+async def test_azure_failures_are_reported_with_their_cause(node, azure, vm, permit):
     await write_role(node, bound_resource_groups="web")
     token, azure.is_down = azure.issue_token(vm), True
     with pytest.raises(UpstreamFailed, match=r"login.microsoftonline.com\) is unreachable"):

@@ -1,4 +1,4 @@
-"""A cert mount, and an authority that it may be told of."""
+"""Fixtures for the cert auth method: a mount and a CA."""
 
 import pytest
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory
@@ -8,10 +8,10 @@ from strongroom_node.auth.cert import ENGINE
 
 
 class CertMount(Mounted):
-    """A mount with shorter words for what these tests do."""
+    """A cert mount with helpers that write roles and log in."""
 
-    async def role(self, name, authority, **given):
-        await self.request("update", f"certs/{name}", {"certificate": authority.pem, **given})
+    async def role(self, name, authority, **fields):
+        await self.request("update", f"certs/{name}", {"certificate": authority.pem, **fields})
 
     async def login(self, issued, name="", address="127.0.0.1"):
         data = {"name": name} if name else {}

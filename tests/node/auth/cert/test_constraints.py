@@ -1,4 +1,4 @@
-"""What a role may demand of a certificate."""
+"""The constraints that a role places on a client certificate."""
 
 import pytest
 from cryptography import x509
@@ -23,7 +23,7 @@ def leaf(authority):
 
 
 @pytest.mark.parametrize(
-    ("field", "right", "wrong"),
+    ("field", "matching", "mismatching"),
     [
         ("allowed_names", ("ann", "web.*", "*@example.com"), ("eng", "spiffe*", "Ann")),
         ("allowed_common_names", ("ann", "a*"), ("web.example.com", "an", "nn", "")),
@@ -39,14 +39,14 @@ def leaf(authority):
         ),
     ],
 )
-def test_patterns(leaf, field, right, wrong):
-    for pattern in right:
+def test_constraint_patterns_match_only_the_expected_values(leaf, field, matching, mismatching):
+    for pattern in matching:
         assert satisfies_constraints(Role(certificate="", **{field: (pattern,)}), leaf), pattern
-    for pattern in wrong:
+    for pattern in mismatching:
         assert not satisfies_constraints(Role(certificate="", **{field: (pattern,)}), leaf), pattern
 
 
-def test_one_pattern_is_enough_but_every_extension_counts(leaf):
+def test_any_pattern_suffices_but_all_required_extensions_must_match(leaf):
     assert satisfies_constraints(Role(certificate="", allowed_common_names=("bob", "ann")), leaf)
     assert not satisfies_constraints(
         Role(certificate="", allowed_common_names=("ann",), allowed_dns_sans=("ann",)), leaf
@@ -54,13 +54,13 @@ def test_one_pattern_is_enough_but_every_extension_counts(leaf):
     assert not satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:*", "1.2.3.9:*")), leaf)
 
 
-def test_extensions_as_text(leaf):
+def test_extensions_are_decoded_as_text(leaf):
     texts = decode_extensions(leaf)
     assert (texts["1.2.3.4"], texts["1.2.3.5"], texts["2.5.29.17"]) == ("blue team", "", "")
 
 
 @pytest.mark.parametrize("value", [b"", b"\x0c", b"\x0c\x05ab", b"\x0c\x02ab!", b"\x0c\x01\xff", b"\x13\x01\xff"])
-def test_broken_texts_are_none(authority, value):
+def test_malformed_extension_string_decodes_as_empty(authority, value):
     leaf = authority.issue(extensions=[unknown("1.2.3.4", value)]).certificate
     assert decode_extensions(leaf)["1.2.3.4"] == ""
     assert satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:",)), leaf)

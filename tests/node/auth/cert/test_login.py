@@ -1,4 +1,4 @@
-"""Logging in with a certificate, and renewing."""
+"""Login and renewal with a client certificate."""
 
 import pytest
 from cryptography import x509
@@ -12,14 +12,14 @@ from strongroom_node.sdk.token import TokenEntry
 NO_ROLE = "no chain matching all constraints"
 
 
-async def test_what_a_token_tells(cert, authority):
-    given = {"token_policies": "dev", "token_ttl": "1h", "allowed_metadata_extensions": "1.2.3.4,1.2.3.9"}
-    await cert.role("web", authority, display_name="w", **given)
+async def test_login_returns_the_certificate_metadata_and_role_settings(cert, authority):
+    fields = {"token_policies": "dev", "token_ttl": "1h", "allowed_metadata_extensions": "1.2.3.4,1.2.3.9"}
+    await cert.role("web", authority, display_name="w", **fields)
     ann = authority.issue("ann", extensions=[unknown("1.2.3.4", "blue")])
-    answer = await cert.login(ann)
-    assert answer.records == ("cert/web", "revoked")
+    result = await cert.login(ann)
+    assert result.records == ("cert/web", "revoked")
     key = x509.SubjectKeyIdentifier.from_public_key
-    assert answer.metadata == {
+    assert result.metadata == {
         "1-2-3-4": "blue",
         "authority_key_id": key(authority.key.public_key()).digest.hex(":"),
         "cert_name": "web",
@@ -27,19 +27,19 @@ async def test_what_a_token_tells(cert, authority):
         "serial_number": str(ann.certificate.serial_number),
         "subject_key_id": key(ann.key.public_key()).digest.hex(":"),
     }
-    assert (answer.display_name, answer.alias, answer.alias_metadata) == ("w", "ann", {})
-    assert (answer.token.policies, answer.token.ttl) == (("dev",), 3600)
+    assert (result.display_name, result.alias, result.alias_metadata) == ("w", "ann", {})
+    assert (result.token.policies, result.token.ttl) == (("dev",), 3600)
     await cert.request("update", "config", {"enable_identity_alias_metadata": True})
     assert (await cert.login(ann)).alias_metadata["common_name"] == "ann"
 
 
-async def test_the_role_that_fits(cert, authority):
-    middle = Authority("Middle", authority)
-    ann = middle.issue("ann")
+async def test_login_selects_the_role_with_the_nearest_trusted_certificate(cert, authority):
+    intermediate = Authority("Middle", authority)
+    ann = intermediate.issue("ann")
     await cert.role("a-all", authority)
-    await cert.role("b-bob", middle, allowed_common_names="bob")
+    await cert.role("b-bob", intermediate, allowed_common_names="bob")
     assert (await cert.login(ann)).metadata["cert_name"] == "a-all"
-    await cert.role("c-near", middle)
+    await cert.role("c-near", intermediate)
     assert (await cert.login(ann)).metadata["cert_name"] == "c-near"
     await cert.role("d-own", ann)
     assert (await cert.login(ann)).metadata["cert_name"] == "d-own"
@@ -48,64 +48,68 @@ async def test_the_role_that_fits(cert, authority):
         await cert.login(ann, name="b-bob")
 
 
-async def test_who_is_turned_away(cert, authority):
-    stranger = Authority("Stranger").issue()
+async def test_untrusted_expired_or_malformed_certificate_is_rejected(cert, authority):
+    untrusted = Authority("Stranger").issue()
     with pytest.raises(BadRequest, match=r"^invalid certificate or no client certificate supplied$"):
         await cert.login(authority.issue())
     await cert.role("web", authority, token_bound_cidrs="10.0.0.0/8")
-    for issued, name in ((stranger, ""), (authority.issue(), "no-such-role"), (authority.issue(), "../config")):
+    for issued, name in ((untrusted, ""), (authority.issue(), "no-such-role"), (authority.issue(), "../config")):
         with pytest.raises(BadRequest, match=r"^invalid certificate or no client certificate supplied$"):
             await cert.login(issued, name)
     with pytest.raises(BadRequest, match=r"failed to verify client's certificate: .*expired"):
         await cert.login(authority.issue(days=-1))
     with pytest.raises(BadRequest, match="no client certificate found"):
         await cert.request("update", "login")
-    for broken in (b"nonsense", authority.issue().der[:-1], authority.issue(names=[x509.DNSName("a")] * 2).der + b"x"):
+    for malformed in (
+        b"nonsense",
+        authority.issue().der[:-1],
+        authority.issue(names=[x509.DNSName("a")] * 2).der + b"x",
+    ):
         with pytest.raises(BadRequest, match="cannot be parsed"):
-            await cert.request("update", "login", certificates=[broken])
+            await cert.request("update", "login", certificates=[malformed])
     with pytest.raises(PermissionDenied):
         await cert.login(authority.issue())
     assert await cert.login(authority.issue(), address="10.1.1.1")
 
 
-async def test_a_role_that_goes_while_a_certificate_is_verified_lets_nobody_in(cert, authority, monkeypatch):
+async def test_login_fails_if_the_role_is_deleted_during_verification(cert, authority, monkeypatch):
     await cert.role("web", authority)
     run = cert.system.run_blocking
 
-    async def slow(work, *args):
-        found = await run(work, *args)
+    async def run_then_delete_role(work, *args):
+        result = await run(work, *args)
         await cert.request("delete", "certs/web")
-        return found
+        return result
 
-    monkeypatch.setattr(cert.system, "run_blocking", slow)
+    monkeypatch.setattr(cert.system, "run_blocking", run_then_delete_role)
     with pytest.raises(BadRequest, match=NO_ROLE):
         await cert.login(authority.issue())
 
 
-async def renew(cert, answer, issued=None, policies=("default", "dev")):
-    token = TokenEntry(key="h", policies=policies, meta=answer.metadata, internal=answer.internal)
-    shown = issued.der if issued is not None else b""
-    request = Request(Operation.RENEW, "x", auth=token, secret_data=dict(answer.internal), client_certificate=shown)
+async def renew(cert, login, issued=None, policies=("default", "dev")):
+    token = TokenEntry(key="h", policies=policies, meta=login.metadata, internal=login.internal)
+    presented = issued.der if issued is not None else b""
+    request = Request(Operation.RENEW, "x", auth=token, secret_data=dict(login.internal), client_certificate=presented)
     return (await ENGINE.renew_login(cert.engine, request)).login
 
 
-async def test_renewal_needs_the_same_key(cert, authority):
+async def test_renewal_requires_the_same_key_and_an_unchanged_role(cert, authority):
     await cert.role("web", authority, token_policies="dev", token_period="5m")
     ann = authority.issue("ann")
-    answer = await cert.login(ann)
-    assert (await renew(cert, answer, ann)).token.period == 300
-    assert await renew(cert, answer, authority.issue("ann", key=ann.key)), "a new certificate for the same key"
-    for issued, told in (
+    result = await cert.login(ann)
+    assert (await renew(cert, result, ann)).token.period == 300
+    assert await renew(cert, result, authority.issue("ann", key=ann.key)), "a new certificate for the same key"
+    for issued, message in (
         (None, "no client certificate"),
         (authority.issue("ann"), "not matching"),
         (authority.issue("ann", key=ann.key, days=-1), "expired"),
     ):
-        with pytest.raises(BadRequest, match=told):
-            await renew(cert, answer, issued)
+        with pytest.raises(BadRequest, match=message):
+            await renew(cert, result, issued)
     await cert.request("update", "config", {"disable_binding": True})
-    assert await renew(cert, answer)
+    assert await renew(cert, result)
     with pytest.raises(BadRequest, match="policies have changed"):
-        await renew(cert, answer, policies=("default", "ops"))
+        await renew(cert, result, policies=("default", "ops"))
     await cert.request("delete", "certs/web")
     with pytest.raises(BadRequest, match="no longer exists"):
-        await renew(cert, answer, ann)
+        await renew(cert, result, ann)

@@ -1,4 +1,4 @@
-"""OCSP servers that know, lie, are late or away."""
+"""OCSP checks with valid, forged, stale and missing responses."""
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -20,37 +20,37 @@ def server():
 
 
 @pytest.fixture
-def ask(cert, authority, server):
-    """Log in with a certificate while servers `a`, `b`, ... give these answers; whether that works."""
+def can_log_in(cert, authority, server):
+    """Return a function that reports whether a login succeeds while servers `a`, `b`, ... send these responses."""
 
-    async def ask(ann, *answers, ocsp_fail_open=False, **given):
+    async def can_log_in(ann, *responses, ocsp_fail_open=False, **fields):
         server.answers.clear()
-        for name, answer in zip("abcdefg", answers, strict=False):
-            server.answer("POST", name, answer)
-        servers = [f"{server.address}/v1/{name}" for name, _ in zip("abcdefg", answers, strict=False)]
-        given = {"ocsp_enabled": True, "ocsp_servers_override": servers, "ocsp_fail_open": ocsp_fail_open, **given}
-        await cert.role("web", authority, **given)
+        for name, response in zip("abcdefg", responses, strict=False):
+            server.answer("POST", name, response)
+        servers = [f"{server.address}/v1/{name}" for name, _ in zip("abcdefg", responses, strict=False)]
+        fields = {"ocsp_enabled": True, "ocsp_servers_override": servers, "ocsp_fail_open": ocsp_fail_open, **fields}
+        await cert.role("web", authority, **fields)
         try:
             return bool(await cert.login(ann))
         except BadRequest:
             return False
 
-    return ask
+    return can_log_in
 
 
-async def test_the_authority_decides(authority, ask, server):
-    assert await ask(authority.issue(), None) is False
+async def test_login_succeeds_only_with_ocsp_status_good(authority, can_log_in, server):
+    assert await can_log_in(authority.issue(), None) is False
     for status, expected in ((GOOD, True), (REVOKED, False), (UNKNOWN, False)):
         ann = authority.issue()
-        assert await ask(ann, authority.answer(ann, status)) is expected
+        assert await can_log_in(ann, authority.answer(ann, status)) is expected
     assert server.asked[-1].headers["Content-Type"] == "application/ocsp-request"
 
 
 @pytest.mark.integration
-async def test_answers_that_prove_nothing(authority, ask):
+async def test_invalid_ocsp_response_fails_the_login_unless_fail_open(authority, can_log_in):
     ann, bob = authority.issue("ann"), authority.issue("bob")
     other = Authority("Root")
-    for answer in (
+    for response in (
         b"nonsense",
         ocsp.OCSPResponseBuilder.build_unsuccessful(ocsp.OCSPResponseStatus.TRY_LATER).public_bytes(Encoding.DER),
         authority.answer(bob),
@@ -61,47 +61,47 @@ async def test_answers_that_prove_nothing(authority, ask):
         authority.answer(ann, hours=1, age_hours=2),
         authority.answer(ann, age_hours=-1),
     ):
-        assert await ask(ann, answer) is False
-        assert await ask(ann, answer, ocsp_fail_open=True) is True
+        assert await can_log_in(ann, response) is False
+        assert await can_log_in(ann, response, ocsp_fail_open=True) is True
 
 
-async def test_who_else_may_answer(authority, ask):
+async def test_delegated_or_configured_responder_is_trusted(authority, can_log_in):
     ann, bob = authority.issue("ann"), authority.issue("bob")
-    assert await ask(ann, authority.answer(ann, signer=authority.issue("responder", usages=RESPONDER)))
-    named = Authority("Responder")
-    assert await ask(bob, authority.answer(bob, signer=named)) is False
-    assert await ask(bob, authority.answer(bob, signer=named), ocsp_ca_certificates=named.pem)
+    assert await can_log_in(ann, authority.answer(ann, signer=authority.issue("responder", usages=RESPONDER)))
+    responder = Authority("Responder")
+    assert await can_log_in(bob, authority.answer(bob, signer=responder)) is False
+    assert await can_log_in(bob, authority.answer(bob, signer=responder), ocsp_ca_certificates=responder.pem)
 
 
-async def test_what_one_role_believes_is_no_answer_for_another(authority, cert, server):
-    url, named = f"{server.address}/v1/ocsp", Authority("Responder")
+async def test_cached_response_is_not_shared_with_a_role_that_distrusts_its_signer(authority, cert, server):
+    url, responder = f"{server.address}/v1/ocsp", Authority("Responder")
     ann = authority.issue(extensions=[asks_at(url)])
     for _ in range(2):
-        server.answer("POST", "ocsp", authority.answer(ann, signer=named))
-    await cert.role("lax", authority, ocsp_enabled=True, ocsp_ca_certificates=named.pem)
+        server.answer("POST", "ocsp", authority.answer(ann, signer=responder))
+    await cert.role("lax", authority, ocsp_enabled=True, ocsp_ca_certificates=responder.pem)
     await cert.role("strict", authority, ocsp_enabled=True)
     assert await cert.login(ann, "lax")
     with pytest.raises(BadRequest):
         await cert.login(ann, "strict")
 
 
-async def test_several_servers(authority, ask, server):
+async def test_ocsp_servers_are_tried_in_order_or_must_all_agree(authority, can_log_in, server):
     def issue():
         ann = authority.issue()
         return ann, authority.answer(ann), authority.answer(ann, REVOKED)
 
     ann, good, revoked = issue()
-    assert await ask(ann, b"", good, revoked) is True
-    assert [each.path for each in server.asked] == ["a", "b"]
+    assert await can_log_in(ann, b"", good, revoked) is True
+    assert [request.path for request in server.asked] == ["a", "b"]
     ann, good, revoked = issue()
-    assert await ask(ann, good, revoked, ocsp_query_all_servers=True) is False
+    assert await can_log_in(ann, good, revoked, ocsp_query_all_servers=True) is False
     ann, good, revoked = issue()
-    assert await ask(ann, good, b"", ocsp_query_all_servers=True) is False, "one did not agree"
+    assert await can_log_in(ann, good, b"", ocsp_query_all_servers=True) is False, "one did not agree"
     ann, good, revoked = issue()
-    assert await ask(ann, b"", b"", b"", b"", good) is False, "four are asked"
+    assert await can_log_in(ann, b"", b"", b"", b"", good) is False, "four are asked"
 
 
-async def test_answers_are_remembered_for_an_hour(authority, cert, server):
+async def test_ocsp_response_is_cached_for_an_hour(authority, cert, server):
     url = f"{server.address}/v1/ocsp"
     ann = authority.issue(extensions=[asks_at(url)])
     await cert.role("web", authority, ocsp_enabled=True)
@@ -122,13 +122,13 @@ async def test_answers_are_remembered_for_an_hour(authority, cert, server):
     assert len(cert.engine.answers._known) == 1
 
 
-async def test_a_good_response_must_be_recent_enough(authority, ask):
+async def test_a_good_response_must_be_recent_enough(authority, can_log_in):
     ann = authority.issue()
     old = authority.answer(ann, age_hours=2)
-    assert await ask(ann, old, ocsp_this_update_max_age="3h")
-    assert not await ask(ann, old, ocsp_this_update_max_age="1h")
+    assert await can_log_in(ann, old, ocsp_this_update_max_age="3h")
+    assert not await can_log_in(ann, old, ocsp_this_update_max_age="1h")
     revoked = authority.answer(ann, REVOKED, age_hours=2)
-    assert not await ask(ann, revoked, ocsp_this_update_max_age="1h", ocsp_fail_open=True)
+    assert not await can_log_in(ann, revoked, ocsp_this_update_max_age="1h", ocsp_fail_open=True)
 
 
 @pytest.mark.parametrize("retries", [0, 2])

@@ -6,22 +6,22 @@ from support.samples.certificates import SERVER
 from strongroom_node.sdk.errors import BadRequest
 
 
-async def test_create_change_list_delete(cert, authority):
+async def test_role_can_be_created_updated_listed_and_deleted(cert, authority):
     await cert.role("Web", authority, policies="a", allowed_common_names="*.example.com")
-    shown = await cert.body("read", "certs/wEB")
-    assert (shown["display_name"], shown["token_policies"], shown["policies"]) == ("web", ["a"], ["a"])
-    assert (shown["allowed_common_names"], shown["allowed_names"]) == (["*.example.com"], None)
+    data = await cert.body("read", "certs/wEB")
+    assert (data["display_name"], data["token_policies"], data["policies"]) == ("web", ["a"], ["a"])
+    assert (data["allowed_common_names"], data["allowed_names"]) == (["*.example.com"], None)
     await cert.request("update", "certs/web", {"token_ttl": "1h", "allowed_common_names": "", "display_name": "w"})
-    shown = await cert.body("read", "certs/web")
-    assert (shown["token_ttl"], shown["allowed_common_names"], shown["display_name"]) == (3600, None, "w")
-    assert shown["certificate"] == authority.pem
+    data = await cert.body("read", "certs/web")
+    assert (data["token_ttl"], data["allowed_common_names"], data["display_name"]) == (3600, None, "w")
+    assert data["certificate"] == authority.pem
     assert await cert.body("list", "certs") == {"keys": ["web"]}
     await cert.request("delete", "certs/web")
     assert await cert.request("read", "certs/web") is None
 
 
-async def test_certificates_that_could_never_log_in(cert, authority):
-    for given, told in (
+async def test_invalid_role_is_rejected(cert, authority):
+    for fields, message in (
         ({}, "failed to parse certificate"),
         ({"certificate": authority.pem.replace("M", "N", 1)}, "failed to parse certificate"),
         ({"certificate": authority.pem * 65}, "more than 64"),
@@ -29,12 +29,12 @@ async def test_certificates_that_could_never_log_in(cert, authority):
         ({"certificate": authority.pem, "ocsp_ca_certificates": "x"}, "ocsp_ca_certificates"),
         ({"certificate": authority.pem, "token_type": "x"}, "token_type"),
     ):
-        with pytest.raises(BadRequest, match=told):
-            await cert.request("update", "certs/web", given)
+        with pytest.raises(BadRequest, match=message):
+            await cert.request("update", "certs/web", fields)
     assert await cert.request("read", "certs/web") is None
 
 
-async def test_configuration(cert):
+async def test_config_write_keeps_omitted_fields_and_limits_the_cache_size(cert):
     unset = {"disable_binding": False, "enable_identity_alias_metadata": False, "ocsp_cache_size": 0}
     assert await cert.body("read", "config") == unset
     await cert.request("update", "config", {"disable_binding": True})

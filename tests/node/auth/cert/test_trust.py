@@ -1,4 +1,4 @@
-"""Certificates that want to be somebody's."""
+"""Chain verification of client certificates."""
 
 from datetime import timedelta
 
@@ -12,98 +12,100 @@ from strongroom_node.auth.cert.trust import CertificateUntrusted, TrustAnchors
 ANY_USAGE = x509.ObjectIdentifier("2.5.29.37.0")
 
 
-def chain_of(issued, *trusted, sent=None):
+def verify_chain(issued, *trusted, sent=None):
     now = trusted[0].now if isinstance(trusted[0], Authority) else issued.issuer.now
-    others = [x509.load_der_x509_certificate(each) for each in (issued.chain[1:] if sent is None else sent)]
-    authorities = TrustAnchors(tuple(each.certificate for each in trusted))
+    others = [x509.load_der_x509_certificate(item) for item in (issued.chain[1:] if sent is None else sent)]
+    authorities = TrustAnchors(tuple(item.certificate for item in trusted))
     return authorities.verify_chain(issued.certificate, tuple(others), now)
 
 
-def test_the_way_to_an_authority(authority):
-    middle = Authority("Middle", authority)
-    below = Authority("Below", middle)
-    assert len(chain_of(authority.issue(), authority)) == 2
-    assert len(chain_of(below.issue(), authority)) == 4
-    assert len(chain_of(below.issue(), middle)) == 3
-    assert len(chain_of(below.issue(), authority, middle)) == 3
+def test_chain_is_built_to_the_nearest_trust_anchor(authority):
+    intermediate = Authority("Middle", authority)
+    subordinate = Authority("Below", intermediate)
+    assert len(verify_chain(authority.issue(), authority)) == 2
+    assert len(verify_chain(subordinate.issue(), authority)) == 4
+    assert len(verify_chain(subordinate.issue(), intermediate)) == 3
+    assert len(verify_chain(subordinate.issue(), authority, intermediate)) == 3
     with pytest.raises(CertificateUntrusted, match=r"^$"):
-        chain_of(below.issue(), authority, sent=[])
+        verify_chain(subordinate.issue(), authority, sent=[])
 
 
-def test_what_authorities_of_companies_leave_out(authority):
-    assert chain_of(authority.issue("only a common name", usages=()), authority)
-    assert chain_of(authority.issue("", names=[x509.DNSName("a.example")]), authority)
-    assert chain_of(authority.issue(usages=(ANY_USAGE,)), authority)
-    assert chain_of(authority.issue(key=ed25519.Ed25519PrivateKey.generate()), authority)
+def test_leaf_without_sans_usages_or_common_name_is_accepted(authority):
+    assert verify_chain(authority.issue("only a common name", usages=()), authority)
+    assert verify_chain(authority.issue("", names=[x509.DNSName("a.example")]), authority)
+    assert verify_chain(authority.issue(usages=(ANY_USAGE,)), authority)
+    assert verify_chain(authority.issue(key=ed25519.Ed25519PrivateKey.generate()), authority)
 
 
-def test_authorities_as_openssl_makes_them(authority):
-    """Its sample configuration offers `basicConstraints = CA:true`, which is not critical."""
+def test_ca_with_noncritical_basic_constraints_is_accepted(authority):
+    """OpenSSL's sample configuration has `basicConstraints = CA:true`, which is not critical."""
     policies = x509.CertificatePolicies([x509.PolicyInformation(x509.ObjectIdentifier("1.2.3.4"), None)]), True
     root = Authority("Plain root", is_critical=False, extensions=[policies])
-    middle = Authority("Plain middle", root, is_critical=False)
-    assert len(chain_of(middle.issue(extensions=[policies]), root)) == 3
+    intermediate = Authority("Plain middle", root, is_critical=False)
+    assert len(verify_chain(intermediate.issue(extensions=[policies]), root)) == 3
     short = Authority("Short", authority, is_critical=False, path_length=0)
     with pytest.raises(CertificateUntrusted, match="path length"):
-        chain_of(Authority("Below", short).issue(), authority)
+        verify_chain(Authority("Below", short).issue(), authority)
 
 
-def test_what_may_not_log_in(authority):
-    refused = {
+def test_invalid_leaf_is_rejected_with_its_reason(authority):
+    invalid = {
         "expired": authority.issue(days=-1),
         "usage": authority.issue(usages=(SERVER,)),
         "critical": authority.issue(extensions=[unknown("1.2.3.4", "x", critical=True)]),
-        "signature": Authority().issue(),  # another authority of the same name
+        "signature": Authority().issue(),  # another CA with the same name
     }
-    for reason, issued in refused.items():
+    for reason, issued in invalid.items():
         with pytest.raises(CertificateUntrusted, match=reason):
-            chain_of(issued, authority)
-    young = authority.issue()
+            verify_chain(issued, authority)
+    not_yet_valid = authority.issue()
     with pytest.raises(CertificateUntrusted, match="not yet valid"):
-        TrustAnchors((authority.certificate,)).verify_chain(young.certificate, (), authority.now - timedelta(days=2))
+        TrustAnchors((authority.certificate,)).verify_chain(
+            not_yet_valid.certificate, (), authority.now - timedelta(days=2)
+        )
 
 
-def test_a_client_is_no_authority(authority):
+def test_client_certificate_cannot_act_as_a_ca(authority):
     client = authority.issue("client")
-    forged = Authority("client", key=client.key)  # signs with the client's key, in its name
+    forged = Authority("client", key=client.key)  # signs with the client's key and subject
     with pytest.raises(CertificateUntrusted, match="basicConstraints"):
-        chain_of(forged.issue("admin"), authority, sent=[client.der])
+        verify_chain(forged.issue("admin"), authority, sent=[client.der])
     with pytest.raises(CertificateUntrusted, match="basicConstraints"):
-        chain_of(forged.issue("admin"), client, sent=[])
+        verify_chain(forged.issue("admin"), client, sent=[])
 
 
-def test_names_an_authority_may_not_give(authority):
+def test_name_constraints_of_an_intermediate_are_enforced(authority):
     bound = x509.NameConstraints([x509.DNSName("team.example")], None), True
     narrow = Authority("Narrow", authority, extensions=[bound])
-    assert chain_of(narrow.issue(names=[x509.DNSName("a.team.example")]), authority)
+    assert verify_chain(narrow.issue(names=[x509.DNSName("a.team.example")]), authority)
     with pytest.raises(CertificateUntrusted, match="name constraints"):
-        chain_of(narrow.issue(names=[x509.DNSName("a.other.example")]), authority)
+        verify_chain(narrow.issue(names=[x509.DNSName("a.other.example")]), authority)
 
 
-def test_a_certificate_may_be_trusted_by_itself(authority):
+def test_pinned_leaf_is_trusted_only_exactly_and_until_it_expires(authority):
     pinned, renewed = authority.issue("ann"), authority.issue("ann")
-    assert chain_of(pinned, pinned) == (pinned.certificate,)
+    assert verify_chain(pinned, pinned) == (pinned.certificate,)
     with pytest.raises(CertificateUntrusted):
-        chain_of(renewed, pinned)
+        verify_chain(renewed, pinned)
     own = Authority("self-signed, as openssl req -x509 makes them")
-    assert chain_of(own, own) == (own.certificate,)
+    assert verify_chain(own, own) == (own.certificate,)
     old = authority.issue(days=-1)
     with pytest.raises(CertificateUntrusted, match="expired"):
-        chain_of(old, old)
+        verify_chain(old, old)
 
 
-def test_many_authorities_that_sign_each_other_cost_little(authority):
-    """Every order of them is a way that would have to be looked at."""
+def test_cycle_of_cross_signed_cas_hits_the_depth_limit(authority):
+    """Without the limit, every permutation would be a candidate chain."""
     key = ec.generate_private_key(ec.SECP256R1())
-    circle = [Authority("Circle", key=key) for _ in range(12)]
-    lure = Authority("Lure", Authority("Root"))  # names a known authority, so that it is worth looking
+    cycle = [Authority("Circle", key=key) for _ in range(12)]
+    lure = Authority("Lure", Authority("Root"))  # names a trusted issuer, so that the search starts
     with pytest.raises(CertificateUntrusted, match="depth"):
-        chain_of(circle[0].issue(), authority, sent=[each.der for each in (*circle, lure)])
+        verify_chain(cycle[0].issue(), authority, sent=[item.der for item in (*cycle, lure)])
 
 
-def test_of_two_with_one_name_the_nearer_goes_first(authority):
-    """An authority that was signed by an old root and a new one; the client sends both."""
+def test_cross_signed_intermediate_with_the_trusted_issuer_is_chosen(authority):
+    """The intermediate is signed by an old and a new root, and the client sends both certificates."""
     key = ec.generate_private_key(ec.SECP256R1())
     old, new = Authority("Team", Authority("Old"), key=key), Authority("Team", authority, key=key)
     for sent in ([old.der, new.der], [new.der, old.der]):
-        assert len(chain_of(new.issue(), authority, sent=sent)) == 3
+        assert len(verify_chain(new.issue(), authority, sent=sent)) == 3

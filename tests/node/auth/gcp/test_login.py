@@ -1,4 +1,4 @@
-"""Logins and renewals, before a fake GCP that enforces the permissions that Vault documents."""
+"""Logins and renewals against a fake GCP that enforces the permissions that Vault documents."""
 
 import pytest
 from joserfc import jwt
@@ -226,7 +226,7 @@ async def test_a_renewal_repeats_the_lookups(node, gcp, web, instance):
     assert "no longer exists" in await explain_failed_renewal(node, auth)
 
 
-async def test_throttling_is_retried_and_an_outage_is_named(node, gcp, web):
+async def test_throttling_is_retried_and_an_outage_is_reported(node, gcp, web):
     await write_role(node, type="iam", bound_service_accounts=web.email, add_group_aliases=True)
     gcp.throttle_every = 3
     assert await log_in(node, sign(node, web))

@@ -1,4 +1,4 @@
-"""A jwt mount, and an OpenID provider that is real."""
+"""Fixtures for the jwt auth method: mounts, and a working OpenID provider."""
 
 import time
 
@@ -19,7 +19,7 @@ def _running():
 
 @pytest.fixture
 def provider(_running):
-    """The provider as it was in the beginning."""
+    """Yield the shared provider, and restore its initial state afterwards."""
     before = dict(vars(_running))
     _running.asked = []
     yield _running
@@ -27,21 +27,21 @@ def provider(_running):
 
 
 class Methods(Mounted):
-    """A mount with short ways to log in."""
+    """A jwt mount with helpers for JWT and OIDC logins."""
 
     async def login(self, token, role="dev", address="127.0.0.1"):
         return (await self.request("update", "login", {"role": role, "jwt": token}, address=address)).login
 
-    async def begin(self, redirect_uri=BACK, **more):
-        """The address at which a user logs in."""
-        return (await self.body("update", "oidc/auth_url", {"redirect_uri": redirect_uri, **more}))["auth_url"]
+    async def begin(self, redirect_uri=BACK, **extra_fields):
+        """Start an OIDC login and return the authorization URL."""
+        return (await self.body("update", "oidc/auth_url", {"redirect_uri": redirect_uri, **extra_fields}))["auth_url"]
 
-    async def finish(self, back, **more):
-        return (await self.request("read", "oidc/callback", {**back, **more}, address="127.0.0.1")).login
+    async def finish(self, callback, **extra_fields):
+        return (await self.request("read", "oidc/callback", {**callback, **extra_fields}, address="127.0.0.1")).login
 
-    async def configure(self, provider, **more):
-        """Have users log in at a provider."""
-        given = {
+    async def configure(self, provider, **extra_fields):
+        """Configure OIDC logins with the provider."""
+        fields = {
             "oidc_discovery_url": provider.address,
             "oidc_discovery_ca_pem": provider.certificate,
             "oidc_client_id": CLIENT_ID,
@@ -49,12 +49,12 @@ class Methods(Mounted):
             "jwt_supported_algs": "ES256",
             "default_role": "people",
         }
-        await self.request("update", "config", {**given, **more})
+        await self.request("update", "config", {**fields, **extra_fields})
 
 
 @pytest.fixture
 async def mount():
-    """Not configured. Its clock begins now, as providers have clocks of their own, and stands still."""
+    """Mount the method without a configuration. Its clock is frozen at the real time, which the provider uses."""
     clock = Clock(time.time())
     store = await open_memory(clock)
     yield Methods(store, ENGINE, a_mount("jwt", is_auth=True), clock)
@@ -62,18 +62,18 @@ async def mount():
 
 
 @pytest.fixture
-async def people(mount, provider):
-    """A mount whose users log in at the provider, with the role `people`."""
+async def oidc_mount(mount, provider):
+    """Configure the mount for OIDC logins, with the role `people`."""
     await mount.configure(provider)
     await mount.request("update", "role/people", {"user_claim": "email", "allowed_redirect_uris": BACK})
     return mount
 
 
 @pytest.fixture
-async def issued(mount, provider):
-    """A mount that takes the provider's tokens, with the role `dev`."""
-    given = {"jwks_url": f"{provider.address}/jwks", "jwks_ca_pem": provider.certificate}
-    await mount.request("update", "config", given)
+async def jwt_mount(mount, provider):
+    """Configure the mount to accept the provider's JWTs, with the role `dev`."""
+    fields = {"jwks_url": f"{provider.address}/jwks", "jwks_ca_pem": provider.certificate}
+    await mount.request("update", "config", fields)
     await mount.request("update", "role/dev", {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault"})
     provider.asked.clear()
     return mount

@@ -1,4 +1,4 @@
-"""What roles demand of claims, and make of them."""
+"""Validation of claims against a role, and their mapping to aliases, groups and metadata."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.jwt.claims import ExpectedClaims
 
 NOW = 1_700_000_000
-SAID = {
+CLAIMS = {
     "sub": "ann",
     "project": "alpha",
     "level": 1,
@@ -20,12 +20,12 @@ SAID = {
 }
 
 
-def role(**given):
-    return Role(**{"role_type": "jwt", "user_claim": "sub", **given})
+def build_role(**fields):
+    return Role(**{"role_type": "jwt", "user_claim": "sub", **fields})
 
 
 @pytest.mark.parametrize(
-    ("times", "leeways", "told"),
+    ("times", "leeways", "message"),
     [
         ({"exp": NOW + 1}, {}, ""),
         ({"exp": NOW - 59}, {}, ""),
@@ -49,16 +49,16 @@ def role(**given):
         ({"exp": -5}, {}, "invalid exp claim"),
     ],
 )
-def test_a_token_has_its_time(times, leeways, told):
-    if not told:
-        claims.validate_claims(times, ExpectedClaims(), role(**leeways), NOW)
+def test_time_claims_are_validated_with_leeways(times, leeways, message):
+    if not message:
+        claims.validate_claims(times, ExpectedClaims(), build_role(**leeways), NOW)
         return
-    with pytest.raises(BadRequest, match=told):
-        claims.validate_claims(times, ExpectedClaims(), role(**leeways), NOW)
+    with pytest.raises(BadRequest, match=message):
+        claims.validate_claims(times, ExpectedClaims(), build_role(**leeways), NOW)
 
 
 @pytest.mark.parametrize(
-    ("expected", "told"),
+    ("expected", "message"),
     [
         (ExpectedClaims("https://issuer", "ann", ("other", "vault")), ""),
         (ExpectedClaims("https://issuer/", "", ("vault",)), "issuer"),
@@ -68,19 +68,23 @@ def test_a_token_has_its_time(times, leeways, told):
     ],
 )
 @pytest.mark.parametrize("audience", ["vault", ["x", "vault"]])
-def test_a_token_is_from_somebody_about_somebody_for_somebody(expected, told, audience):
-    said = {"iss": "https://issuer", "sub": "ann", "aud": audience, "exp": NOW + 9}
-    if not told:
-        claims.validate_claims(said, expected, role(), NOW)
+def test_issuer_subject_and_audience_must_match(expected, message, audience):
+    token_claims = {"iss": "https://issuer", "sub": "ann", "aud": audience, "exp": NOW + 9}
+    if not message:
+        claims.validate_claims(token_claims, expected, build_role(), NOW)
         return
-    with pytest.raises(BadRequest, match=told):
-        claims.validate_claims(said, expected, role(), NOW)
+    with pytest.raises(BadRequest, match=message):
+        claims.validate_claims(token_claims, expected, build_role(), NOW)
 
 
-@pytest.mark.parametrize("said", [{}, {"iss": None}, {"iss": ["https://issuer"]}, {"iss": "https://issuer", "aud": {}}])
-def test_claims_that_are_missing_or_of_another_kind(said):
+@pytest.mark.parametrize(
+    "token_claims", [{}, {"iss": None}, {"iss": ["https://issuer"]}, {"iss": "https://issuer", "aud": {}}]
+)
+def test_missing_or_mistyped_claim_is_rejected(token_claims):
     with pytest.raises(BadRequest, match="claim"):
-        claims.validate_claims({"exp": NOW + 9, **said}, ExpectedClaims("https://issuer", "", ("vault",)), role(), NOW)
+        claims.validate_claims(
+            {"exp": NOW + 9, **token_claims}, ExpectedClaims("https://issuer", "", ("vault",)), build_role(), NOW
+        )
 
 
 @pytest.mark.parametrize(
@@ -101,11 +105,11 @@ def test_claims_that_are_missing_or_of_another_kind(said):
     ],
 )
 def test_claims_are_found_by_name_or_pointer(name, value):
-    assert claims.find_claim(SAID, name) == value
+    assert claims.find_claim(CLAIMS, name) == value
 
 
 @pytest.mark.parametrize(
-    ("kind", "bound", "told"),
+    ("kind", "bound", "message"),
     [
         ("string", {"project": "alpha", "tags": ["zz", "t2"], "/org/team": "core", "level": 1, "admin": True}, ""),
         ("string", {"project": ["beta"]}, "does not match"),
@@ -120,50 +124,57 @@ def test_claims_are_found_by_name_or_pointer(name, value):
         ("glob", {"level": "*"}, "does not match"),
     ],
 )
-def test_bound_claims(kind, bound, told):
-    wanted = role(bound_claims=bound, bound_claims_type=kind)
-    if not told:
-        claims.check_bound_claims(SAID, wanted)
+def test_bound_claims_match_by_value_or_glob(kind, bound, message):
+    bound_role = build_role(bound_claims=bound, bound_claims_type=kind)
+    if not message:
+        claims.check_bound_claims(CLAIMS, bound_role)
         return
-    with pytest.raises(BadRequest, match=told):
-        claims.check_bound_claims(SAID, wanted)
+    with pytest.raises(BadRequest, match=message):
+        claims.check_bound_claims(CLAIMS, bound_role)
 
 
-def test_what_a_login_gives():
-    given = role(groups_claim="groups", claim_mappings={"/org/team": "team", "absent": "x", "project": "p"})
-    answer = claims.build_login(SAID, "dev", given)
-    assert (answer.display_name, answer.alias, answer.groups) == ("ann", "ann", ["dev", "ops"])
-    assert answer.metadata == answer.alias_metadata == {"role": "dev", "team": "core", "p": "alpha"}
-    odd = role(claim_mappings={name: name for name in ("verified", "level", "aud")})
-    said = {**SAID, "verified": True, "level": 3, "aud": ["a", "b"]}
-    found = claims.build_login(said, "dev", odd).metadata
-    assert found == {"role": "dev", "verified": "true", "level": "3", "aud": '["a","b"]'}
-    pointed = role(user_claim="/org/team", user_claim_json_pointer=True)
-    assert claims.build_login(SAID, "dev", pointed).alias == "core"
-    named = role(user_claim="https://a.test/email", user_claim_json_pointer=True)
-    assert claims.build_login({**SAID, "https://a.test/email": "ann@a.test"}, "dev", named).alias == "ann@a.test"
+def test_login_maps_claims_to_alias_groups_and_metadata():
+    mapping_role = build_role(
+        groups_claim="groups", claim_mappings={"/org/team": "team", "absent": "x", "project": "p"}
+    )
+    login = claims.build_login(CLAIMS, "dev", mapping_role)
+    assert (login.display_name, login.alias, login.groups) == ("ann", "ann", ["dev", "ops"])
+    assert login.metadata == login.alias_metadata == {"role": "dev", "team": "core", "p": "alpha"}
+    typed_role = build_role(claim_mappings={name: name for name in ("verified", "level", "aud")})
+    token_claims = {**CLAIMS, "verified": True, "level": 3, "aud": ["a", "b"]}
+    metadata = claims.build_login(token_claims, "dev", typed_role).metadata
+    assert metadata == {"role": "dev", "verified": "true", "level": "3", "aud": '["a","b"]'}
+    pointer_role = build_role(user_claim="/org/team", user_claim_json_pointer=True)
+    assert claims.build_login(CLAIMS, "dev", pointer_role).alias == "core"
+    url_claim_role = build_role(user_claim="https://a.test/email", user_claim_json_pointer=True)
+    assert (
+        claims.build_login({**CLAIMS, "https://a.test/email": "ann@a.test"}, "dev", url_claim_role).alias
+        == "ann@a.test"
+    )
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({"user_claim": "absent"}, '"absent" not found'),
-        ({"user_claim": "/org/team"}, "not found"),  # no pointer unless the role says so
+        ({"user_claim": "/org/team"}, "not found"),  # treated as a pointer only if the role enables that
         ({"user_claim": "level"}, "could not be converted"),
         ({"groups_claim": "absent"}, 'failed to fetch groups: "absent"'),
         ({"groups_claim": "level"}, "groups claim could not be parsed"),
         ({"groups_claim": "/org/a~1b"}, "groups claim could not be parsed"),
     ],
 )
-def test_claims_that_make_no_login(given, told):
-    with pytest.raises(BadRequest, match=told):
-        claims.build_login(SAID, "dev", role(**given))
+def test_unusable_user_or_groups_claim_is_rejected(fields, message):
+    with pytest.raises(BadRequest, match=message):
+        claims.build_login(CLAIMS, "dev", build_role(**fields))
 
 
-def test_groups_as_one_text():
+def test_groups_string_is_split_according_to_the_provider():
     for provider, text, groups in (
         ("", "dev", ["dev"]),
         ("secureauth", "a b,c", ["a b", "c"]),
         ("ibmisam", "a b", ["a", "b"]),
     ):
-        assert claims.build_login({"sub": "x", "g": text}, "dev", role(groups_claim="g"), provider).groups == groups
+        assert (
+            claims.build_login({"sub": "x", "g": text}, "dev", build_role(groups_claim="g"), provider).groups == groups
+        )

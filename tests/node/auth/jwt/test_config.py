@@ -1,4 +1,4 @@
-"""Configuring where keys come from."""
+"""Configuration of the key sources of a jwt mount."""
 
 import pytest
 from joserfc.jwk import ECKey
@@ -10,25 +10,25 @@ KEY = ECKey.generate_key("P-256").as_pem(private=False).decode()
 SOURCE = "exactly one of"
 
 
-async def test_a_write_replaces_the_whole(mount):
+async def test_config_write_replaces_all_fields(mount):
     assert await mount.request("read", "config") is None
     with pytest.raises(BadRequest, match="could not load configuration"):
         await mount.login("x")
     await mount.request("update", "config", {"jwt_validation_pubkeys": KEY, "default_role": "dev"})
     await mount.request("update", "config", {"jwt_validation_pubkeys": [KEY]})
-    shown = await mount.body("read", "config")
-    assert (shown["default_role"], shown["jwt_validation_pubkeys"]) == ("", [KEY.strip()])
+    data = await mount.body("read", "config")
+    assert (data["default_role"], data["jwt_validation_pubkeys"]) == ("", [KEY.strip()])
 
 
-async def test_nothing_shows_secrets(people):
-    config = people.engine.require_issuer().config
-    shown = repr(config) + str(await people.body("read", "config"))
-    assert config.oidc_client_secret not in shown
-    assert "state_key" not in shown
+async def test_secrets_are_absent_from_read_and_repr(oidc_mount):
+    config = oidc_mount.engine.require_issuer().config
+    text = repr(config) + str(await oidc_mount.body("read", "config"))
+    assert config.oidc_client_secret not in text
+    assert "state_key" not in text
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({}, SOURCE),
         ({"jwt_validation_pubkeys": KEY, "jwks_url": "https://x"}, SOURCE),
@@ -47,9 +47,9 @@ async def test_nothing_shows_secrets(people):
         ({"oidc_discovery_url": "http://127.0.0.1:1"}, "error checking oidc discovery URL"),
     ],
 )
-async def test_what_is_refused(mount, given, told):
-    with pytest.raises(BadRequest, match=told):
-        await mount.request("update", "config", given)
+async def test_invalid_config_is_rejected(mount, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await mount.request("update", "config", fields)
     assert await mount.request("read", "config") is None
 
 
@@ -62,29 +62,29 @@ async def test_what_is_refused(mount, given, told):
         {"token_endpoint": ""},
     ],
 )
-async def test_a_provider_must_be_who_it_says(people, provider, document):
+async def test_invalid_discovery_document_is_rejected(oidc_mount, provider, document):
     provider.document = document
     with pytest.raises(BadRequest, match="error checking oidc discovery URL"):
-        await people.configure(provider)
+        await oidc_mount.configure(provider)
 
 
 @pytest.mark.integration
-async def test_jwks_pairs_trust_each_key_set_and_survive_the_loss_of_one(issued, provider):
+async def test_jwks_pairs_trust_each_key_set_and_survive_the_loss_of_one(jwt_mount, provider):
     with running_provider() as other:
-        pairs = [{"jwks_url": f"{each.address}/jwks", "jwks_ca_pem": each.certificate} for each in (other, provider)]
-        await issued.request("update", "config", {"jwks_pairs": pairs})
-        assert (await issued.body("read", "config"))["jwks_pairs"] == pairs
-        assert (await issued.login(other.sign(sub="bob"))).alias == "bob"
-        assert (await issued.login(provider.sign())).alias == "ann"
+        pairs = [{"jwks_url": f"{item.address}/jwks", "jwks_ca_pem": item.certificate} for item in (other, provider)]
+        await jwt_mount.request("update", "config", {"jwks_pairs": pairs})
+        assert (await jwt_mount.body("read", "config"))["jwks_pairs"] == pairs
+        assert (await jwt_mount.login(other.sign(sub="bob"))).alias == "bob"
+        assert (await jwt_mount.login(provider.sign())).alias == "ann"
         provider.keys = provider.shown = [provider.new_key()]
         with pytest.raises(BadRequest, match="no known key"):
-            await issued.login(provider.sign())
-        issued.clock.advance(6)
-        assert await issued.login(provider.sign())
-    issued.clock.advance(4000)
-    assert await issued.login(provider.sign(exp=1 << 40))
+            await jwt_mount.login(provider.sign())
+        jwt_mount.clock.advance(6)
+        assert await jwt_mount.login(provider.sign())
+    jwt_mount.clock.advance(4000)
+    assert await jwt_mount.login(provider.sign(exp=1 << 40))
     with pytest.raises(UpstreamFailed):
-        await issued.login(other.sign(exp=1 << 40))
+        await jwt_mount.login(other.sign(exp=1 << 40))
 
 
 async def test_unused_keys_of_provider_config_get_a_warning(mount):

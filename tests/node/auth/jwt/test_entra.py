@@ -25,55 +25,59 @@ def graph(provider, monkeypatch):
         yield fake
 
 
-async def configure(people, provider, **settings):
-    await people.configure(provider, provider_config={"provider": "azure", **settings})
-    await people.request("update", "role/people", {"groups_claim": "groups"})
+async def configure(oidc_mount, provider, **settings):
+    await oidc_mount.configure(provider, provider_config={"provider": "azure", **settings})
+    await oidc_mount.request("update", "role/people", {"groups_claim": "groups"})
     role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault", "groups_claim": "groups"}
-    await people.request("update", "role/dev", role)
+    await oidc_mount.request("update", "role/dev", role)
 
 
-async def log_in(people, provider):
-    return await people.finish(provider.browse(await people.begin()))
+async def log_in(oidc_mount, provider):
+    return await oidc_mount.finish(provider.browse(await oidc_mount.begin()))
 
 
-def overage(endpoint):
+def build_overage_claims(endpoint):
     return {"_claim_names": {"groups": "src1"}, "_claim_sources": {"src1": {"endpoint": endpoint}}}
 
 
-async def test_groups_in_the_token_need_no_request(people, provider, graph):
-    await configure(people, provider)
-    assert (list((await log_in(people, provider)).groups), graph.asked) == (["dev", "ops"], [])
+async def test_groups_in_the_token_need_no_request(oidc_mount, provider, graph):
+    await configure(oidc_mount, provider)
+    assert (list((await log_in(oidc_mount, provider)).groups), graph.asked) == (["dev", "ops"], [])
 
 
 @pytest.mark.parametrize("endpoint", [LEGACY_ENDPOINT, "https://graph.microsoft.com/v1.0/users/ann/getMemberObjects"])
-async def test_an_overage_is_resolved_before_claims_are_bound(people, provider, endpoint):
-    await configure(people, provider)
-    await people.request("update", "role/people", {"bound_claims": {"groups": "group-249"}})
-    provider.user = {"sub": "ann", "email": "ann@example.org", **overage(endpoint)}
-    assert list((await log_in(people, provider)).groups) == MANY
+async def test_an_overage_is_resolved_before_claims_are_bound(oidc_mount, provider, endpoint):
+    await configure(oidc_mount, provider)
+    await oidc_mount.request("update", "role/people", {"bound_claims": {"groups": "group-249"}})
+    provider.user = {"sub": "ann", "email": "ann@example.org", **build_overage_claims(endpoint)}
+    assert list((await log_in(oidc_mount, provider)).groups) == MANY
 
 
-async def test_the_access_token_goes_only_to_graph(people, provider, graph):
-    await configure(people, provider)
-    provider.user = {"sub": "ann", "email": "ann@example.org", **overage(f"{graph.address}/v1.0/me/getMemberObjects")}
+async def test_the_access_token_goes_only_to_graph(oidc_mount, provider, graph):
+    await configure(oidc_mount, provider)
+    provider.user = {
+        "sub": "ann",
+        "email": "ann@example.org",
+        **build_overage_claims(f"{graph.address}/v1.0/me/getMemberObjects"),
+    }
     with pytest.raises(BadRequest, match="does not point to Microsoft Graph"):
-        await log_in(people, provider)
+        await log_in(oidc_mount, provider)
     assert not graph.asked
 
 
-async def test_fetch_groups_replaces_the_tokens_groups(people, provider, graph):
-    await configure(people, provider, fetch_groups="true")
-    assert list((await log_in(people, provider)).groups) == MANY
+async def test_fetch_groups_replaces_the_tokens_groups(oidc_mount, provider, graph):
+    await configure(oidc_mount, provider, fetch_groups="true")
+    assert list((await log_in(oidc_mount, provider)).groups) == MANY
     assert graph.paths() == ["POST /v1.0/me/getMemberObjects"]
-    assert (await people.body("read", "config"))["provider_config"] == {"provider": "azure", "fetch_groups": "true"}
+    assert (await oidc_mount.body("read", "config"))["provider_config"] == {"provider": "azure", "fetch_groups": "true"}
 
 
 @pytest.mark.parametrize("fetch_groups", [False, True])
-async def test_a_jwt_login_gets_only_its_own_users_groups(people, provider, fetch_groups):
-    await configure(people, provider, fetch_groups=fetch_groups)
-    login = {"role": "dev", "jwt": provider.sign(oid="ann", **overage(LEGACY_ENDPOINT))}
-    response = await people.request("update", "login", {**login, "distributed_claim_access_token": "anns"})
+async def test_a_jwt_login_gets_only_its_own_users_groups(oidc_mount, provider, fetch_groups):
+    await configure(oidc_mount, provider, fetch_groups=fetch_groups)
+    login = {"role": "dev", "jwt": provider.sign(oid="ann", **build_overage_claims(LEGACY_ENDPOINT))}
+    response = await oidc_mount.request("update", "login", {**login, "distributed_claim_access_token": "anns"})
     assert list(response.login.groups) == MANY
     for token, message in (("bobs", "403 .Authorization_RequestDenied"), ("", "needs an access token")):
         with pytest.raises(BadRequest, match=message):
-            await people.request("update", "login", {**login, "distributed_claim_access_token": token})
+            await oidc_mount.request("update", "login", {**login, "distributed_claim_access_token": token})

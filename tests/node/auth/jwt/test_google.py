@@ -27,14 +27,14 @@ def directory(monkeypatch):
 
 
 @pytest.fixture
-def log_in(people, provider, directory):
+def log_in(oidc_mount, provider, directory):
     """Return a function that configures the provider and the role, and logs in."""
 
     async def log_in(role=None, **settings):
         account = {"gsuite_service_account": directory.key_file, "gsuite_admin_impersonate": ADMIN}
-        await people.configure(provider, provider_config={"provider": "gsuite", **account, **settings})
-        await people.request("update", "role/people", role or {"groups_claim": "groups"})
-        return await people.finish(provider.browse(await people.begin()))
+        await oidc_mount.configure(provider, provider_config={"provider": "gsuite", **account, **settings})
+        await oidc_mount.request("update", "role/people", role or {"groups_claim": "groups"})
+        return await oidc_mount.finish(provider.browse(await oidc_mount.begin()))
 
     return log_in
 
@@ -62,11 +62,11 @@ async def test_custom_schemas_and_groups_become_claims(log_in):
     assert login.metadata == {"role": "people", "team": "shop"}
 
 
-async def test_the_key_may_be_a_file_and_is_never_shown(log_in, people, directory, tmp_path):
+async def test_service_account_key_can_be_a_file_and_is_never_returned(log_in, oidc_mount, directory, tmp_path):
     (tmp_path / "key.json").write_text(directory.key_file)
     assert (await log_in(fetch_groups=True, gsuite_service_account=str(tmp_path / "key.json"))).groups
     expected = {"provider": "gsuite", "gsuite_admin_impersonate": ADMIN, "fetch_groups": True}
-    assert (await people.body("read", "config"))["provider_config"] == expected
+    assert (await oidc_mount.body("read", "config"))["provider_config"] == expected
 
 
 @pytest.mark.parametrize(

@@ -7,20 +7,20 @@ from strongroom_node.sdk.errors import BadRequest
 JWT = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann"}
 
 
-async def test_a_role_keeps_what_an_update_does_not_give(mount):
+async def test_role_update_keeps_omitted_fields(mount):
     response = await mount.request(
         "update", "role/Dev", {**JWT, "max_age": 60, "policies": "p", "verbose_oidc_logging": 1}
     )
     assert "verbose_oidc_logging" in response.warnings[0]
     await mount.request("update", "role/dev", {"role_type": "jwt", "clock_skew_leeway": -1, "verbose_oidc_logging": 0})
-    shown = await mount.body("read", "role/DEV")
-    assert (shown["max_age"], shown["clock_skew_leeway"], shown["token_policies"]) == (60, -1, ["p"])
-    assert (shown["bound_claims"], shown["oidc_scopes"]) == (None, None)
+    data = await mount.body("read", "role/DEV")
+    assert (data["max_age"], data["clock_skew_leeway"], data["token_policies"]) == (60, -1, ["p"])
+    assert (data["bound_claims"], data["oidc_scopes"]) == (None, None)
     assert await mount.body("list", "role") == {"keys": ["dev"]}
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({"role_type": ""}, "'allowed_redirect_uris' must be set"),
         ({"role_type": "saml"}, "invalid 'role_type'"),
@@ -35,7 +35,7 @@ async def test_a_role_keeps_what_an_update_does_not_give(mount):
         ({"token_type": "batch", "token_num_uses": 2}, "limited use count"),
     ],
 )
-async def test_what_is_refused(mount, given, told):
-    with pytest.raises(BadRequest, match=told):
-        await mount.request("update", "role/dev", {**JWT, **given})
+async def test_invalid_role_is_rejected(mount, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await mount.request("update", "role/dev", {**JWT, **fields})
     assert await mount.request("read", "role/dev") is None

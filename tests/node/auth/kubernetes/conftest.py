@@ -1,4 +1,4 @@
-"""A kubernetes mount that asks a fake cluster."""
+"""A kubernetes auth mount that calls a fake cluster."""
 
 import pytest
 from support.fakes.kubernetes import REVIEWER, running_cluster_api

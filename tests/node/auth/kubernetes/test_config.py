@@ -1,4 +1,4 @@
-"""What may be configured, and what is shown of it."""
+"""Validation and reading of the kubernetes auth configuration."""
 
 import pytest
 from support.fakes.kubernetes import public_pem
@@ -10,23 +10,23 @@ from strongroom_node.sdk.kubernetes.client import build_base_url
 
 
 @pytest.mark.integration
-async def test_the_reviewers_token_is_never_shown(mount):
-    given = {"kubernetes_host": "https://k.test:6443", "token_reviewer_jwt": "s3cret", "pem_keys": [public_pem()]}
-    await mount.request("update", "config", given)
-    shown = json_of(await mount.request("read", "config"))
-    assert (shown["token_reviewer_jwt_set"], shown["pem_keys"]) == (True, [public_pem()])
-    assert "s3cret" not in f"{shown}{mount.engine.get_config()}"
+async def test_reviewer_jwt_is_absent_from_read_and_repr(mount):
+    fields = {"kubernetes_host": "https://k.test:6443", "token_reviewer_jwt": "s3cret", "pem_keys": [public_pem()]}
+    await mount.request("update", "config", fields)
+    data = json_of(await mount.request("read", "config"))
+    assert (data["token_reviewer_jwt_set"], data["pem_keys"]) == (True, [public_pem()])
+    assert "s3cret" not in f"{data}{mount.engine.get_config()}"
 
 
-async def test_a_write_replaces_everything(mount):
+async def test_config_write_replaces_all_fields(mount):
     await mount.request("update", "config", {"kubernetes_host": "k", "issuer": "i", "disable_iss_validation": False})
     await mount.request("update", "config", {"kubernetes_host": "k"})
-    shown = await mount.body("read", "config")
-    assert (shown["issuer"], shown["disable_iss_validation"], shown["token_reviewer_jwt_set"]) == ("", True, False)
+    data = await mount.body("read", "config")
+    assert (data["issuer"], data["disable_iss_validation"], data["token_reviewer_jwt_set"]) == ("", True, False)
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({}, "no host provided"),
         ({"kubernetes_host": "k", "pem_keys": ["nonsense"]}, "any valid public keys"),
@@ -43,12 +43,12 @@ async def test_a_write_replaces_everything(mount):
         ({"kubernetes_host": "https://["}, "URL without"),
     ],
 )
-async def test_what_is_refused(mount, given, told):
-    with pytest.raises(BadRequest, match=told):
-        await mount.request("update", "config", given)
+async def test_invalid_config_is_rejected(mount, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await mount.request("update", "config", fields)
 
 
-def test_a_host_alone_means_https():
+def test_host_without_a_scheme_defaults_to_https():
     assert build_base_url("k.test") == "https://k.test"
     assert build_base_url("10.0.0.1:6443") == "https://10.0.0.1:6443"
     assert build_base_url("http://k.test/api/") == "http://k.test/api"

@@ -1,4 +1,4 @@
-"""Logging in with tokens that are good, and with all that are not."""
+"""Logins and renewals with valid and invalid service account tokens."""
 
 import json
 import socket
@@ -20,44 +20,44 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
 
-async def login(mount, token, role="web", **more):
-    return (await mount.request("update", "login", {"role": role, "jwt": token}, **more)).login
+async def login(mount, token, role="web", **overrides):
+    return (await mount.request("update", "login", {"role": role, "jwt": token}, **overrides)).login
 
 
-async def refused(mount, token, role="web", told="permission denied"):
+async def expect_denial(mount, token, role="web", message="permission denied"):
     with pytest.raises(PermissionDenied) as caught:
         await login(mount, token, role)
-    assert told in caught.value.messages[0]
+    assert message in caught.value.messages[0]
 
 
-async def test_a_role_that_goes_while_the_cluster_is_asked_lets_nobody_in(mount, cluster, monkeypatch):
+async def test_login_fails_if_the_role_is_deleted_during_the_token_review(mount, cluster, monkeypatch):
     real = login_module.review_token
 
-    async def slow(*asked):
-        await real(*asked)
+    async def review_then_delete_role(*arguments):
+        await real(*arguments)
         await mount.request("delete", "role/web")
 
-    monkeypatch.setattr(login_module, "review_token", slow)
+    monkeypatch.setattr(login_module, "review_token", review_then_delete_role)
     with pytest.raises(BadRequest, match="changed during the login"):
         await login(mount, cluster.token())
 
 
-async def test_a_login_tells_of_the_account(mount, cluster):
-    answer = await login(mount, cluster.token(), role="WEB")
+async def test_login_returns_the_service_account_metadata(mount, cluster):
+    result = await login(mount, cluster.token(), role="WEB")
     account = {
         "service_account_name": "web",
         "service_account_namespace": "prod",
         "service_account_secret_name": "",
         "service_account_uid": "u-1",
     }
-    assert (answer.token.policies, answer.display_name, answer.alias) == (("p",), "prod-web", "u-1")
-    assert (answer.alias_metadata, answer.metadata) == (account, {**account, "role": "WEB"})
-    assert answer.records == ("config", "role/web")
+    assert (result.token.policies, result.display_name, result.alias) == (("p",), "prod-web", "u-1")
+    assert (result.alias_metadata, result.metadata) == (account, {**account, "role": "WEB"})
+    assert result.records == ("config", "role/web")
     await mount.request("update", "role/web", {"alias_name_source": "serviceaccount_name"})
     assert (await login(mount, cluster.token())).alias == "prod/web"
 
 
-async def test_the_old_form_of_tokens(mount, cluster):
+async def test_legacy_secret_based_token_is_accepted(mount, cluster):
     prefix = "kubernetes.io/serviceaccount"
     old = {
         f"{prefix}/namespace": "prod",
@@ -72,36 +72,36 @@ async def test_the_old_form_of_tokens(mount, cluster):
 
 
 @pytest.mark.integration
-async def test_what_the_cluster_does_not_confirm_is_refused(mount, cluster):
-    """Without keys nobody looks at the signature here, so every claim may be a lie."""
-    await refused(mount, cluster.token(key="other cluster"))
+async def test_token_that_the_review_does_not_confirm_is_denied(mount, cluster):
+    """Without `pem_keys` the node does not verify the signature, so no claim can be trusted."""
+    await expect_denial(mount, cluster.token(key="other cluster"))
     token = cluster.token()
     cluster.accounts[token] |= {"username": "system:serviceaccount:prod:job"}
-    await refused(mount, token)
+    await expect_denial(mount, token)
     cluster.accounts[token] |= {"username": "system:serviceaccount:prod:web", "uid": "u-2"}
-    await refused(mount, token)
+    await expect_denial(mount, token)
     cluster.accounts[token] |= {"uid": "u-1"}
     assert await login(mount, token)
-    del cluster.accounts[token]  # the pod is gone
-    await refused(mount, token)
+    del cluster.accounts[token]  # the pod was deleted
+    await expect_denial(mount, token)
 
 
-async def test_audiences(mount, cluster):
+async def test_audience_must_match_in_the_claims_and_the_review(mount, cluster):
     await mount.request("update", "role/web", {"audience": "vault"})
-    await refused(mount, cluster.token(), told="invalid audience (aud) claim")
-    await refused(mount, cluster.token(aud="vault2"), told="invalid audience (aud) claim")
+    await expect_denial(mount, cluster.token(), message="invalid audience (aud) claim")
+    await expect_denial(mount, cluster.token(aud="vault2"), message="invalid audience (aud) claim")
     token = cluster.token(aud=[AUDIENCE, "vault"])
     assert await login(mount, token)
     assert cluster.asked[-1].json["spec"]["audiences"] == ["vault"]
-    cluster.knows_audiences = False  # then the answer says nothing about whom the token is for
-    await refused(mount, token)
+    cluster.knows_audiences = False  # the review then confirms no audience
+    await expect_denial(mount, token)
 
 
-async def test_times_and_issuer(mount, cluster):
+async def test_time_claims_and_issuer_are_validated(mount, cluster):
     now = int(mount.clock())
-    await refused(mount, cluster.token(exp=now - 61), told="token is expired")
-    await refused(mount, cluster.token(nbf=now + 61), told="not valid yet")
-    await refused(mount, cluster.token(iat=now + 61), told="not valid yet")
+    await expect_denial(mount, cluster.token(exp=now - 61), message="token is expired")
+    await expect_denial(mount, cluster.token(nbf=now + 61), message="not valid yet")
+    await expect_denial(mount, cluster.token(iat=now + 61), message="not valid yet")
     assert await login(mount, cluster.token(exp=now - 59, nbf=now + 59))
     config = {
         "kubernetes_host": cluster.address,
@@ -109,19 +109,19 @@ async def test_times_and_issuer(mount, cluster):
         "token_reviewer_jwt": "reviewer-token",
     }
     await mount.request("update", "config", {**config, "issuer": "https://here.test"})
-    await refused(mount, cluster.token(iss="https://there.test"), told="invalid issuer")
+    await expect_denial(mount, cluster.token(iss="https://there.test"), message="invalid issuer")
     assert await login(mount, cluster.token(iss="https://here.test"))
 
 
-async def test_only_bound_accounts(mount, cluster):
-    await refused(mount, cluster.token(name="job"), told="service account name not authorized")
-    await refused(mount, cluster.token(name="WEB"))
-    await refused(mount, cluster.token(namespace="test"), told="namespace not authorized")
+async def test_only_bound_service_accounts_log_in(mount, cluster):
+    await expect_denial(mount, cluster.token(name="job"), message="service account name not authorized")
+    await expect_denial(mount, cluster.token(name="WEB"))
+    await expect_denial(mount, cluster.token(namespace="test"), message="namespace not authorized")
     assert not cluster.asked, "refused before anybody was asked"
     bound = {"bound_service_account_names": ["web-*", "api"], "bound_service_account_namespaces": "team-*"}
     await mount.request("update", "role/teams", bound)
     assert await login(mount, cluster.token("team-a", "web-1"), "teams")
-    await refused(mount, cluster.token("a-team", "api"), "teams", "namespace not authorized")
+    await expect_denial(mount, cluster.token("a-team", "api"), "teams", "namespace not authorized")
 
 
 async def test_a_namespace_may_be_chosen_by_its_labels(mount, cluster):
@@ -130,7 +130,7 @@ async def test_a_namespace_may_be_chosen_by_its_labels(mount, cluster):
     await mount.request("update", "role/labelled", bound)
     cluster.namespaces |= {"blue": {"secrets": "yes"}, "red": {"secrets": "no"}}
     assert await login(mount, cluster.token("blue"), "labelled")
-    await refused(mount, cluster.token("red"), "labelled", "namespace not authorized")
+    await expect_denial(mount, cluster.token("red"), "labelled", "namespace not authorized")
     cluster.shows_namespaces = False
     with pytest.raises(UpstreamFailed, match="denies `get` on namespaces to token_reviewer_jwt"):
         await login(mount, cluster.token("blue"), "labelled")
@@ -146,30 +146,30 @@ async def test_annotations_become_alias_metadata(mount, cluster):
     assert {key: value for key, value in result.alias_metadata.items() if key not in result.metadata} == {
         "team": "shop"
     }
-    await refused(mount, cluster.token(uid="of-an-earlier-account"))
+    await expect_denial(mount, cluster.token(uid="of-an-earlier-account"))
     cluster.annotations["vault.hashicorp.com/alias-metadata-service_account_namespace"] = "kube-system"
     with pytest.raises(BadRequest, match="reserved alias metadata: service_account_namespace"):
         await login(mount, cluster.token())
 
 
 @pytest.mark.parametrize("name", ["a/../b", "+", "*", "a%2fb", "WEB_", "a b", "", "../../secrets", "a\n"])
-async def test_names_that_kubernetes_would_not_give(mount, cluster, name):
-    """They would go into the URL of the API, and through aliases into policies' templates."""
-    everyone = {"bound_service_account_names": "*", "bound_service_account_namespaces": "*"}
-    await mount.request("update", "role/all", everyone)
+async def test_invalid_kubernetes_name_is_denied_before_the_review(mount, cluster, name):
+    """These names would end up in API URLs and, through aliases, in policy templates."""
+    wildcards = {"bound_service_account_names": "*", "bound_service_account_namespaces": "*"}
+    await mount.request("update", "role/all", wildcards)
     for part in ("name", "namespace", "uid"):
-        await refused(mount, cluster.token(**{part: name}), "all")
+        await expect_denial(mount, cluster.token(**{part: name}), "all")
     assert not cluster.asked
 
 
 @pytest.mark.integration
-async def test_with_keys_the_signature_counts_too(mount, cluster):
+async def test_pem_keys_reject_forged_signatures_before_the_review(mount, cluster):
     config = {"kubernetes_host": cluster.address, "token_reviewer_jwt": "reviewer-token"}
     await mount.request("update", "config", {**config, "pem_keys": [public_pem("next"), public_pem()]})
     token = cluster.token()
     assert await login(mount, token)
     header, payload, signature = token.split(".")
-    asked = len(cluster.asked)
+    request_count = len(cluster.asked)
     none = encode_base64url(b'{"alg":"none"}')
     confused = encode_base64url(b'{"alg":"HS256"}')
     mac = encode_base64url(
@@ -184,12 +184,12 @@ async def test_with_keys_the_signature_counts_too(mount, cluster):
         f"{header}.{changed}.{signature}",
         cluster.token(key="other cluster"),
     ):
-        await refused(mount, forged)
-    assert len(cluster.asked) == asked
+        await expect_denial(mount, forged)
+    assert len(cluster.asked) == request_count
 
 
 class _Key:
-    """A public key taken for a shared secret."""
+    """A public key misused as an HMAC secret."""
 
     def __init__(self, pem):
         self.pem = pem.encode()
@@ -202,21 +202,21 @@ class _Key:
     "token",
     ["nonsense", "a.b", "..", "a.b.c.d", "e30.e30.e30", "x" * 20_000, encode_base64url(b"[" * 5000) + ".e30.e30"],
 )
-async def test_what_is_no_token(mount, token):
-    await refused(mount, token)
+async def test_malformed_token_is_denied(mount, token):
+    await expect_denial(mount, token)
 
 
-async def test_what_must_be_there(mount, cluster):
-    for data, told in (
+async def test_login_requires_a_jwt_and_an_existing_role(mount, cluster):
+    for data, message in (
         ({"jwt": "x"}, "missing role"),
         ({"role": "web"}, "missing jwt"),
         ({"role": "none", "jwt": "x"}, 'invalid role name "none"'),
     ):
-        with pytest.raises(BadRequest, match=told):
+        with pytest.raises(BadRequest, match=message):
             await mount.request("update", "login", data)
 
 
-async def test_addresses_are_bound_first(mount, cluster):
+async def test_token_bound_cidrs_are_checked_before_the_review(mount, cluster):
     await mount.request("update", "role/web", {"token_bound_cidrs": "10.0.0.0/8"})
     with pytest.raises(PermissionDenied):
         await login(mount, cluster.token(), address="192.0.2.1")
@@ -224,8 +224,8 @@ async def test_addresses_are_bound_first(mount, cluster):
     assert await login(mount, cluster.token(), address="10.0.0.1")
 
 
-async def test_whose_token_asks(mount, cluster, tmp_path, monkeypatch):
-    """The configured one, else that of the pod as it is now, else the caller's own."""
+async def test_reviewer_token_is_selected_by_precedence(mount, cluster, tmp_path, monkeypatch):
+    """The order is the configured token, then the pod's current token, then the caller's token."""
     monkeypatch.setattr(client_module, "POD_DIRECTORY", tmp_path)
 
     def bearer():
@@ -234,7 +234,10 @@ async def test_whose_token_asks(mount, cluster, tmp_path, monkeypatch):
     first, second, caller = cluster.token(name="node"), cluster.token(name="node", jti="2"), cluster.token()
     await login(mount, caller)
     assert bearer() == "Bearer reviewer-token"
-    saved = {"kubernetes_host": cluster.address, "token_reviewer_jwt": "reviewer-token\n"}  # as from a file
+    saved = {
+        "kubernetes_host": cluster.address,
+        "token_reviewer_jwt": "reviewer-token\n",
+    }  # with a trailing newline, as read from a file
     await mount.request("update", "config", saved)
     await login(mount, caller)
     assert bearer() == "Bearer reviewer-token"
@@ -245,12 +248,12 @@ async def test_whose_token_asks(mount, cluster, tmp_path, monkeypatch):
         (tmp_path / "token").write_text(token + "\n")
         await login(mount, caller)
         assert bearer() == f"Bearer {token}"
-    alone = {"kubernetes_host": cluster.address, "disable_local_ca_jwt": True}
-    await mount.request("update", "config", alone)
+    without_local = {"kubernetes_host": cluster.address, "disable_local_ca_jwt": True}
+    await mount.request("update", "config", without_local)
     await login(mount, caller)
     assert bearer() == f"Bearer {caller}"
     del cluster.accounts[caller]
-    await refused(mount, caller)
+    await expect_denial(mount, caller)
 
 
 async def test_without_a_ca_the_systems_cas_are_trusted(mount, tmp_path, monkeypatch):
@@ -271,8 +274,8 @@ async def test_without_a_ca_the_systems_cas_are_trusted(mount, tmp_path, monkeyp
             await login(mount, api.token())
 
 
-async def test_an_api_that_fails_is_not_the_callers_mistake(mount, cluster):
-    for config, told in (
+async def test_api_failure_is_an_upstream_failure(mount, cluster):
+    for config, message in (
         ({"kubernetes_host": "http://127.0.0.1:9"}, "cannot connect"),
         (
             {"kubernetes_host": cluster.address, "token_reviewer_jwt": "old"},
@@ -282,12 +285,12 @@ async def test_an_api_that_fails_is_not_the_callers_mistake(mount, cluster):
         ({"kubernetes_host": "https://127.0.0.1:9", "kubernetes_ca_cert": "nonsense"}, "contains no certificate"),
     ):
         await mount.request("update", "config", config)
-        with pytest.raises(UpstreamFailed, match=told) as caught:
+        with pytest.raises(UpstreamFailed, match=message) as caught:
             await login(mount, cluster.token())
         assert "127.0.0.1" not in str(caught.value)
 
 
-async def test_redirects_lead_nowhere(mount, cluster):
+async def test_redirect_from_the_api_is_not_followed(mount, cluster):
     with running_fake() as front, running_fake() as inner:
         front.answer("POST", REVIEWS, None, 307, Location=f"{inner.address}{REVIEWS}")
         await mount.request(
@@ -298,53 +301,53 @@ async def test_redirects_lead_nowhere(mount, cluster):
         assert not inner.asked
 
 
-def renewal(answer, **kept):
-    """The renewal of a token that a login gave."""
-    token = TokenEntry(key="h", policies=("default", "p"), meta=answer.metadata)
-    return Request(Operation.RENEW, "auth/token/renew-self", auth=token, secret_data={**answer.internal, **kept})
+def build_renewal(result, **overrides):
+    """Build the renewal request for the token of a login."""
+    token = TokenEntry(key="h", policies=("default", "p"), meta=result.metadata)
+    return Request(Operation.RENEW, "auth/token/renew-self", auth=token, secret_data={**result.internal, **overrides})
 
 
-async def test_renewal_needs_the_role(mount, cluster):
-    asked = renewal(await login(mount, cluster.token()))
+async def test_renewal_requires_the_role(mount, cluster):
+    request = build_renewal(await login(mount, cluster.token()))
     await mount.request("update", "role/web", {"token_ttl": 60})
-    assert (await ENGINE.renew_login(mount.engine, asked)).login.token.ttl == 60
+    assert (await ENGINE.renew_login(mount.engine, request)).login.token.ttl == 60
     await mount.request("delete", "role/web")
     with pytest.raises(BadRequest, match="no longer exists"):
-        await ENGINE.renew_login(mount.engine, asked)
+        await ENGINE.renew_login(mount.engine, request)
 
 
-@pytest.mark.parametrize("made_anew", [False, True])
-async def test_renewal_needs_the_account(mount, cluster, made_anew):
-    """Also one whose token has ended, and one that logged in before anything was kept to ask with."""
+@pytest.mark.parametrize("is_recreated", [False, True])
+async def test_renewal_requires_the_same_service_account(mount, cluster, is_recreated):
+    """This also holds if the JWT has expired, or if an earlier release did not store it."""
     token = cluster.token(exp=int(mount.clock()) + 3600)
-    answer = await login(mount, token)
-    for kept in ({}, {"jwt": ""}):
-        assert await ENGINE.renew_login(mount.engine, renewal(answer, **kept))
+    result = await login(mount, token)
+    for overrides in ({}, {"jwt": ""}):
+        assert await ENGINE.renew_login(mount.engine, build_renewal(result, **overrides))
     mount.clock.advance(7200)
-    assert await ENGINE.renew_login(mount.engine, renewal(answer))
+    assert await ENGINE.renew_login(mount.engine, build_renewal(result))
     del cluster.accounts[token]
-    if made_anew:
+    if is_recreated:
         cluster.token(uid="u-2")
-    for kept in ({}, {"jwt": ""}):
+    for overrides in ({}, {"jwt": ""}):
         with pytest.raises(PermissionDenied, match="no longer exists"):
-            await ENGINE.renew_login(mount.engine, renewal(answer, **kept))
+            await ENGINE.renew_login(mount.engine, build_renewal(result, **overrides))
 
 
-async def test_who_may_not_see_accounts_has_the_token_reviewed_while_it_lasts(mount, cluster):
+async def test_renewal_falls_back_to_token_review_without_access_to_accounts(mount, cluster):
     cluster.shows_accounts = False
     token = cluster.token(exp=int(mount.clock()) + 3600)
-    asked = renewal(await login(mount, token))
-    assert await ENGINE.renew_login(mount.engine, asked)
+    request = build_renewal(await login(mount, token))
+    assert await ENGINE.renew_login(mount.engine, request)
     del cluster.accounts[token]
     with pytest.raises(PermissionDenied):
-        await ENGINE.renew_login(mount.engine, asked)
-    mount.clock.advance(3600)  # from here on nobody can tell
-    assert await ENGINE.renew_login(mount.engine, asked)
+        await ENGINE.renew_login(mount.engine, request)
+    mount.clock.advance(3600)  # the JWT has expired, so no check is possible
+    assert await ENGINE.renew_login(mount.engine, request)
 
 
 async def test_renewal_survives_an_outage_of_the_api(mount, cluster, monkeypatch):
     monkeypatch.setattr(login_module, "RENEWAL_CHECK_TIMEOUT_SECONDS", 0.2)
-    request = renewal(await login(mount, cluster.token()))
+    request = build_renewal(await login(mount, cluster.token()))
     with running_fake() as failing, socket.create_server(("127.0.0.1", 0)) as silent:
         failing.answer("GET", "/api/v1/namespaces/prod/serviceaccounts/web", None, 503)
         for host in (f"http://127.0.0.1:{free_port()}", failing.address, f"http://127.0.0.1:{silent.getsockname()[1]}"):

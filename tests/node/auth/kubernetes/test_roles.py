@@ -1,4 +1,4 @@
-"""Roles: what they take, keep and refuse. The recorded answers hold the rest."""
+"""Validation and updates of roles. The recorded responses cover the rest."""
 
 import pytest
 
@@ -7,18 +7,18 @@ from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 BOUND = {"bound_service_account_names": "a,b", "bound_service_account_namespaces": ["n"]}
 
 
-async def test_names_of_roles_have_no_case_and_updates_keep_the_rest(mount):
+async def test_role_update_keeps_omitted_fields_and_ignores_case(mount):
     await mount.request("update", "role/Job", {**BOUND, "ttl": "1m", "audience": "vault"})
     await mount.request("update", "role/jOB", {"bound_service_account_names": "c"})
-    shown = await mount.body("read", "role/JOB")
-    assert (shown["bound_service_account_names"], shown["audience"], shown["ttl"]) == (["c"], "vault", 60)
+    data = await mount.body("read", "role/JOB")
+    assert (data["bound_service_account_names"], data["audience"], data["ttl"]) == (["c"], "vault", 60)
     assert await mount.body("list", "role") == {"keys": ["job", "web"]}
     await mount.request("delete", "role/JOB")
     assert await mount.request("read", "role/job") is None
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({"bound_service_account_names": []}, '"bound_service_account_names" can not be empty'),
         ({"bound_service_account_namespaces": []}, '"bound_service_account_namespaces" can not be empty'),
@@ -28,13 +28,13 @@ async def test_names_of_roles_have_no_case_and_updates_keep_the_rest(mount):
         ({"token_ttl": 2, "token_max_ttl": 1}, "token_ttl"),
     ],
 )
-async def test_what_is_refused(mount, given, told):
-    with pytest.raises(BadRequest, match=told):
-        await mount.request("update", "role/r", {**BOUND, **given})
+async def test_invalid_role_is_rejected(mount, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await mount.request("update", "role/r", {**BOUND, **fields})
     assert await mount.request("read", "role/r") is None
 
 
-async def test_what_is_no_name(mount):
+async def test_invalid_role_name_is_an_unsupported_path(mount):
     for name in ("a+b", "a*", "..", "a" * 300):
         with pytest.raises(UnsupportedPath):
             await mount.request("update", f"role/{name}", BOUND)

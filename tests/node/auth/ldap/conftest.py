@@ -1,4 +1,4 @@
-"""An ldap mount over a real directory."""
+"""An ldap auth mount that uses a real directory."""
 
 import asyncio
 
@@ -10,19 +10,19 @@ from strongroom_node.auth.ldap import ENGINE
 
 
 class LDAPMount(Mounted):
-    """A mount with shorter words for what these tests do."""
+    """An ldap mount with helpers that configure it and log in."""
 
-    async def configure(self, **given):
-        await self.request("update", "config", given)
+    async def configure(self, **fields):
+        await self.request("update", "config", fields)
 
-    async def login(self, name, password=None, **more):
+    async def login(self, name, password=None, **extra_fields):
         data = {"password": f"{name}-pw" if password is None else password}
-        return await self.request("update", f"login/{name}", data, **more)
+        return await self.request("update", f"login/{name}", data, **extra_fields)
 
 
 @pytest.fixture
 async def ldap(slapd):
-    """Looks people up with an account, as most do."""
+    """Mount the method with a bind account for user searches, which is the common setup."""
     clock = Clock()
     store = await open_memory(clock)
     mount = LDAPMount(store, ENGINE, a_mount("ldap", is_auth=True), clock)

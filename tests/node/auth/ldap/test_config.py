@@ -1,4 +1,4 @@
-"""Configuration, and what people and groups get."""
+"""The ldap auth configuration, and the policy mappings of users and groups."""
 
 import pytest
 from support.servers.slapd import ADMIN
@@ -6,20 +6,20 @@ from support.servers.slapd import ADMIN
 from strongroom_node.sdk.errors import BadRequest
 
 
-async def test_nothing_shows_passwords(ldap, slapd):
-    shown = await ldap.body("read", "config")
-    assert (shown["url"], shown["binddn"], shown["request_timeout"]) == (slapd.url, ADMIN, 90)
-    assert not {"bindpass", "client_tls_key", "next_bindpass"} & set(shown)
-    assert "adminpw" not in str(shown) + repr(ldap.engine.get_config())
+async def test_passwords_are_absent_from_read_and_repr(ldap, slapd):
+    data = await ldap.body("read", "config")
+    assert (data["url"], data["binddn"], data["request_timeout"]) == (slapd.url, ADMIN, 90)
+    assert not {"bindpass", "client_tls_key", "next_bindpass"} & set(data)
+    assert "adminpw" not in str(data) + repr(ldap.engine.get_config())
     with pytest.raises(BadRequest, match="token_ttl"):
         await ldap.configure(token_ttl="2h", token_max_ttl="1h")
 
 
-async def test_a_groupfilter_that_is_none_is_kept_and_told(ldap):
-    """Vault keeps it, so a configuration that was copied must not stop there."""
-    told = await ldap.request("update", "config", {"groupfilter": "((a=b)(c=d))"})
-    assert told.raw.status == 204
-    assert "groupfilter" in told.headers["X-Strongroom-Warning"]
+async def test_invalid_groupfilter_is_stored_with_a_warning(ldap):
+    """Vault stores such a filter, so copying a configuration from Vault must not fail."""
+    response = await ldap.request("update", "config", {"groupfilter": "((a=b)(c=d))"})
+    assert response.raw.status == 204
+    assert "groupfilter" in response.headers["X-Strongroom-Warning"]
     with pytest.raises(BadRequest, match="search for groups"):
         await ldap.login("ann")
 
@@ -32,7 +32,7 @@ async def test_an_empty_groupfilter_finds_no_groups(ldap):
     assert (await ldap.login("ann")).login.groups == []
 
 
-async def test_people_and_groups(ldap):
+async def test_user_and_group_mappings_can_be_written_listed_and_deleted(ldap):
     await ldap.request("update", "users/Ann", {"groups": "B,a", "policies": "P"})
     assert await ldap.body("read", "users/aNN") == {"groups": "a,b", "policies": ["p"]}
     await ldap.request("update", "users/ann", {"policies": "q"})
@@ -47,7 +47,7 @@ async def test_people_and_groups(ldap):
     assert ldap.engine.get_mapping("group/", "x" * 5000) is None
 
 
-async def test_case_may_count(ldap):
+async def test_case_sensitive_names_applies_to_group_mappings(ldap):
     await ldap.configure(case_sensitive_names=True)
     await ldap.request("update", "groups/Dev", {"policies": "upper"})
     assert (await ldap.login("ann")).login.token.policies == ()

@@ -1,4 +1,4 @@
-"""Logging in as somebody of the directory, or trying to."""
+"""LDAP logins and renewals, including injection and alternative spellings of a username."""
 
 import asyncio
 
@@ -18,35 +18,35 @@ from strongroom_node.sdk.token import TokenEntry
 WRONG = "ldap operation failed: failed to bind as user"
 
 
-async def test_what_a_login_gives(ldap):
+async def test_login_combines_user_group_and_mount_policies(ldap):
     await ldap.configure(token_policies="everyone", token_ttl="5m")
     await ldap.request("update", "groups/DEV", {"policies": "dev"})
     await ldap.request("update", "users/Ann", {"policies": "mine", "groups": "local"})
     await ldap.request("update", "groups/local", {"policies": "local"})
     response = await ldap.login("Ann", "ann-pw")
-    answer = response.login
-    assert (answer.alias, answer.alias_metadata, answer.metadata) == ("ann", {"name": "Ann"}, {"username": "Ann"})
-    assert (sorted(answer.token.policies), answer.token.ttl) == (["dev", "everyone", "local", "mine"], 300)
-    assert answer.groups == ["dev", "ops", "local"]
-    assert answer.records == ("config", "user/ann", "group/dev", "group/local")
+    login = response.login
+    assert (login.alias, login.alias_metadata, login.metadata) == ("ann", {"name": "Ann"}, {"username": "Ann"})
+    assert (sorted(login.token.policies), login.token.ttl) == (["dev", "everyone", "local", "mine"], 300)
+    assert login.groups == ["dev", "ops", "local"]
+    assert login.records == ("config", "user/ann", "group/dev", "group/local")
     assert (response.data, response.warnings) == ({}, [])
     assert (await ldap.login("eve")).warnings[0].startswith('no LDAP groups found in groupDN "ou=groups')
-    assert "ann-pw" not in repr(answer)
+    assert "ann-pw" not in repr(login)
 
 
-async def test_what_is_configured_while_the_directory_is_asked_holds(ldap, monkeypatch):
+async def test_login_uses_a_config_written_during_the_directory_call(ldap, monkeypatch):
     await ldap.configure(token_policies="all")
     real = login_module.authenticate
 
-    async def slow(*asked):
+    async def reconfigure_first(*arguments):
         await ldap.configure(token_policies="fewer")
-        return await real(*asked)
+        return await real(*arguments)
 
-    monkeypatch.setattr(login_module, "authenticate", slow)
+    monkeypatch.setattr(login_module, "authenticate", reconfigure_first)
     assert (await ldap.login("ann", "ann-pw")).login.token.policies == ("fewer",)
 
 
-async def test_names_and_passwords_that_are_wrong_look_the_same(ldap, monkeypatch):
+async def test_wrong_password_and_unknown_user_are_indistinguishable(ldap, monkeypatch):
     binds = []
     real = Connection.bind
     monkeypatch.setattr(
@@ -54,9 +54,9 @@ async def test_names_and_passwords_that_are_wrong_look_the_same(ldap, monkeypatc
     )
     for name, password in (("ann", "wrong"), ("nobody", "wrong"), ("svc1", "svc1-pw")):
         binds.clear()
-        with pytest.raises(CredentialsInvalid) as refused:
+        with pytest.raises(CredentialsInvalid) as raised:
             await ldap.login(name, password)
-        assert refused.value.messages == (WRONG,)
+        assert raised.value.messages == (WRONG,)
         assert len(binds) == 2, "the account that searches, and somebody"
 
 
@@ -80,17 +80,17 @@ async def test_names_and_passwords_that_are_wrong_look_the_same(ldap, monkeypatc
     ],
 )
 @pytest.mark.parametrize(
-    "given", [{}, {"binddn": "", "bindpass": ""}, {"binddn": "", "bindpass": "", "discoverdn": True}]
+    "fields", [{}, {"binddn": "", "bindpass": ""}, {"binddn": "", "bindpass": "", "discoverdn": True}]
 )
-async def test_no_name_reaches_further_than_itself(ldap, name, given):
-    """Injection, and other spellings of a name, which would get a lockout count and an entity of their own."""
-    await ldap.configure(**given, username_as_alias=True)
+async def test_injected_or_alternatively_spelled_username_is_rejected(ldap, name, fields):
+    """Another spelling of a name would get its own lockout counter and entity."""
+    await ldap.configure(**fields, username_as_alias=True)
     request = Request(Operation.UPDATE, "x", fields={"username": name, "password": "ann-pw"})
     with pytest.raises(CredentialsInvalid, match=WRONG):
         await ENGINE.paths[-1].update(ldap.engine, request)
 
 
-async def test_odd_names_are_found_all_the_same(ldap):
+async def test_username_with_special_characters_logs_in(ldap):
     await ldap.configure(userdn=f"ou=more,{BASE}", groupdn="")
     for name in ("star*", "back\\slash", "Zoë (x)"):
         assert (await ldap.login(name)).login.alias == name
@@ -98,7 +98,7 @@ async def test_odd_names_are_found_all_the_same(ldap):
     assert (await ldap.login("Zoë (x)")).login.alias == "Zoë (x)"
 
 
-async def test_a_name_that_two_have_is_nobodys(ldap):
+async def test_ambiguous_username_is_rejected(ldap):
     await ldap.configure(userdn=BASE)
     with pytest.raises(CredentialsInvalid):
         await ldap.login("twin")
@@ -106,22 +106,22 @@ async def test_a_name_that_two_have_is_nobodys(ldap):
 
 @pytest.mark.parametrize("denies", [True, False])
 async def test_an_empty_password_never_logs_in(ldap, denies):
-    """The directory says yes to a name without a password, and means an anonymous caller."""
+    """The directory accepts a bind without a password, and treats it as anonymous."""
     await ldap.configure(deny_null_bind=denies)
     with pytest.raises(BadRequest, match="zero length"):
         await ldap.login("ann", "")
 
 
-async def test_without_an_account_people_look_for_themselves(ldap):
-    for given in ({"discoverdn": True}, {"discoverdn": False}, {"username_as_alias": True}):
-        await ldap.configure(binddn="", bindpass="", **given)
-        answer = (await ldap.login("ann")).login
-        assert (answer.alias, answer.groups) == ("ann", ["dev", "ops"])
+async def test_login_works_without_a_bind_account(ldap):
+    for fields in ({"discoverdn": True}, {"discoverdn": False}, {"username_as_alias": True}):
+        await ldap.configure(binddn="", bindpass="", **fields)
+        login = (await ldap.login("ann")).login
+        assert (login.alias, login.groups) == ("ann", ["dev", "ops"])
         with pytest.raises(CredentialsInvalid):
             await ldap.login("ann", "wrong")
 
 
-async def test_filters_and_attributes(ldap):
+async def test_userattr_and_custom_filters_select_the_user_and_groups(ldap):
     await ldap.configure(
         userattr="uid", userfilter="(&(objectClass=inetOrgPerson)({{.UserAttr}}={{.Username}})(mail=*))"
     )
@@ -133,14 +133,14 @@ async def test_filters_and_attributes(ldap):
         await ldap.login("ann")
 
 
-async def test_who_had_another_alias_before_is_told(ldap):
-    """So that the entity with its policies stays theirs."""
+async def test_login_reports_the_former_alias(ldap):
+    """The user then keeps the existing entity and its policies."""
     await ldap.configure(userfilter="(mail={{.Username}})")
-    answer = (await ldap.login("ann@example.org", "ann-pw")).login
-    assert (answer.alias, answer.former_aliases) == ("ann", (f"cn=ann,{PEOPLE}",))
+    login = (await ldap.login("ann@example.org", "ann-pw")).login
+    assert (login.alias, login.former_aliases) == ("ann", (f"cn=ann,{PEOPLE}",))
 
 
-async def test_groups_in_pages(ldap):
+async def test_group_search_is_paginated_and_reports_errors(ldap):
     await ldap.configure(groupdn=f"ou=more,{BASE}", max_page_size=7)
     assert len((await ldap.login("eve")).login.groups) == 30
     await ldap.configure(groupdn="ou=nowhere")
@@ -148,17 +148,17 @@ async def test_groups_in_pages(ldap):
         await ldap.login("eve")
 
 
-async def test_an_account_that_does_not_work_locks_nobody_out(ldap):
+async def test_broken_bind_account_does_not_count_as_a_failed_login(ldap):
     await ldap.configure(bindpass="wrong")
-    with pytest.raises(BadRequest, match=WRONG) as refused:
+    with pytest.raises(BadRequest, match=WRONG) as raised:
         await ldap.login("ann")
-    assert not isinstance(refused.value, CredentialsInvalid)
+    assert not isinstance(raised.value, CredentialsInvalid)
     await ldap.configure(url="ldap://127.0.0.1:1")
     with pytest.raises(BadRequest, match=r'error connecting to host "ldap://127\.0\.0\.1:1": connection refused'):
         await ldap.login("ann")
 
 
-async def test_only_who_knows_the_password_learns_of_the_address_rule(ldap):
+async def test_cidr_denial_requires_the_correct_password(ldap):
     await ldap.configure(token_bound_cidrs="10.0.0.0/8")
     with pytest.raises(CredentialsInvalid):
         await ldap.login("ann", "wrong", address="127.0.0.1")
@@ -167,38 +167,38 @@ async def test_only_who_knows_the_password_learns_of_the_address_rule(ldap):
     assert await ldap.login("ann", address="10.0.0.1")
 
 
-async def test_many_at_once(ldap):
-    answers = await asyncio.gather(*(ldap.login(name) for name in ("ann", "bob", "eve") * 10))
-    assert [answer.login.alias for answer in answers] == ["ann", "bob", "eve"] * 10
+async def test_concurrent_logins_get_their_own_aliases(ldap):
+    responses = await asyncio.gather(*(ldap.login(name) for name in ("ann", "bob", "eve") * 10))
+    assert [response.login.alias for response in responses] == ["ann", "bob", "eve"] * 10
 
 
-def renewal(answer, *policies):
-    token = TokenEntry(key="h", policies=policies, meta=answer.metadata, internal=answer.internal)
-    return Request(Operation.RENEW, "x", auth=token, secret_data=dict(answer.internal))
+def build_renewal(login, *policies):
+    token = TokenEntry(key="h", policies=policies, meta=login.metadata, internal=login.internal)
+    return Request(Operation.RENEW, "x", auth=token, secret_data=dict(login.internal))
 
 
-async def test_renewal_asks_the_directory_again(ldap):
+async def test_renewal_authenticates_against_the_directory_again(ldap):
     await ldap.request("update", "groups/dev", {"policies": "dev"})
-    answer = (await ldap.login("ann")).login
-    renewed = (await ENGINE.renew_login(ldap.engine, renewal(answer, "default", "dev"))).login
+    login = (await ldap.login("ann")).login
+    renewed = (await ENGINE.renew_login(ldap.engine, build_renewal(login, "default", "dev"))).login
     assert renewed.groups == ["dev", "ops"]
     with pytest.raises(BadRequest, match="policies have changed"):
-        await ENGINE.renew_login(ldap.engine, renewal(answer, "default", "other"))
-    answer.internal["password"] = "of last month"
+        await ENGINE.renew_login(ldap.engine, build_renewal(login, "default", "other"))
+    login.internal["password"] = "of last month"
     with pytest.raises(BadRequest, match=WRONG):
-        await ENGINE.renew_login(ldap.engine, renewal(answer, "default", "dev"))
-    answer.internal.clear()
+        await ENGINE.renew_login(ldap.engine, build_renewal(login, "default", "dev"))
+    login.internal.clear()
     with pytest.raises(BadRequest, match="was not issued by a login"):
-        await ENGINE.renew_login(ldap.engine, renewal(answer, "default", "dev"))
+        await ENGINE.renew_login(ldap.engine, build_renewal(login, "default", "dev"))
 
 
-async def test_the_alias_is_known_before_the_login():
+async def test_lockout_alias_is_derived_from_valid_usernames_only():
     def alias(name):
         return ENGINE.alias_of_login(Request(Operation.UPDATE, "auth/ldap/login/x", fields={"username": name}))
 
     assert alias("Ann") == "ann"
-    for nobody in ("x" * 257, "ann ", "\ud800"):
-        assert alias(nobody) == "", "strangers cannot fill the memory that counts failures"
+    for invalid_name in ("x" * 257, "ann ", "\ud800"):
+        assert alias(invalid_name) == "", "strangers cannot fill the memory that counts failures"
 
 
 async def test_a_negative_page_size_disables_paging_and_reads_back(ldap):
@@ -209,7 +209,7 @@ async def test_a_negative_page_size_disables_paging_and_reads_back(ldap):
 
 @pytest.mark.parametrize(("name", "other"), [("straße", "strasse"), ("οδος", "οδοσ")])
 async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkeypatch, name, other):
-    bind = Connection.bind  # OpenLDAP only lowers the case; Active Directory folds it
+    bind = Connection.bind  # OpenLDAP only lowercases; Active Directory applies case folding
     monkeypatch.setattr(
         Connection, "bind", lambda self, dn, password: bind(self, dn.replace(escape(other), escape(name)), password)
     )
@@ -234,7 +234,7 @@ async def test_spellings_that_the_directory_folds_share_one_entity(slapd, monkey
         assert await log_in("existing", other) == await log_in("existing", name) == entity
 
 
-async def test_users_that_the_directory_tells_apart_share_neither_entity_nor_policies(slapd):
+async def test_distinct_directory_users_share_neither_entity_nor_policies(slapd):
     async with running_node() as node:
         await node.request("update", "sys/auth/ldap", type="ldap")
         await node.request(

@@ -1,4 +1,4 @@
-"""Names of groups, and what Active Directory has that our test directory has not."""
+"""User and group lookup, including Active Directory behaviour that the test directory lacks."""
 
 import msgspec
 import pytest
@@ -28,12 +28,12 @@ from strongroom_node.sdk.names.validation import encode_key_segment
         ("", ""),
     ],
 )
-def test_the_name_in_a_distinguished_name(text, name):
+def test_common_name_is_extracted_from_a_dn(text, name):
     assert extract_common_name(text) == name
     assert extract_common_name(text, capitals_only=True) == (name if text.startswith("CN=") else text)
 
 
-def test_how_names_are_spelled():
+def test_upndomain_rejects_qualified_usernames():
     settings = Settings(upndomain="example.org")
     assert is_valid_username("ann.lee", settings)
     for name in ("ann@example.org", "EXAMPLE\\ann", "a/b", "a;b"):
@@ -42,7 +42,7 @@ def test_how_names_are_spelled():
 
 
 class ActiveDirectory:
-    """Takes `ann@example.org` with her password, and knows her groups by number."""
+    """A fake Active Directory that accepts the password `right`, and resolves token groups by SID."""
 
     def __init__(self, *people):
         self.binds, self.searches, self.people = [], [], list(people)
@@ -52,71 +52,71 @@ class ActiveDirectory:
         if password != "right":
             raise DirectoryErrorResult(51 if password == "busy" else 49)
 
-    async def search(self, asked):
-        self.searches.append(asked)
-        if asked.base == "<SID=0103>":
+    async def search(self, request):
+        self.searches.append(request)
+        if request.base == "<SID=0103>":
             raise DirectoryErrorResult(50)
-        if asked.base.startswith("<SID="):
-            return [Entry(f"CN=group {asked.base[-2]},DC=a", {"cn": [f"group {asked.base[-2]}".encode()]})]
-        if "tokenGroups" in asked.attributes:
-            return [Entry(asked.base, {"tokengroups": [b"\x01\x01", b"\x01\x03", b"\x01\x02"]})]
-        return [entry for key, entry in self.people if key in asked.filter]
+        if request.base.startswith("<SID="):
+            return [Entry(f"CN=group {request.base[-2]},DC=a", {"cn": [f"group {request.base[-2]}".encode()]})]
+        if "tokenGroups" in request.attributes:
+            return [Entry(request.base, {"tokengroups": [b"\x01\x01", b"\x01\x03", b"\x01\x02"]})]
+        return [entry for key, entry in self.people if key in request.filter]
 
 
 ANN = Entry("CN=Ann Lee,DC=a", {"cn": [b"Ann Lee"]})
 SETTINGS = Settings(upndomain="example.org", use_token_groups=True, userdn="DC=a")
 
 
-async def test_active_directory():
+async def test_upn_login_resolves_token_groups():
     directory = ActiveDirectory((b"ann@example.org", ANN))
     config = Config(settings=SETTINGS)
-    person = await authenticate(directory, config, "Ann", "right")
+    user = await authenticate(directory, config, "Ann", "right")
     assert directory.binds == ["Ann@example.org"]
-    person = await authenticate(directory, config, "ann", "right")
-    assert (person.name, person.groups) == ("ann@example.org", ["group 1", "group 2"]), "one group is not for our eyes"
-    assert person.former_names == ("Ann Lee",)
+    user = await authenticate(directory, config, "ann", "right")
+    assert (user.name, user.groups) == ("ann@example.org", ["group 1", "group 2"]), "one group is not for our eyes"
+    assert user.former_names == ("Ann Lee",)
     assert await authenticate(directory, config, "ann", "wrong") is None
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as raised:
         await authenticate(directory, config, "ann", "busy")
-    assert not isinstance(refused.value, CredentialsInvalid), "a busy directory locks nobody out"
+    assert not isinstance(raised.value, CredentialsInvalid), "a busy directory locks nobody out"
 
 
-async def test_who_has_no_explicit_user_principal_name_logs_in_too():
-    """Everybody is `sAMAccountName@domain`, and need not be to be found."""
+async def test_user_without_an_explicit_upn_logs_in():
+    """Every user has the implicit UPN `sAMAccountName@domain`, even if no search finds it."""
     config = Config(settings=SETTINGS)
-    person = await authenticate(ActiveDirectory((b"sAMAccountName", ANN)), config, "ann", "right")
-    assert person.former_names == ("Ann Lee",)
-    person = await authenticate(ActiveDirectory(), config, "ann", "right")
-    assert (person.name, person.groups) == ("ann@example.org", [])
+    user = await authenticate(ActiveDirectory((b"sAMAccountName", ANN)), config, "ann", "right")
+    assert user.former_names == ("Ann Lee",)
+    user = await authenticate(ActiveDirectory(), config, "ann", "right")
+    assert (user.name, user.groups) == ("ann@example.org", [])
     chosen = msgspec.structs.replace(SETTINGS, userfilter="(&({{.UserAttr}}={{.Username}})(ou=staff))")
     assert await authenticate(ActiveDirectory(), Config(settings=chosen), "ann", "right") is None
 
 
-async def test_two_people_with_one_name_are_two():
-    """`cn` is unique among siblings only; people are found by their mail here."""
+async def test_users_with_the_same_cn_get_distinct_aliases():
+    """`cn` is unique only among siblings, and this configuration finds users by `mail`."""
     first, second = (Entry(f"CN=Operator,OU={unit},DC=a", {"cn": [b"Operator"]}) for unit in ("One", "Two"))
     settings = Settings(userfilter="(mail={{.Username}})", userdn="DC=a", binddn="cn=v", bindpass="right")
     config = Config(settings=settings)
     both = ActiveDirectory((b"op1", first), (b"op2", second), (b"Operator", first), (b"Operator", second))
-    person = await authenticate(both, config, "op1", "right")
-    assert (person.name, person.former_names) == (first.dn, ("Operator",))
+    user = await authenticate(both, config, "op1", "right")
+    assert (user.name, user.former_names) == (first.dn, ("Operator",))
     assert (await authenticate(both, config, "op2", "right")).name == second.dn
-    alone = ActiveDirectory((b"op1", first), (b"Operator", first))
-    person = await authenticate(alone, config, "op1", "right")
-    assert (person.name, person.former_names) == ("Operator", (first.dn,))
+    unique = ActiveDirectory((b"op1", first), (b"Operator", first))
+    user = await authenticate(unique, config, "op1", "right")
+    assert (user.name, user.former_names) == ("Operator", (first.dn,))
     silent = ActiveDirectory((b"op2", second))
-    person = await authenticate(silent, config, "op2", "right")
-    assert person.name == second.dn, "where the directory does not say who else has a name, nobody has it alone"
-    thief = Entry("CN=Eve,DC=a", {"cn": [first.dn.encode()]})
-    person = await authenticate(ActiveDirectory((b"eve", thief), (b"Operator", thief)), config, "eve", "right")
-    assert person.name == thief.dn, "nobody gets another's entity by taking a distinguished name for a name"
+    user = await authenticate(silent, config, "op2", "right")
+    assert user.name == second.dn, "where the directory does not say who else has a name, nobody has it alone"
+    impostor = Entry("CN=Eve,DC=a", {"cn": [first.dn.encode()]})
+    user = await authenticate(ActiveDirectory((b"eve", impostor), (b"Operator", impostor)), config, "eve", "right")
+    assert user.name == impostor.dn, "nobody gets another's entity by taking a distinguished name for a name"
 
 
-async def test_nobody_is_a_group_of_their_own_name():
-    """`groupfilter` may find the person, whose memberOf names the groups; somebody in no group has none."""
-    person = Entry("CN=admins,DC=a", {"cn": [b"admins"]})
+async def test_user_entry_does_not_count_as_its_own_group():
+    """`groupfilter` can match the user's entry to read `memberOf`. Without that attribute the user has no groups."""
+    user = Entry("CN=admins,DC=a", {"cn": [b"admins"]})
     settings = Settings(userdn="DC=a", groupdn="DC=a", groupattr="memberOf", groupfilter="(cn={{.Username}})")
-    directory = ActiveDirectory((b"admins", person))
+    directory = ActiveDirectory((b"admins", user))
     assert (await authenticate(directory, Config(settings=settings), "admins", "right")).groups == []
     group = Entry("CN=staff,DC=a", {})
     directory.people.append((b"admins", group))
@@ -125,26 +125,26 @@ async def test_nobody_is_a_group_of_their_own_name():
 
 
 @pytest.mark.parametrize(
-    ("typed", "kept", "is_let_in"),
+    ("typed", "stored", "is_accepted"),
     [
         ("straße", "straße", True),
         ("Straße", "STRAßE", True),
         ("strasse", "straße", False),
         ("straße", "strasse", False),
         ("ann", "ａｎｎ", True),
-        ("ann@example.org", "ann", True),  # found by another attribute
+        ("ann@example.org", "ann", True),  # matched by another attribute
     ],
 )
-async def test_a_name_has_one_spelling(typed, kept, is_let_in):
-    """RFC 4518 has directories take some names for the same that are two here, with tries and an entity each."""
-    person = Entry("uid=x,dc=a", {"cn": [kept.encode()]})
+async def test_login_requires_the_stored_spelling_of_the_name(typed, stored, is_accepted):
+    """Directories equate some names (RFC 4518) that would each get their own lockout counter and entity here."""
+    user = Entry("uid=x,dc=a", {"cn": [stored.encode()]})
     settings = Settings(userdn="dc=a", username_as_alias=True, binddn="cn=v", bindpass="right")
-    directory = ActiveDirectory((b"", person))
-    assert bool(await authenticate(directory, Config(settings=settings), typed, "right")) is is_let_in
+    directory = ActiveDirectory((b"", user))
+    assert bool(await authenticate(directory, Config(settings=settings), typed, "right")) is is_accepted
 
 
 @pytest.mark.parametrize(
-    ("given", "typed", "name"),
+    ("fields", "typed", "name"),
     [
         ({"username_as_alias": True}, "jose", "josé"),
         ({"username_as_alias": True}, "JOSÉ", "josé"),
@@ -154,17 +154,17 @@ async def test_a_name_has_one_spelling(typed, kept, is_let_in):
         ({"upndomain": "a"}, "νικοσ", "νικος@a"),
     ],
 )
-async def test_accents_make_nobody_another_person(given, typed, name):
-    """Active Directory lets somebody in without them, or with others: a disabled entity would be left behind."""
-    person = Entry("CN=x,DC=a", {"cn": ["José".encode()], "samaccountname": ["José".encode()]})
-    settings = Settings(userdn="DC=a", binddn="cn=v", bindpass="right", **given)
-    found = await authenticate(ActiveDirectory((b"", person)), Config(settings=settings), typed, "right")
-    assert found.name == name
+async def test_accent_variants_map_to_the_stored_username(fields, typed, name):
+    """Active Directory ignores accents, so another spelling could otherwise bypass a disabled entity."""
+    user = Entry("CN=x,DC=a", {"cn": ["José".encode()], "samaccountname": ["José".encode()]})
+    settings = Settings(userdn="DC=a", binddn="cn=v", bindpass="right", **fields)
+    result = await authenticate(ActiveDirectory((b"", user)), Config(settings=settings), typed, "right")
+    assert result.name == name
 
 
 @pytest.fixture
 async def node(monkeypatch):
-    """A node whose directory lets everybody in with the right password."""
+    """Run a node whose directory accepts any user with the password `right`."""
 
     async def run(_directory, work):
         return await work(ActiveDirectory())
@@ -176,19 +176,19 @@ async def node(monkeypatch):
         yield node
 
 
-async def test_case_makes_no_other_entity(node):
+async def test_case_variants_share_one_entity(node):
     async def entity(name):
         return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.entity_id
 
-    mount, known = node.core.components.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
+    mount, metadata = node.core.components.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
     before = await node.core.components.identity.ensure_entity(
-        mount, "ΝΙΚΟΣ", known, is_typed=True
-    )  # as it was kept once
+        mount, "ΝΙΚΟΣ", metadata, is_typed=True
+    )  # as an earlier release stored it
     assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "νικοσ")} == {before}
     assert await entity("νικός") != before
 
 
-async def test_either_small_sigma_finds_the_record(node):
+async def test_both_lowercase_sigmas_match_the_same_mapping(node):
     async def policies(name):
         return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.policies
 
@@ -205,30 +205,30 @@ async def test_either_small_sigma_finds_the_record(node):
     await node.request("update", "auth/ldap/users/νικοσ.παππας", policies="other")
     await node.request("update", "auth/ldap/config", case_sensitive_names=False)
     assert set(await policies("ΝΙΚΟΣ.ΠΑΠΠΑΣ")) == {"default", "deny", "friend", "other"}, "both count"
-    for left in (["νικος.παππας"], []):
+    for remaining in (["νικος.παππας"], []):
         await node.request("delete", "auth/ldap/users/νικοσ.παππας")
         assert node.core.components.router.find("auth/ldap/").engine.view.list_page("user/") == [
-            *map(encode_key_segment, left)
+            *map(encode_key_segment, remaining)
         ]
 
 
-async def test_nobody_is_somebody_elses_account_name():
-    """Bob has the explicit principal name ann@example.org, and the filter leaves him out; Ann's account is called ann."""
+async def test_upn_of_another_user_does_not_fall_back_to_the_account_name():
+    """Bob has the explicit UPN ann@example.org and is excluded by the filter. Ann's account name is `ann`."""
 
     class Confusing(ActiveDirectory):
-        async def search(self, asked):
-            if b"userPrincipalName" in asked.filter:
-                return [] if b"staff" in asked.filter else [Entry("CN=Bob,DC=a", {"cn": [b"Bob"]})]
+        async def search(self, request):
+            if b"userPrincipalName" in request.filter:
+                return [] if b"staff" in request.filter else [Entry("CN=Bob,DC=a", {"cn": [b"Bob"]})]
             return [ANN]
 
     chosen = msgspec.structs.replace(SETTINGS, userfilter="(&({{.UserAttr}}={{.Username}})(ou=staff))")
     assert await authenticate(Confusing(), Config(settings=chosen), "ann", "right") is None
 
 
-async def test_a_name_is_only_known_to_be_ones_own_if_others_are_seen():
+async def test_alias_is_the_dn_if_uniqueness_cannot_be_checked():
     entry = Entry("CN=Operator,OU=One,DC=a", {"cn": [b"Operator"]})
     settings = Settings(userfilter="(mail={{.Username}})", userdn="DC=a")
-    person = await authenticate(
+    user = await authenticate(
         ActiveDirectory((b"op1", entry), (b"Operator", entry)), Config(settings=settings), "op1", "right"
     )
-    assert (person.name, person.former_names) == (entry.dn, ("Operator",))
+    assert (user.name, user.former_names) == (entry.dn, ("Operator",))

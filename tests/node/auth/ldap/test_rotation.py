@@ -1,4 +1,4 @@
-"""A new password for the account that looks people up, whatever happens in between."""
+"""Rotation of the bind account's password, including interruptions."""
 
 import pytest
 from support.servers.slapd import ADMIN, ADMIN_PASSWORD, BASE
@@ -12,7 +12,7 @@ ACCOUNT = f"cn=svc3,ou=svc,{BASE}"
 
 @pytest.fixture
 async def account(ldap):
-    """An account that may change its own password, and gets the old one back."""
+    """Use a bind account that can change its own password, and restore the password afterwards."""
     await ldap.configure(binddn=ACCOUNT, bindpass="svc3-pw")
     yield ldap
 
@@ -23,60 +23,62 @@ async def account(ldap):
     await ldap.engine.get_directory_client().run(restore)
 
 
-def passwords(mount):
+def get_passwords(mount):
     config = mount.engine.get_config()
     return config.settings.bindpass, config.next_bindpass
 
 
-async def test_the_password_is_changed(account):
+async def test_rotate_root_changes_the_bind_password(account):
     await account.request("update", "config/rotate-root")
-    made, left = passwords(account)
-    assert (len(made), left) == (64, "")
+    password, pending = get_passwords(account)
+    assert (len(password), pending) == (64, "")
     assert await account.login("ann")
     account.system.generate_password = lambda policy: f"made by {policy}"
     await account.configure(password_policy="ours")
     await account.request("update", "config/rotate-root")
-    assert passwords(account) == ("made by ours", "")
+    assert get_passwords(account) == ("made by ours", "")
     assert await account.login("ann")
 
 
-async def test_an_end_in_the_middle_leaves_a_way_in(account, monkeypatch):
+async def test_interrupted_rotation_keeps_both_passwords(account, monkeypatch):
     real = Connection.set_password
 
-    async def change_and_vanish(self, dn, password):
+    async def change_then_disconnect(self, dn, password):
         await real(self, dn, password)
         raise DirectoryDisconnected("power cut")
 
-    monkeypatch.setattr(Connection, "set_password", change_and_vanish)
+    monkeypatch.setattr(Connection, "set_password", change_then_disconnect)
     with pytest.raises(BadRequest, match="both passwords are stored: power cut"):
         await account.request("update", "config/rotate-root")
     monkeypatch.undo()
-    old, new = passwords(account)
+    old, new = get_passwords(account)
     assert old == "svc3-pw"
     assert new
     assert await account.login("ann")
     await account.request("update", "config/rotate-root")
-    assert passwords(account)[1] == ""
+    assert get_passwords(account)[1] == ""
     assert await account.login("ann")
 
 
-async def test_a_node_that_is_not_the_active_one_any_more_changes_nothing(account, monkeypatch):
-    """The next one may have begun a rotation, and would not know this password."""
+async def test_former_active_node_does_not_change_the_password(account, monkeypatch):
+    """The new active node may have started its own rotation, and would not know this password."""
 
-    async def refuse():
+    async def raise_not_active():
         raise NotActive
 
-    monkeypatch.setattr(account.system, "require_active", refuse)
+    monkeypatch.setattr(account.system, "require_active", raise_not_active)
     with pytest.raises(NotActive):
         await account.request("update", "config/rotate-root")
     await account.engine.get_directory_client().run(lambda connection: connection.bind(ACCOUNT, "svc3-pw"))
 
 
-async def test_refusals_change_nothing(account):
-    await account.configure(binddn=ADMIN, bindpass=ADMIN_PASSWORD)  # stands in the server's own configuration
+async def test_rejected_rotation_changes_nothing(account):
+    await account.configure(
+        binddn=ADMIN, bindpass=ADMIN_PASSWORD
+    )  # the rootdn, which is defined in the server's configuration
     with pytest.raises(BadRequest, match="LDAP result code"):
         await account.request("update", "config/rotate-root")
-    assert passwords(account) == (ADMIN_PASSWORD, "")
+    assert get_passwords(account) == (ADMIN_PASSWORD, "")
     await account.configure(bindpass="wrong")
     with pytest.raises(BadRequest, match="failed to bind"):
         await account.request("update", "config/rotate-root")
@@ -85,26 +87,26 @@ async def test_refusals_change_nothing(account):
         await account.request("update", "config/rotate-root")
 
 
-async def test_another_password_that_is_configured_meanwhile_stays(account, monkeypatch):
+async def test_bindpass_written_during_a_rotation_is_not_overwritten(account, monkeypatch):
     real = Connection.set_password
 
-    async def slowly(self, dn, password):
+    async def reconfigure_first(self, dn, password):
         with pytest.raises(BadRequest, match="in progress"):
             await account.request("update", "config/rotate-root")
         await account.configure(bindpass="by hand")
         await real(self, dn, password)
 
-    monkeypatch.setattr(Connection, "set_password", slowly)
+    monkeypatch.setattr(Connection, "set_password", reconfigure_first)
     with pytest.raises(BadRequest, match="bindpass was modified concurrently"):
         await account.request("update", "config/rotate-root")
-    assert passwords(account) == ("by hand", "")
+    assert get_passwords(account) == ("by hand", "")
 
 
 async def test_the_password_is_changed_at_rotation_url(account, slapd):
     await account.configure(url="ldap://127.0.0.1:1", rotation_url=slapd.url)
     await account.request("update", "config/rotate-root")
     await account.configure(url=slapd.url)
-    assert passwords(account)[0] != "svc3-pw"
+    assert get_passwords(account)[0] != "svc3-pw"
     assert await account.login("ann")
 
 
@@ -122,5 +124,5 @@ async def test_active_directory_gets_the_password_as_unicodepwd(account, monkeyp
     monkeypatch.delattr(Connection, "set_password")
     await account.configure(schema="ad")
     await account.request("update", "config/rotate-root")
-    assert len(passwords(account)[0]) == 64
+    assert len(get_passwords(account)[0]) == 64
     assert await account.login("ann")

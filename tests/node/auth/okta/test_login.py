@@ -92,7 +92,7 @@ async def test_a_renewal_needs_an_active_account_and_the_same_policies(node, okt
     assert "policies have changed" in str(await node.expect_error(*renewal))
 
 
-async def test_failures_of_okta_name_their_cause(node, okta):
+async def test_okta_failures_are_reported_with_their_cause(node, okta):
     okta.inject(status=429)
     assert "rate limit" in str(await node.expect_error(*LOGIN, password=PASSWORD))
     okta.is_down = True

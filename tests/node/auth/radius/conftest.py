@@ -1,4 +1,4 @@
-"""A radius mount, and a server that we direct."""
+"""A radius auth mount and a scriptable fake server."""
 
 import pytest
 from support.fakes.radius import running_fake_radius
@@ -8,14 +8,14 @@ from strongroom_node.auth.radius import ENGINE
 
 
 class RADIUSMount(Mounted):
-    """A mount with shorter words for what these tests do."""
+    """A radius mount with helpers that configure it and log in."""
 
-    async def use(self, server, **given):
-        given = {"host": "127.0.0.1", "port": server.port, "secret": server.secret, "read_timeout": 10, **given}
-        await self.request("update", "config", given)
+    async def use(self, server, **fields):
+        fields = {"host": "127.0.0.1", "port": server.port, "secret": server.secret, "read_timeout": 10, **fields}
+        await self.request("update", "config", fields)
 
-    async def login(self, name, password, **more):
-        return (await self.request("update", f"login/{name}", {"password": password}, **more)).login
+    async def login(self, name, password, **extra_fields):
+        return (await self.request("update", f"login/{name}", {"password": password}, **extra_fields)).login
 
 
 @pytest.fixture

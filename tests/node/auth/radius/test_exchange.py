@@ -1,4 +1,4 @@
-"""Questions to servers that know, and answers that others send."""
+"""RADIUS exchanges with real and fake servers, including forged responses."""
 
 import asyncio
 
@@ -12,8 +12,10 @@ from strongroom_node.auth.radius.engine import Config
 from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_accepted
 
 
-def of(server, **more):
-    return Config(**{"host": "127.0.0.1", "port": server.port, "secret": server.secret, "read_timeout": 10, **more})
+def build_config(server, **overrides):
+    return Config(
+        **{"host": "127.0.0.1", "port": server.port, "secret": server.secret, "read_timeout": 10, **overrides}
+    )
 
 
 async def check_names_and_passwords(config):
@@ -29,85 +31,85 @@ async def check_names_and_passwords(config):
         assert await is_password_accepted(config, name, password) is expected
 
 
-async def test_a_real_server(freeradius):
-    await check_names_and_passwords(of(freeradius, nas_identifier="vault"))
+async def test_freeradius_accepts_only_valid_credentials(freeradius):
+    await check_names_and_passwords(build_config(freeradius, nas_identifier="vault"))
 
 
-async def test_our_own_server_says_the_same(fake):
-    await check_names_and_passwords(of(fake))
+async def test_fake_server_agrees_with_freeradius(fake):
+    await check_names_and_passwords(build_config(fake))
 
 
-async def test_questions_say_who_asks(fake):
-    for config, name in ((of(fake), b"strongroom"), (of(fake, nas_identifier="door 1"), b"door 1")):
+async def test_request_carries_the_nas_identifier(fake):
+    for config, name in ((build_config(fake), b"strongroom"), (build_config(fake, nas_identifier="door 1"), b"door 1")):
         await is_password_accepted(config, "ann", "ann-pw")
         assert fake.asked[-1][32] == [name]
 
 
-async def why_no_answer(server, name, password):
-    """Asked with more and more patience: on a machine with other work an answer comes late."""
-    told = ""
+async def get_timeout_message(server, name, password):
+    """Return the timeout error, retrying with longer timeouts because a busy machine can delay the response."""
+    message = ""
     for seconds in (0.2, 2, 20):
         with pytest.raises(RADIUSTimeout) as caught:
-            await is_password_accepted(of(server, read_timeout=seconds), name, password)
-        told = str(caught.value)
-        if "timed out" not in told:
+            await is_password_accepted(build_config(server, read_timeout=seconds), name, password)
+        message = str(caught.value)
+        if "timed out" not in message:
             break
-    return told
+    return message
 
 
-async def test_answers_without_an_hmac_count_for_nothing(freeradius, fake):
-    """Their MD5 can be forged by who stands in between: CVE-2024-3596."""
-    assert "CVE-2024-3596" in await why_no_answer(freeradius, "old", "old-pw")
-    fake.answer = lambda question: [fake.reply(question, AccessAccept, signed=False)]
-    assert "CVE-2024-3596" in await why_no_answer(fake, "ann", "wrong")
+async def test_response_without_a_message_authenticator_is_ignored(freeradius, fake):
+    """An on-path attacker can forge the MD5 response authenticator (CVE-2024-3596)."""
+    assert "CVE-2024-3596" in await get_timeout_message(freeradius, "old", "old-pw")
+    fake.answer = lambda request: [fake.reply(request, AccessAccept, signed=False)]
+    assert "CVE-2024-3596" in await get_timeout_message(fake, "ann", "wrong")
 
 
-async def test_forged_answers_are_passed_over(fake):
-    """Whoever guesses the port and the number of the question still does not know the secret."""
+async def test_forged_responses_are_ignored(fake):
+    """An attacker who guesses the port and the packet ID still lacks the shared secret."""
     earlier = AuthPacket(secret=fake.secret.encode())
     earlier.add_message_authenticator()
 
-    def forge(question):
-        earlier.id = question.id
-        true = fake.reply(question, AccessReject)
+    def forge(request):
+        earlier.id = request.id
+        genuine = fake.reply(request, AccessReject)
         return [
             b"",
             b"\x02" * 20,
-            fake.reply(question, AccessAccept, "another secret"),
+            fake.reply(request, AccessAccept, "another secret"),
             fake.reply(earlier, AccessAccept),
-            bytes([AccessAccept]) + true[1:],
-            true,
-            fake.reply(question, AccessAccept),
+            bytes([AccessAccept]) + genuine[1:],
+            genuine,
+            fake.reply(request, AccessAccept),
         ]
 
     fake.answer = forge
-    assert await is_password_accepted(of(fake), "ann", "wrong") is False
+    assert await is_password_accepted(build_config(fake), "ann", "wrong") is False
 
 
-async def test_a_further_question_is_no_yes(fake):
-    fake.answer = lambda question: [fake.reply(question, AccessChallenge)]
-    assert await is_password_accepted(of(fake), "ann", "ann-pw") is False
+async def test_access_challenge_counts_as_a_rejection(fake):
+    fake.answer = lambda request: [fake.reply(request, AccessChallenge)]
+    assert await is_password_accepted(build_config(fake), "ann", "ann-pw") is False
 
 
-async def test_lost_datagrams_are_sent_again(fake, monkeypatch):
+async def test_lost_request_is_retransmitted(fake, monkeypatch):
     monkeypatch.setattr(exchange, "RETRANSMIT_INTERVAL_SECONDS", 0.01)
-    fake.answer = lambda question: fake.usual(question) if len(fake.asked) > 2 else []
-    assert await is_password_accepted(of(fake), "ann", "ann-pw")
-    assert len({question.authenticator for question in fake.asked}) == 1
-    fake.answer = lambda question: []
+    fake.answer = lambda request: fake.usual(request) if len(fake.asked) > 2 else []
+    assert await is_password_accepted(build_config(fake), "ann", "ann-pw")
+    assert len({request.authenticator for request in fake.asked}) == 1
+    fake.answer = lambda request: []
     with pytest.raises(RADIUSTimeout, match="timed out"):
-        await is_password_accepted(of(fake, read_timeout=0.05), "ann", "ann-pw")
+        await is_password_accepted(build_config(fake, read_timeout=0.05), "ann", "ann-pw")
 
 
 @pytest.mark.integration
 @given(st.binary(max_size=60))
-def test_any_datagram(data):
+def test_arbitrary_datagram_is_never_accepted(data):
     async def receive():
-        question = AuthPacket(secret=b"s")
-        question.add_message_authenticator()
-        answers = exchange._ResponseProtocol(question)
-        answers.datagram_received(data, None)
-        answers.datagram_received(bytes([2, question.id]) + len(data).to_bytes(2) + data, None)
-        return answers.is_accepted.done()
+        request = AuthPacket(secret=b"s")
+        request.add_message_authenticator()
+        protocol = exchange._ResponseProtocol(request)
+        protocol.datagram_received(data, None)
+        protocol.datagram_received(bytes([2, request.id]) + len(data).to_bytes(2) + data, None)
+        return protocol.is_accepted.done()
 
     assert asyncio.run(receive()) is False

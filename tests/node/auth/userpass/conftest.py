@@ -9,7 +9,7 @@ from strongroom_node.auth.userpass import ENGINE, passwords
 
 @pytest.fixture(autouse=True)
 def _cheap_hashes(monkeypatch):
-    """The cost of a hash is not what these tests are about, except where they say so."""
+    """Lower the bcrypt cost, which only a few tests are about."""
     monkeypatch.setattr(passwords, "COST", 4)
     monkeypatch.setattr(passwords, "DUMMY_HASH", bcrypt.hashpw(b"nobody", bcrypt.gensalt(4)))
 

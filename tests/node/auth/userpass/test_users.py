@@ -5,7 +5,7 @@ import pytest
 
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 
-SHOWN = {
+DEFAULTS = {
     "alias_metadata": {},
     "token_bound_cidrs": [],
     "token_explicit_max_ttl": 0,
@@ -20,16 +20,16 @@ SHOWN = {
 }
 
 
-async def test_create_read_list_delete(users):
+async def test_user_can_be_created_read_listed_and_deleted(users):
     assert await users.request("read", "users/ann") is None
     await users.request("update", "users/ann", {"password": "s3cret", "policies": "one,two"})
     assert await users.body("read", "users/ann") == {
-        **SHOWN,
+        **DEFAULTS,
         "policies": ["one", "two"],
         "token_policies": ["one", "two"],
     }
     await users.request("update", "users/Bob", {"password": "pw2"})
-    assert await users.body("read", "users/bOB") == SHOWN
+    assert await users.body("read", "users/bOB") == DEFAULTS
     assert await users.body("list", "users") == {"keys": ["ann", "bob"]}
     assert await users.body("list", "users", {"after": "ann", "limit": 1}) == {"keys": ["bob"]}
     await users.request("delete", "users/ANN")
@@ -37,26 +37,26 @@ async def test_create_read_list_delete(users):
     await users.request("delete", "users/ann")
 
 
-async def test_a_deprecated_parameter_is_shown_until_its_successor_is_given(users):
-    given = {"password": "p", "policies": "a", "ttl": "1m", "max_ttl": 120, "bound_cidrs": "10.0.0.0/8"}
-    await users.request("update", "users/ann", given)
-    shown = await users.body("read", "users/ann")
-    assert (shown["ttl"], shown["token_ttl"], shown["max_ttl"]) == (60, 60, 120)
-    assert shown["bound_cidrs"] == shown["token_bound_cidrs"] == ["10.0.0.0/8"]
+async def test_deprecated_field_is_returned_until_its_replacement_is_written(users):
+    fields = {"password": "p", "policies": "a", "ttl": "1m", "max_ttl": 120, "bound_cidrs": "10.0.0.0/8"}
+    await users.request("update", "users/ann", fields)
+    data = await users.body("read", "users/ann")
+    assert (data["ttl"], data["token_ttl"], data["max_ttl"]) == (60, 60, 120)
+    assert data["bound_cidrs"] == data["token_bound_cidrs"] == ["10.0.0.0/8"]
     await users.request("update", "users/ann", {"token_policies": ["b"], "token_ttl": 30})
-    shown = await users.body("read", "users/ann")
-    assert "policies" not in shown
-    assert "ttl" not in shown
-    assert (shown["token_policies"], shown["token_ttl"], shown["max_ttl"]) == (["b"], 30, 120)
+    data = await users.body("read", "users/ann")
+    assert "policies" not in data
+    assert "ttl" not in data
+    assert (data["token_policies"], data["token_ttl"], data["max_ttl"]) == (["b"], 30, 120)
 
 
-async def test_an_update_keeps_the_rest(users):
+async def test_user_update_keeps_omitted_fields(users):
     with pytest.raises(BadRequest, match="must provide either password or password_hash"):
         await users.request("update", "users/ann", {"token_ttl": 60})
     await users.request("update", "users/ann", {"password": "one", "token_ttl": 60, "token_policies": ["dev"]})
     await users.request("update", "users/ann", {"token_max_ttl": 120})
     assert await users.body("read", "users/ann") == {
-        **SHOWN,
+        **DEFAULTS,
         "token_policies": ["dev"],
         "token_ttl": 60,
         "token_max_ttl": 120,
@@ -64,7 +64,7 @@ async def test_an_update_keeps_the_rest(users):
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({"token_ttl": "20m", "token_max_ttl": "10m"}, "'token_ttl' cannot be greater than 'token_max_ttl'"),
         ({"ttl": "20m", "max_ttl": "10m"}, "'token_ttl' cannot be greater than 'token_max_ttl'"),
@@ -86,13 +86,13 @@ async def test_an_update_keeps_the_rest(users):
         ({"password": "ß" * 37}, "password length exceeds 72 bytes"),
     ],
 )
-async def test_what_is_refused_makes_no_user(users, given, told):
-    with pytest.raises(BadRequest, match=told):
-        await users.request("update", "users/ann", {"password": "p", **given})
+async def test_invalid_user_is_rejected(users, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await users.request("update", "users/ann", {"password": "p", **fields})
     assert await users.request("read", "users/ann") is None
 
 
-async def test_passwords_and_policies_have_paths_of_their_own(users):
+async def test_password_and_policies_have_their_own_endpoints(users):
     for path, data in (("password", {"password": "x"}), ("policies", {"policies": "x"})):
         with pytest.raises(BadRequest, match="username does not exist"):
             await users.request("update", f"users/nobody/{path}", data)
@@ -108,35 +108,35 @@ async def test_passwords_and_policies_have_paths_of_their_own(users):
     assert (await users.body("read", "users/ann"))["token_policies"] == []
 
 
-async def test_a_hash_can_be_taken_over(users):
-    ready = bcrypt.hashpw(b"s3cret", bcrypt.gensalt(4)).decode()
-    await users.request("update", "users/ann", {"password_hash": ready})
+async def test_password_hash_can_be_imported(users):
+    password_hash = bcrypt.hashpw(b"s3cret", bcrypt.gensalt(4)).decode()
+    await users.request("update", "users/ann", {"password_hash": password_hash})
     assert await users.request("update", "login/ann", {"password": "s3cret"})
 
 
-async def test_nothing_shows_the_hash(users):
+async def test_password_hash_is_absent_from_read_and_repr(users):
     await users.request("update", "users/ann", {"password": "s3cret"})
     user = users.engine.get_user("ann")
-    shown = str(await users.body("read", "users/ann")) + repr(user) + str(user)
-    assert user.password_hash.decode() not in shown
-    assert "2b$" not in shown
+    text = str(await users.body("read", "users/ann")) + repr(user) + str(user)
+    assert user.password_hash.decode() not in text
+    assert "2b$" not in text
 
 
 @pytest.mark.parametrize("name", ["*", "a*", "a+", "-a", "a-", "{{x}}", "a b", "größe", "..", ".", "a" * 257, "a\n"])
-async def test_names_that_could_mean_something_in_a_policy_do_not_exist(users, name):
+async def test_username_with_special_characters_is_rejected(users, name):
     for operation, path in (("update", f"users/{name}"), ("update", f"login/{name}"), ("read", f"users/{name}")):
         with pytest.raises(UnsupportedPath):
             await users.request(operation, path, {"password": "p"})
 
 
-async def test_one_segment_is_one_name(users):
+async def test_username_is_a_single_path_segment(users):
     with pytest.raises(UnsupportedPath):
         await users.request("update", "users/a/b", {"password": "p"})
     for name in ("ann.lee", "ann@example.com", "a", "a_b-c.d"):
         await users.request("update", f"users/{name}", {"password": "p"})
 
 
-async def test_hashing_leaves_the_event_loop_free(users):
+async def test_password_hashing_runs_off_the_event_loop(users):
     await users.request("update", "users/ann", {"password": "p"})
     await users.request("update", "users/ann/password", {"password": "q"})
     assert users.system.blocking_calls == 2

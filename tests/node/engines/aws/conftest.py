@@ -1,4 +1,4 @@
-"""A node with the aws engine, before a stand-in for AWS. Nothing that these tests do leaves the machine."""
+"""Fixtures for the aws engine, which runs against a fake AWS on loopback."""
 
 from urllib.parse import urlsplit
 
@@ -17,12 +17,12 @@ _DOCUMENT = '{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:
 
 @pytest.fixture(scope="package")
 def moto():
-    """AWS with a group `people`, which has a policy, and a policy `read`."""
-    with running_moto() as made:
-        made.call("iam", "CreateGroup", GroupName="people")
-        made.call("iam", "PutGroupPolicy", GroupName="people", PolicyName="s3", PolicyDocument=_DOCUMENT)
-        made.call("iam", "CreatePolicy", PolicyName="read", PolicyDocument=_DOCUMENT)
-        yield made
+    """Run moto with a managed policy `read`, and a group `people` that has an inline policy."""
+    with running_moto() as server:
+        server.call("iam", "CreateGroup", GroupName="people")
+        server.call("iam", "PutGroupPolicy", GroupName="people", PolicyName="s3", PolicyDocument=_DOCUMENT)
+        server.call("iam", "CreatePolicy", PolicyName="read", PolicyDocument=_DOCUMENT)
+        yield server
 
 
 @pytest.fixture
@@ -32,30 +32,30 @@ def aws(moto):
 
 
 @pytest.fixture(autouse=True)
-def elsewhere(monkeypatch):
-    """The addresses beyond this machine that were to be asked. None is: the question ends here."""
-    asked, ask = [], web.send_request
+def blocked_urls(monkeypatch):
+    """Block every request to a host other than loopback, and return the list of blocked URLs."""
+    urls, send_request = [], web.send_request
 
-    async def guarded(method, url, **more):
+    async def guarded(method, url, **options):
         if urlsplit(url).hostname == "127.0.0.1":
-            return await ask(method, url, **more)
-        asked.append(url)
+            return await send_request(method, url, **options)
+        urls.append(url)
         raise web.WebFailed("this test stays on its machine")
 
     monkeypatch.setattr(web, "send_request", guarded)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     for name in _ENVIRONMENT:
         monkeypatch.delenv(name, raising=False)
-    return asked
+    return urls
 
 
 @pytest.fixture
 async def node(aws, monkeypatch):
-    """A node with the engine at `aws/`, configured."""
+    """Run a node with the engine mounted and configured at `aws/`."""
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)
     monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client.RETRY_BACKOFF", Backoff(0.001))
-    async with running_node() as made:
-        made.core.components.plugins.register(ENGINE)
-        await made.request("update", "sys/mounts/aws", type="aws")
-        await made.request("update", "aws/config/root", access_key="AKIAIOSFODNN7EXAMPLE", secret_key="wJalr/K7M")
-        yield made
+    async with running_node() as node:
+        node.core.components.plugins.register(ENGINE)
+        await node.request("update", "sys/mounts/aws", type="aws")
+        await node.request("update", "aws/config/root", access_key="AKIAIOSFODNN7EXAMPLE", secret_key="wJalr/K7M")
+        yield node

@@ -1,4 +1,4 @@
-"""An operator's session with the AWS engine, in one shell, with our command under the name `vault`."""
+"""Vault's usual commands for the aws engine, run in one shell with our binary installed as `vault`."""
 
 import subprocess
 
@@ -28,7 +28,7 @@ vault write aws/roles/s3-readonly \
 EOF
 vault read aws/creds/s3-readonly
 """
-AGAIN = """
+LEASE_COMMANDS = """
 lease=$(vault read -field=lease_id aws/creds/s3-readonly)
 vault lease renew $lease
 vault lease revoke -sync $lease
@@ -38,16 +38,16 @@ vault lease revoke -sync -prefix aws/creds
 
 @pytest.fixture
 def cluster(tmp_path, aws):
-    """Three nodes that reach this AWS, and nobody else's."""
-    made = Cluster(tmp_path)
+    """Run three nodes that can reach only the fake AWS."""
+    cluster = Cluster(tmp_path)
     nowhere = f"http://127.0.0.1:{free_port()}"
-    for node in made:
+    for node in cluster:
         node.environment |= {"AWS_ENDPOINT_URL": aws.address, "HTTPS_PROXY": nowhere}
     try:
-        made.found()
-        yield made
+        cluster.found()
+        yield cluster
     finally:
-        made.close()
+        cluster.close()
 
 
 @pytest.mark.integration
@@ -57,19 +57,19 @@ def test_commands_run_unchanged_through_a_standby_and_the_leader(cluster, aws, m
     def run(commands, node):
         environment = clean_environment(tmp_path, {"VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token})
         environment["PATH"] = f"{tmp_path}:{environment['PATH']}"
-        done = subprocess.run(
+        process = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", commands],
             cwd=tmp_path, check=False, env=environment, capture_output=True, text=True, timeout=200,
         )  # fmt: skip
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        assert process.returncode == 0, process.stdout + process.stderr
+        return process.stdout
 
     leader = cluster.leader()
-    shown = run(COMMANDS, next(node for node in cluster if node is not leader))
-    for words in ("Enabled the aws secrets engine at: aws/", "lease_duration", "access_key", "secret_key"):
-        assert words in shown
+    output = run(COMMANDS, next(node for node in cluster if node is not leader))
+    for expected in ("Enabled the aws secrets engine at: aws/", "lease_duration", "access_key", "secret_key"):
+        assert expected in output
     (user,) = [call["UserName"] for call in aws.calls if call["Action"] == "CreateUser"]
     key = moto.call("iam", "ListAccessKeys", UserName=user).findtext(".//{*}AccessKeyId")
-    assert key in shown
-    run(AGAIN, leader)
+    assert key in output
+    run(LEASE_COMMANDS, leader)
     assert aws.actions.count("CreateUser") == aws.actions.count("DeleteUser") == 2

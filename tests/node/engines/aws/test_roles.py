@@ -1,4 +1,4 @@
-"""What a role may be."""
+"""Validation and updates of aws roles."""
 
 import pytest
 
@@ -9,7 +9,7 @@ pytestmark = pytest.mark.integration
 ARN = "arn:aws:iam::123456789012:role/a"
 
 
-async def test_a_role_is_changed_in_parts(node):
+async def test_role_update_keeps_omitted_fields(node):
     await node.request(
         "update", "aws/roles/r", credential_type="iam_user", policy_arns=ARN, policy_document='{ "a": 1 }'
     )
@@ -17,14 +17,14 @@ async def test_a_role_is_changed_in_parts(node):
         "what nobody gave is a change to Terraform"
     )
     await node.request("update", "aws/roles/r", user_path="/apps/", iam_groups="b,c")
-    shown = (await node.request("read", "aws/roles/r")).data
-    assert shown["credential_type"] == "iam_user"
-    assert (shown["policy_arns"], shown["iam_groups"], shown["user_path"]) == ((ARN,), ("b", "c"), "/apps/")
-    assert shown["policy_document"] == '{"a":1}'
+    data = (await node.request("read", "aws/roles/r")).data
+    assert data["credential_type"] == "iam_user"
+    assert (data["policy_arns"], data["iam_groups"], data["user_path"]) == ((ARN,), ("b", "c"), "/apps/")
+    assert data["policy_document"] == '{"a":1}'
     assert (await node.expect_error("read", "aws/creds/x")).messages == ('Role "x" not found',)
 
 
-async def test_a_policy_loses_only_its_white_space(node):
+async def test_policy_document_is_compacted_without_other_changes(node):
     document = r'{ "b": 1.50, "a": "\u00e9 é" }'
     await node.request(
         "update", "aws/roles/r", credential_type="iam_user", policy_document=document, policy_arns="local"
@@ -32,7 +32,7 @@ async def test_a_policy_loses_only_its_white_space(node):
     assert (await node.request("read", "aws/roles/r")).data["policy_document"] == r'{"b":1.50,"a":"\u00e9 é"}'
 
 
-async def test_refused(node):
+async def test_invalid_role_is_rejected(node):
     for fields, reason in (
         ({}, "did not supply credential_type"),
         ({"credential_type": "user"}, "unrecognized credential_type: 'user', not one of iam_user, assumed_role"),

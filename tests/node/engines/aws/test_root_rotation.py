@@ -1,4 +1,4 @@
-"""Replacing the keys of `config/root`."""
+"""Rotation of the access key in `config/root`."""
 
 import asyncio
 import itertools
@@ -17,7 +17,7 @@ STEPS = ["GetUser", "ListAccessKeys", "CreateAccessKey", "GetUser", "GetCallerId
 
 @pytest.fixture
 async def admin(node, moto, monkeypatch):
-    """The user of `config/root`, with one key."""
+    """Create the IAM user of `config/root`, with one access key."""
     monkeypatch.setattr(aws_rotation, "KEY_POLL_SECONDS", 0.01)
     keys = moto.make_user("vault")
     await node.request(
@@ -27,98 +27,98 @@ async def admin(node, moto, monkeypatch):
     moto.call("iam", "DeleteUser", UserName="vault")
 
 
-async def configured(node):
+async def read_configured_key(node):
     return (await node.request("read", "aws/config/root")).data["access_key"]
 
 
-async def test_the_new_key_replaces_the_old_one(node, aws, moto, admin):
-    made = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
+async def test_rotate_root_replaces_the_access_key(node, aws, moto, admin):
+    new_key = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
     assert aws.actions == STEPS
-    assert keys_of(moto, "vault") == [made] == [await configured(node)] != [admin.access_key]
-    assert f"Credential={made}/" in aws.asked[-1].headers["Authorization"]
+    assert keys_of(moto, "vault") == [new_key] == [await read_configured_key(node)] != [admin.access_key]
+    assert f"Credential={new_key}/" in aws.asked[-1].headers["Authorization"]
 
 
-async def test_a_task_goes_on_where_a_request_was_cut_off(node, aws, moto, admin):
+async def test_task_resumes_a_rotation_interrupted_at_any_call(node, aws, moto, admin):
     before = admin.access_key
-    for number, how in itertools.product((4, 5, 6), ("before", "after")):
-        aws.begin(**{f"n{number}": how})
+    for number, failure_point in itertools.product((4, 5, 6), ("before", "after")):
+        aws.begin(**{f"n{number}": failure_point})
         assert isinstance(await node.expect_error("update", "aws/config/rotate-root"), SystemUnreachable)
         await task_done(node, "rotate-root", "root")
-        assert keys_of(moto, "vault") == [await configured(node)] != [before]
-        before = await configured(node)
+        assert keys_of(moto, "vault") == [await read_configured_key(node)] != [before]
+        before = await read_configured_key(node)
 
 
-async def test_both_keys_stay_until_aws_knows_the_new_one(node, aws, moto, admin):
+async def test_old_key_is_retained_until_aws_accepts_the_new_key(node, aws, moto, admin):
     aws.begin(**{f"n{number}": "InvalidClientTokenId" for number in range(4, 12)})
-    answer = await node.request("update", "aws/config/rotate-root")
-    assert "does not accept the new key yet" in answer.warnings[0]
-    assert await configured(node) == admin.access_key
-    assert keys_of(moto, "vault") == [admin.access_key, answer.data["access_key"]]
+    response = await node.request("update", "aws/config/rotate-root")
+    assert "does not accept the new key yet" in response.warnings[0]
+    assert await read_configured_key(node) == admin.access_key
+    assert keys_of(moto, "vault") == [admin.access_key, response.data["access_key"]]
     await task_done(node, "rotate-root", "root")
-    assert keys_of(moto, "vault") == [answer.data["access_key"]] == [await configured(node)]
+    assert keys_of(moto, "vault") == [response.data["access_key"]] == [await read_configured_key(node)]
 
 
-async def test_a_new_key_that_somebody_deleted_is_given_up(node, aws, moto, admin):
+async def test_pending_key_that_was_deleted_externally_is_abandoned(node, aws, moto, admin):
     unknown = {f"n{number}": "InvalidClientTokenId" for number in range(4, 12)}
     aws.begin(**unknown)
     lost = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
     moto.call("iam", "DeleteAccessKey", UserName="vault", AccessKeyId=lost)
     aws.begin(**{f"n{number}": "InvalidClientTokenId" for number in range(1, 9)})
     await task_done(node, "rotate-root", "root")
-    assert await configured(node) == admin.access_key
-    made = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
-    assert keys_of(moto, "vault") == [made] == [await configured(node)] != [lost]
+    assert await read_configured_key(node) == admin.access_key
+    new_key = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
+    assert keys_of(moto, "vault") == [new_key] == [await read_configured_key(node)] != [lost]
 
 
-async def test_two_at_once_take_turns(node, moto, admin):
-    answers = await asyncio.gather(*(node.request("update", "aws/config/rotate-root") for _ in range(2)))
-    made = [answer.data["access_key"] for answer in answers]
-    assert len({admin.access_key, *made}) == 3
-    assert keys_of(moto, "vault") == [await configured(node)]
-    assert await configured(node) in made
+async def test_concurrent_root_rotations_are_serialized(node, moto, admin):
+    responses = await asyncio.gather(*(node.request("update", "aws/config/rotate-root") for _ in range(2)))
+    new_keys = [response.data["access_key"] for response in responses]
+    assert len({admin.access_key, *new_keys}) == 3
+    assert keys_of(moto, "vault") == [await read_configured_key(node)]
+    assert await read_configured_key(node) in new_keys
 
 
-async def test_a_key_whose_answer_was_lost_is_named_and_the_next_rotation_waits_for_its_end(node, aws, moto, admin):
+async def test_key_from_a_lost_response_blocks_rotation_until_it_is_deleted(node, aws, moto, admin):
     aws.begin(n3="after")
     assert isinstance(await node.expect_error("update", "aws/config/rotate-root"), SystemUnreachable)
     (lost,) = set(keys_of(moto, "vault")) - {admin.access_key}
-    node.time += 2  # nobody asks again at once
-    refusal = await node.expect_error("update", "aws/config/rotate-root")
-    assert f"{lost}" in refusal.messages[0]
-    assert "delete the other one" in refusal.messages[0]
+    node.time += 2  # wait out the backoff
+    error = await node.expect_error("update", "aws/config/rotate-root")
+    assert f"{lost}" in error.messages[0]
+    assert "delete the other one" in error.messages[0]
     moto.call("iam", "DeleteAccessKey", UserName="vault", AccessKeyId=lost)
-    made = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
-    assert keys_of(moto, "vault") == [made] == [await configured(node)]
+    new_key = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
+    assert keys_of(moto, "vault") == [new_key] == [await read_configured_key(node)]
 
 
-async def test_a_second_key_is_named(node, aws, moto, admin):
+async def test_rotation_error_lists_the_keys_if_the_user_already_has_two(node, aws, moto, admin):
     moto.call("iam", "CreateAccessKey", UserName="vault")
-    refusal = await node.expect_error("update", "aws/config/rotate-root")
-    assert " and ".join(keys_of(moto, "vault")) in refusal.messages[0]
-    assert f"{admin.access_key} is the key of config/root" in refusal.messages[0]
+    error = await node.expect_error("update", "aws/config/rotate-root")
+    assert " and ".join(keys_of(moto, "vault")) in error.messages[0]
+    assert f"{admin.access_key} is the key of config/root" in error.messages[0]
 
 
-async def test_keys_that_somebody_configured_meanwhile_stay(node, aws, moto, admin):
+async def test_resumed_rotation_does_not_overwrite_newly_configured_keys(node, aws, moto, admin):
     aws.begin(n4="before")
     await node.expect_error("update", "aws/config/rotate-root")
     await node.request("update", "aws/config/root", access_key=ANYBODY.access_key, secret_key="x")
     await task_done(node, "rotate-root", "root")
-    assert await configured(node) == ANYBODY.access_key
+    assert await read_configured_key(node) == ANYBODY.access_key
     assert keys_of(moto, "vault") == [admin.access_key]
 
 
-async def test_keys_that_somebody_configured_meanwhile_are_rotated(node, aws, moto, admin):
+async def test_keys_configured_during_a_pending_rotation_are_rotated_next(node, aws, moto, admin):
     aws.begin(n4="before")
     await node.expect_error("update", "aws/config/rotate-root")
     other = moto.make_user("other")
     await node.request("update", "aws/config/root", access_key=other.access_key, secret_key=other.secret_key)
-    made = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
-    assert keys_of(moto, "other") == [made] == [await configured(node)] != [other.access_key]
+    new_key = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
+    assert keys_of(moto, "other") == [new_key] == [await read_configured_key(node)] != [other.access_key]
     assert keys_of(moto, "vault") == [admin.access_key]
     moto.call("iam", "DeleteUser", UserName="other")
 
 
-async def test_keys_of_the_node_are_not_ours(node):
+async def test_rotate_root_is_rejected_without_configured_keys(node):
     await node.request("update", "aws/config/root", access_key="")
     assert (
         "access_key or secret_key is empty" in (await node.expect_error("update", "aws/config/rotate-root")).messages[0]

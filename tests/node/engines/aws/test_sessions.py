@@ -15,20 +15,20 @@ READ = "arn:aws:iam::123456789012:policy/read"
 POLICY = '{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"ec2:*","Resource":"*"}]}'
 
 
-async def role(node, kind, **fields):
+async def write_role(node, kind, **fields):
     await node.request("update", "aws/roles/r", credential_type=kind, **fields)
 
 
-async def test_an_assumed_role(node, aws):
-    await role(
+async def test_assumed_role_passes_its_parameters_to_sts_and_is_not_renewable(node, aws):
+    await write_role(
         node, "assumed_role", role_arns=[ARN.format("a"), ARN.format("b")], external_id="x", session_tags="team=a"
     )
-    refusal = await node.expect_error("read", "aws/creds/r")
-    assert refusal.messages == ("did not supply a role_arn parameter and unable to determine one",)
-    refusal = await node.expect_error("read", "aws/creds/r", role_arn=ARN.format("c"))
-    assert "not in allowed role arns" in refusal.messages[0]
+    error = await node.expect_error("read", "aws/creds/r")
+    assert error.messages == ("did not supply a role_arn parameter and unable to determine one",)
+    error = await node.expect_error("read", "aws/creds/r", role_arn=ARN.format("c"))
+    assert "not in allowed role arns" in error.messages[0]
     aws.begin()
-    made = await node.request("update", "aws/sts/r", role_arn=ARN.format("b"), role_session_name="ci", ttl="20m")
+    response = await node.request("update", "aws/sts/r", role_arn=ARN.format("b"), role_session_name="ci", ttl="20m")
     (call,) = aws.calls
     assert {name: call[name] for name in ("RoleArn", "RoleSessionName", "DurationSeconds", "ExternalId")} == {
         "RoleArn": ARN.format("b"),
@@ -37,39 +37,41 @@ async def test_an_assumed_role(node, aws):
         "ExternalId": "x",
     }
     assert call["Tags.member.1.Key"] == "team"
-    assert made.data["arn"].endswith(":assumed-role/b/ci")
-    assert made.data["access_key"].startswith("ASIA")
-    assert made.data["security_token"] == made.data["session_token"] != ""
-    assert (made.secret.ttl, made.secret.renewable, made.data["ttl"]) == (1200, False, 1200)
-    assert isinstance(await node.expect_error("update", "sys/leases/renew", lease_id=made.secret.lease_id), BadRequest)
+    assert response.data["arn"].endswith(":assumed-role/b/ci")
+    assert response.data["access_key"].startswith("ASIA")
+    assert response.data["security_token"] == response.data["session_token"] != ""
+    assert (response.secret.ttl, response.secret.renewable, response.data["ttl"]) == (1200, False, 1200)
+    assert isinstance(
+        await node.expect_error("update", "sys/leases/renew", lease_id=response.secret.lease_id), BadRequest
+    )
     aws.begin()
-    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert not aws.calls
 
 
-async def test_a_federated_user_gets_the_policies_of_groups_too(node, aws):
-    await role(node, "federation_token", policy_document=POLICY, policy_arns=READ, iam_groups="people")
-    made = await node.request(
+async def test_federation_token_includes_group_policies(node, aws):
+    await write_role(node, "federation_token", policy_document=POLICY, policy_arns=READ, iam_groups="people")
+    response = await node.request(
         "read", "aws/creds/r", role_arn="", role_session_name="", ttl=""
-    )  # as generated clients ask
+    )  # generated clients send empty strings
     assert aws.actions == ["ListAttachedGroupPolicies", "ListGroupPolicies", "GetGroupPolicy", "GetFederationToken"]
     call = aws.calls[-1]
     assert len(call["Name"]) == 32
     assert call["PolicyArns.member.1.arn"] == READ
-    assert [found["Action"] for found in json.loads(call["Policy"])["Statement"]] == ["ec2:*", "s3:*"]
-    assert made.secret.ttl == 3600
+    assert [statement["Action"] for statement in json.loads(call["Policy"])["Statement"]] == ["ec2:*", "s3:*"]
+    assert response.secret.ttl == 3600
 
 
-async def test_a_session_with_a_second_factor(node, aws):
-    await role(node, "session_token", mfa_serial_number="arn:aws:iam::123456789012:mfa/ann", max_sts_ttl="30m")
+async def test_session_token_with_mfa_requires_and_forwards_the_code(node, aws):
+    await write_role(node, "session_token", mfa_serial_number="arn:aws:iam::123456789012:mfa/ann", max_sts_ttl="30m")
     assert (await node.expect_error("read", "aws/creds/r")).messages == ("mfa_code is needed for this role",)
-    made = await node.request("read", "aws/creds/r", mfa_code="123456", ttl="5h")
+    response = await node.request("read", "aws/creds/r", mfa_code="123456", ttl="5h")
     call = aws.calls[-1]
-    assert (call["TokenCode"], call["DurationSeconds"], made.secret.ttl) == ("123456", "1800", 1800)
+    assert (call["TokenCode"], call["DurationSeconds"], response.secret.ttl) == ("123456", "1800", 1800)
 
 
-async def test_a_wrong_second_factor_is_the_callers_mistake(node, aws):
-    await role(node, "session_token", mfa_serial_number="arn:aws:iam::123456789012:mfa/ann")
+async def test_wrong_mfa_code_is_a_bad_request(node, aws):
+    await write_role(node, "session_token", mfa_serial_number="arn:aws:iam::123456789012:mfa/ann")
     for reason, kind in (
         ("MultiFactorAuthentication failed", BadRequest),
         ("User: a is not authorized", SystemRejected),
@@ -78,39 +80,39 @@ async def test_a_wrong_second_factor_is_the_callers_mistake(node, aws):
         assert isinstance(await node.expect_error("read", "aws/creds/r", mfa_code="1"), kind)
 
 
-async def test_what_aws_never_makes_is_not_asked_for(node, aws):
-    await role(node, "session_token")
+async def test_ttl_below_the_sts_minimum_is_rejected_without_calling_aws(node, aws):
+    await write_role(node, "session_token")
     assert "duration of at least 900 seconds" in (await node.expect_error("read", "aws/creds/r", ttl="14m")).messages[0]
     assert not aws.calls
 
 
-async def test_the_longest_session_is_that_of_the_mount(node, aws):
+async def test_session_duration_is_capped_by_the_mount_max_ttl(node, aws):
     await node.request("update", "sys/mounts/aws/tune", max_lease_ttl="1200s", default_lease_ttl="1200s")
-    await role(node, "session_token")
+    await write_role(node, "session_token")
     assert (await node.request("read", "aws/creds/r", ttl="2h")).secret.ttl == 1200
     assert aws.calls[-1]["DurationSeconds"] == "1200"
     await node.request("update", "sys/mounts/aws/tune", max_lease_ttl="600s", default_lease_ttl="600s")
     assert "outlast their lease" in (await node.request("read", "aws/creds/r")).warnings[-1]
 
 
-def test_statements_of_one_and_of_several():
-    one, other = '{"Statement": {"Sid": "1"}}', '{"Statement": [{"Sid": "2"}]}'
-    assert merge_policies([one]) == '{"Statement":{"Sid":"1"}}'
-    assert json.loads(merge_policies([one, other]))["Statement"] == [{"Sid": "1"}, {"Sid": "2"}]
+def test_merge_policies_accepts_a_single_statement_or_a_list():
+    single, listed = '{"Statement": {"Sid": "1"}}', '{"Statement": [{"Sid": "2"}]}'
+    assert merge_policies([single]) == '{"Statement":{"Sid":"1"}}'
+    assert json.loads(merge_policies([single, listed]))["Statement"] == [{"Sid": "1"}, {"Sid": "2"}]
 
 
-async def test_a_refusal_says_why(node, aws):
+async def test_sts_rejection_is_reported_with_its_error_code(node, aws):
     needed = {"assumed_role": {"role_arns": ARN.format("a")}, "federation_token": {"policy_arns": READ}}
     for kind in ("assumed_role", "federation_token", "session_token"):
         await node.request("update", f"aws/roles/{kind}", credential_type=kind, **needed.get(kind, {}))
         aws.begin(n1="PackedPolicyTooLarge")
-        refusal = await node.expect_error("read", f"aws/creds/{kind}")
-        assert isinstance(refusal, BadRequest)
-        assert "PackedPolicyTooLarge: the test wants it" in refusal.messages[0]
+        error = await node.expect_error("read", f"aws/creds/{kind}")
+        assert isinstance(error, BadRequest)
+        assert "PackedPolicyTooLarge: the test wants it" in error.messages[0]
 
 
 async def test_a_5xx_from_sts_is_retried(node, aws):
-    await role(node, "assumed_role", role_arns=ARN.format("a"))
+    await write_role(node, "assumed_role", role_arns=ARN.format("a"))
     aws.begin(n1="before", n2="after")
     await node.request("read", "aws/creds/r", role_session_name="Ann Lee/ci")
     assert [call["RoleSessionName"] for call in aws.calls] == ["Ann_Lee_ci"] * 3
@@ -124,7 +126,7 @@ async def test_fallback_endpoints_are_tried_in_turn(node, aws):
     closed = f"http://127.0.0.1:{free_port()}"
     fallbacks = {"sts_fallback_endpoints": [closed, aws.address], "sts_fallback_regions": "eu-west-2,eu-west-3"}
     await node.request("update", "aws/config/root", sts_endpoint=closed, sts_region="eu-west-1", **fallbacks)
-    await role(node, "session_token")
+    await write_role(node, "session_token")
     await node.request("read", "aws/creds/r")
     assert "/eu-west-3/sts/" in aws.asked[-1].headers["Authorization"]
 
@@ -133,7 +135,7 @@ async def test_group_policies_are_compacted_and_read_from_every_page(node, aws, 
     moto.call("iam", "CreateGroup", GroupName="paged")
     spacious = json.dumps(json.loads(POLICY), indent=200)
     moto.call("iam", "PutGroupPolicy", GroupName="paged", PolicyName="a", PolicyDocument=spacious)
-    await role(node, "federation_token", iam_groups="paged")
+    await write_role(node, "federation_token", iam_groups="paged")
     await node.request("read", "aws/creds/r")
     assert aws.calls[-1]["Policy"] == POLICY
     deny = POLICY.replace("Allow", "Deny")
@@ -144,20 +146,20 @@ async def test_group_policies_are_compacted_and_read_from_every_page(node, aws, 
 
 
 async def test_an_incomplete_role_is_stored_but_issues_nothing(node, aws):
-    await role(node, "federation_token")
+    await write_role(node, "federation_token")
     assert "policy_arns or iam_groups is needed" in (await node.expect_error("read", "aws/creds/r")).messages[0]
-    await role(node, "assumed_role", policy_document=POLICY, iam_tags="a=b")
+    await write_role(node, "assumed_role", policy_document=POLICY, iam_tags="a=b")
     assert "role_arns is needed" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     assert not aws.calls
-    await role(node, "assumed_role", role_arns=ARN.format("a"))
+    await write_role(node, "assumed_role", role_arns=ARN.format("a"))
     assert "iam_tags has no effect" in (await node.request("read", "aws/creds/r")).warnings[0]
 
 
 async def test_assumed_role_is_rejected_while_its_groups_have_no_policies(node, aws, moto):
     moto.call("iam", "CreateGroup", GroupName="emptied")
-    await role(node, "assumed_role", role_arns=ARN.format("a"), iam_groups="emptied")
+    await write_role(node, "assumed_role", role_arns=ARN.format("a"), iam_groups="emptied")
     assert "iam_groups have no policies" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     assert "AssumeRole" not in aws.actions
-    await role(node, "assumed_role", policy_document=POLICY)
+    await write_role(node, "assumed_role", policy_document=POLICY)
     await node.request("read", "aws/creds/r")
     assert aws.calls[-1]["Policy"] == POLICY

@@ -26,7 +26,9 @@ class Mount:
 
     def describe_cloud(self):
         objects = self.azure.graph.objects.values()
-        listed = {each.id: (sorted(each.members), [password.key_id for password in each.passwords]) for each in objects}
+        listed = {
+            entry.id: (sorted(entry.members), [password.key_id for password in entry.passwords]) for entry in objects
+        }
         return listed, set(self.azure.arm.assignments)
 
     def list_access(self, client_id):

@@ -15,7 +15,7 @@ from support.servers.server import BINARY, running_dev
 pytestmark = pytest.mark.integration
 
 
-def test_the_manual_and_hvac(azure, tmp_path):
+def test_documented_commands_and_hvac_work_against_a_server(azure, tmp_path):
     azure.clock.now = time.time()
     application = azure.add_application(OWNED_APPLICATIONS)
     azure.arm.assign(application, "User Access Administrator")

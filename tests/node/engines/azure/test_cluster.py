@@ -10,7 +10,7 @@ from support.harness.clusters.cluster import PATIENT, running_cluster
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
-def test_the_next_leader_deletes_what_its_predecessor_created(azure, tmp_path):
+def test_new_leader_deletes_the_service_principal_of_an_interrupted_creation(azure, tmp_path):
     azure.clock.now = time.time()
     identity, vault = azure.run_on_vm(), azure.key_vaults.add_vault("unseal")
     vault.rotate_key("root")

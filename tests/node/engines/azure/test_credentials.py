@@ -137,7 +137,7 @@ async def test_a_revocation_does_not_trust_a_replica_that_lacks_the_new_credenti
     await mount.assert_nothing_remains()
 
 
-async def test_what_was_deleted_by_hand_counts_as_revoked(mount, azure):
+async def test_externally_deleted_objects_count_as_revoked(mount, azure):
     await mount.write_role(["Reader"], ["ops"])
     lease = await mount.issue()
     for key in azure.graph.objects.keys() - mount.initial_state[0].keys():
@@ -147,7 +147,7 @@ async def test_what_was_deleted_by_hand_counts_as_revoked(mount, azure):
     await mount.assert_nothing_remains()
 
 
-async def test_a_member_that_was_removed_by_hand_counts_as_removed(mount):
+async def test_externally_removed_group_member_counts_as_removed(mount):
     await mount.write_role(groups=["ops"])
     lease = await mount.issue()
     mount.groups["ops"].members.clear()
@@ -180,7 +180,7 @@ async def test_disabling_the_mount_names_an_application_whose_deletion_is_unconf
     assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 
 
-async def test_foreign_objects_with_our_names_remain(mount, azure):
+async def test_revocation_spares_foreign_objects_with_the_same_name(mount, azure):
     await mount.write_role(["Reader"])
     azure.graph.permissions[mount.root.principal_id].add(ALL_APPLICATIONS)
     azure.inject("PATCH", is_after=True, times=math.inf)
@@ -190,7 +190,7 @@ async def test_foreign_objects_with_our_names_remain(mount, azure):
     name = azure.find_requests("PATCH")[0].json["displayName"]
     twin = azure.graph.add_application(name=name)
     await advance(mount.node, 201, 601)
-    assert [each.id for each in azure.graph.find("applications", displayName=name)] == [twin.object_id]
+    assert [item.id for item in azure.graph.find("applications", displayName=name)] == [twin.object_id]
 
     lease = await mount.issue()
     (ours,) = azure.graph.find("applications", appId=lease.data["client_id"])
@@ -221,7 +221,7 @@ async def test_an_assignment_that_cannot_be_deleted_keeps_the_lease_but_not_the_
     await mount.assert_nothing_remains()
 
 
-async def test_another_tenant_does_not_count_as_revoked(mount, azure):
+async def test_revocation_fails_after_the_tenant_has_changed(mount, azure):
     await mount.write_role(["Reader"])
     lease = await mount.issue()
     await advance(mount.node, 700)

@@ -30,10 +30,10 @@ async def test_names_and_ids_are_resolved_and_a_read_can_be_written_back(mount, 
     await mount.write_role(azure_roles=f"\ufeff{json.dumps(roles)}\r\n", azure_groups=json.dumps(groups), ttl="1h")
     role = await read_role(mount)
     assert list(role["azure_roles"]) == [
-        {"role_name": "O'Brien & Co", "role_id": role_id, "scope": each["scope"]} for each in roles
+        {"role_name": "O'Brien & Co", "role_id": role_id, "scope": item["scope"]} for item in roles
     ]
     assert list(role["azure_groups"]) == [
-        {"group_name": name, "object_id": each.id} for name, each in mount.groups.items()
+        {"group_name": name, "object_id": item.id} for name, item in mount.groups.items()
     ]
     assert await mount.write_role(**json.loads(json.dumps(role))) is None
     assert await read_role(mount) == role
@@ -41,7 +41,7 @@ async def test_names_and_ids_are_resolved_and_a_read_can_be_written_back(mount, 
 
 
 @pytest.mark.integration
-async def test_an_invalid_role_names_its_fault(mount, azure):
+async def test_invalid_role_is_rejected_with_its_reason(mount, azure):
     azure.page_size = 1
     azure.arm.define_role("Contributor")
     azure.graph.add_group("dev")

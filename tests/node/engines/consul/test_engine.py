@@ -25,7 +25,7 @@ async def node():
         ("token", "a\nb"),
     ],
 )
-async def test_an_invalid_setting_is_named(node, field, value):
+async def test_invalid_access_config_is_rejected_with_the_field_name(node, field, value):
     config = {"address": "127.0.0.1:1", "token": "t", field: value}
     assert field in str(await node.expect_error("update", "consul/config/access", "root", config))
 
@@ -45,14 +45,14 @@ async def test_an_invalid_role_is_rejected(node, field, value):
     assert field in str(await node.expect_error("update", "consul/roles/app", **{field: value}))
 
 
-async def test_former_field_names_work(node):
+async def test_legacy_role_field_names_are_accepted(node):
     await node.request("update", "consul/roles/app", policies="a,b", lease="1m")
     role = (await node.request("read", "consul/roles/app")).data
     assert (list(role["consul_policies"]), role["ttl"], role["lease"]) == (["a", "b"], 60, 60)
 
 
 @pytest.mark.integration
-async def test_only_consul_s_own_response_completes_a_revocation(node, monkeypatch):
+async def test_revocation_completes_only_on_a_genuine_consul_response(node, monkeypatch):
     monkeypatch.setattr(credentials, "random_uuid", lambda: "id")
     with running_fake() as fake:
         await node.request("update", "consul/config/access", "root", {"address": fake.address, "token": "marked-token"})

@@ -1,4 +1,4 @@
-"""A node with the engine at `database/`, connected to a PostgreSQL."""
+"""Fixtures for the database engine, mounted at `database/` and connected to PostgreSQL."""
 
 import os
 import time
@@ -10,7 +10,7 @@ from support.harness.node import running_node
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 
 ROUNDS = int(os.environ.get("STRONGROOM_ROUNDS", "1"))
-"""How often the rotations are gone through that have to hold by the hundred; see `make full AREA=database`."""
+"""Number of rounds in the rotation stress tests; `make full AREA=database` raises it."""
 
 READONLY = (
     "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; "
@@ -18,8 +18,8 @@ READONLY = (
 )
 
 
-async def connect(node, address, name="pg", **more):
-    """Configure a connection to a PostgreSQL, which every role may use."""
+async def connect(node, address, name="pg", **overrides):
+    """Configure a PostgreSQL connection that every role may use."""
     return await node.request(
         "update",
         f"database/config/{name}",
@@ -29,18 +29,18 @@ async def connect(node, address, name="pg", **more):
             "allowed_roles": "*",
             "username": ADMIN,
             "password": ADMIN_PASSWORD,
-            **more,
+            **overrides,
         },
     )
 
 
 @asynccontextmanager
 async def running_harness():
-    """A node with an engine at `database/`."""
-    async with running_node() as made:
-        made.time = time.time()  # PostgreSQL has its own clock
-        await made.request("update", "sys/mounts/database", type="database")
-        await made.request(
+    """Run a node with the engine at `database/` and a role `readonly`."""
+    async with running_node() as node:
+        node.time = time.time()  # PostgreSQL has its own clock
+        await node.request("update", "sys/mounts/database", type="database")
+        await node.request(
             "update",
             "database/roles/readonly",
             db_name="pg",
@@ -48,14 +48,14 @@ async def running_harness():
             default_ttl="1h",
             max_ttl="24h",
         )
-        yield made
+        yield node
 
 
 @pytest.fixture
 async def node(postgres):
-    async with running_harness() as made:
-        await connect(made, postgres.address)
-        yield made
+    async with running_harness() as node:
+        await connect(node, postgres.address)
+        yield node
 
 
 @pytest.fixture
@@ -70,8 +70,8 @@ def creation_waits(node, monkeypatch):
     return waits
 
 
-def rows(server, statement, user=ADMIN, password=ADMIN_PASSWORD):
-    """What a statement answers, in a session of its own."""
+def fetch_rows(server, statement, user=ADMIN, password=ADMIN_PASSWORD):
+    """Execute a statement in a new session and return its rows."""
     host, port = server.address.split(":")
     session = psycopg2.connect(host=host, port=port, dbname="app", user=user, password=password)
     try:
@@ -83,6 +83,6 @@ def rows(server, statement, user=ADMIN, password=ADMIN_PASSWORD):
 
 
 @pytest.fixture(scope="session")
-def ask(postgres):
-    """Asks PostgreSQL something, as somebody."""
-    return lambda statement, *account: rows(postgres, statement, *account)
+def run_sql(postgres):
+    """Return a function that executes a statement in PostgreSQL, optionally as another user."""
+    return lambda statement, *account: fetch_rows(postgres, statement, *account)

@@ -1,4 +1,4 @@
-"""Connection URLs: whatever is shown of them has no password."""
+"""Parsing of connection URLs, and redaction of their passwords."""
 
 import pytest
 from support.harness.node import running_node
@@ -15,11 +15,11 @@ SAFE = "postgresql://{{username}}:{{password}}@one/app"
 @pytest.mark.parametrize(
     "url", ["postgresql://me:secret@one/app", "postgresql://me:se%63ret@one:5432/app?sslmode=disable"]
 )
-def test_a_password_is_taken_out_of_its_place(url):
-    found = parse_postgresql_url(url)
-    assert found.password == "secret"
-    assert "{{password}}" in found.template
-    assert "ret" not in found.template
+def test_password_in_the_userinfo_is_replaced_by_a_placeholder(url):
+    parsed = parse_postgresql_url(url)
+    assert parsed.password == "secret"
+    assert "{{password}}" in parsed.template
+    assert "ret" not in parsed.template
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ def test_a_password_is_taken_out_of_its_place(url):
         "host=one password=secret options={{password}}",
     ],
 )
-def test_a_password_anywhere_else_is_taken_out_too(url):
+def test_password_parameter_is_replaced_by_a_placeholder(url):
     parsed = parse_postgresql_url(url)
     assert (parsed.password, parsed.template) == ("secret", url.replace("secret", "{{password}}"))
 
@@ -50,18 +50,18 @@ def test_mysql_urls_are_parsed_as_the_go_driver_does(url, hosts, tls):
 
 
 @pytest.mark.parametrize("option", ["sslrootcert", "sslkey", "passfile", "servicefile", "sslcrl"])
-def test_no_file_of_the_node_is_read(option):
+def test_url_option_that_reads_a_local_file_is_rejected(option):
     with pytest.raises(BadRequest, match=f"{option} would read a file on the node"):
         parse_postgresql_url(f"{SAFE}?{option}=/a/file")
 
 
-def test_the_system_cas_may_be_named():
+def test_sslrootcert_system_is_accepted_and_implies_verify_full():
     assert parse_postgresql_url(f"{SAFE}?sslrootcert=system").address.tls == "verify-full"
 
 
 @pytest.fixture
 async def configure():
-    """Return a function that writes a connection, which logs in, and returns what is read back."""
+    """Return a function that writes a connection and returns its `connection_details`."""
     async with running_node() as node:
         await node.request("update", "sys/mounts/database", type="database")
 
@@ -83,22 +83,24 @@ async def configure():
         ("postgres://odd@srv@127.0.0.1:PORT/app?default_query_exec_mode=exec&statement_cache_capacity=0&sslsni=0&channel_binding=prefer", {"password": "p@ %41"}),
     ],
 )  # fmt: skip
-async def test_every_way_to_give_credentials_logs_in_and_shows_no_password(configure, postgres, ask, url, fields):
-    ask("""DROP ROLE IF EXISTS "odd@srv"; CREATE ROLE "odd@srv" LOGIN PASSWORD 'p@ %41'""")
+async def test_every_credential_syntax_logs_in_and_the_password_is_not_returned(
+    configure, postgres, run_sql, url, fields
+):
+    run_sql("""DROP ROLE IF EXISTS "odd@srv"; CREATE ROLE "odd@srv" LOGIN PASSWORD 'p@ %41'""")
     details = await configure(url.replace("PORT", str(postgres.port)), **fields)
     assert "p@" not in str(details)
     assert details.get("username") == fields.get("username")
 
 
-async def test_disable_escaping_does_not_decode_a_password_that_works_literally(configure, postgres, ask):
-    ask("DROP ROLE IF EXISTS percent; CREATE ROLE percent LOGIN PASSWORD 'p%41'")
+async def test_disable_escaping_does_not_decode_a_password_that_works_literally(configure, postgres, run_sql):
+    run_sql("DROP ROLE IF EXISTS percent; CREATE ROLE percent LOGIN PASSWORD 'p%41'")
     url = f"postgres://percent:{{{{password}}}}@127.0.0.1:{postgres.port}/app"
     await configure(url, password="p%41", disable_escaping=True)
     await configure(url, password="p%41", disable_escaping=True, verify_connection=False)
     assert (await configure(url, verify_connection=True))["connection_url"] == url
 
 
-async def test_an_unknown_parameter_is_named(configure, postgres):
+async def test_unknown_url_parameter_is_rejected_by_name(configure, postgres):
     with pytest.raises(BadRequest, match='unrecognized configuration parameter "ssl_mode"'):
         await configure(f"{postgres.url}&ssl_mode=require")
 
@@ -121,55 +123,55 @@ async def test_mysql_is_reached_through_its_socket(configure, mariadb):
 
 
 @pytest.mark.parametrize("host", ["one..example", "a" * 64, "one%0Aexample"])
-def test_a_host_that_cannot_be_looked_up_is_refused(host):
+def test_invalid_hostname_is_rejected(host):
     with pytest.raises(BadRequest, match="has a host that cannot be read"):
         parse_postgresql_url(f"postgresql://{{{{username}}}}@{host}/app")
 
 
 @pytest.mark.parametrize("port", ["0", "65536", "00008099999", "0001" + "0" * 4000, "x"])
-def test_a_port_that_is_none_is_refused(port):
+def test_invalid_port_is_rejected(port):
     with pytest.raises(BadRequest, match="port that is no port"):
         parse_postgresql_url(f"host=one port={port}")
 
 
-@pytest.mark.parametrize("read", [parse_mysql_dsn, parse_postgresql_url])
-def test_a_url_that_takes_long_to_read_is_refused(read):
+@pytest.mark.parametrize("parse", [parse_mysql_dsn, parse_postgresql_url])
+def test_oversized_url_is_rejected(parse):
     with pytest.raises(BadRequest, match="more than 4096 characters"):
-        read("@a(" * 100_000)
+        parse("@a(" * 100_000)
 
 
-def test_a_template_may_stand_anywhere():
+def test_password_placeholder_is_accepted_in_keyword_and_mysql_dsns():
     assert parse_postgresql_url("host=one user={{username}} password={{password}}").password == "{{password}}"
     assert parse_mysql_dsn("{{username}}:{{password}}@tcp(one:3306)/app").password == "{{password}}"
 
 
-async def test_a_key_that_comes_with_its_certificate_is_not_shown():
+async def test_config_read_returns_the_client_certificate_without_its_key():
     issued = Authority().issue()
-    given = {"plugin_name": "mysql-database-plugin", "connection_url": "root@tcp(one)/", "verify_connection": False}
+    fields = {"plugin_name": "mysql-database-plugin", "connection_url": "root@tcp(one)/", "verify_connection": False}
     async with running_node() as node:
         await node.request("update", "sys/mounts/database", type="database")
-        await node.request("update", "database/config/my", tls_certificate_key=issued.key_pem + issued.pem, **given)
-        shown = (await node.request("read", "database/config/my")).data
-        assert shown["connection_details"]["tls_certificate"] == issued.pem.strip()
-        assert "PRIVATE" not in str(shown)
-        refusal = await node.expect_error("update", "database/config/my", tls_certificate_key="/a/file.pem", **given)
-        assert "in PEM" in str(refusal)
+        await node.request("update", "database/config/my", tls_certificate_key=issued.key_pem + issued.pem, **fields)
+        data = (await node.request("read", "database/config/my")).data
+        assert data["connection_details"]["tls_certificate"] == issued.pem.strip()
+        assert "PRIVATE" not in str(data)
+        error = await node.expect_error("update", "database/config/my", tls_certificate_key="/a/file.pem", **fields)
+        assert "in PEM" in str(error)
 
 
-async def test_a_hidden_password_is_sent_to_no_other_host():
+async def test_changing_the_host_requires_the_hidden_password_again():
     async with running_node() as node:
         await node.request("update", "sys/mounts/database", type="database")
         kind = {"plugin_name": "postgresql-database-plugin", "verify_connection": False}
         root = {"username": "root", "password": "secret"}
         await node.request("update", "database/config/pg", connection_url=SAFE, hide_root=True, **root, **kind)
-        more = {"connection_url": f"{SAFE}?sslmode=require", "max_connection_lifetime": "90s"}
-        await node.request("update", "database/config/pg", **more, **kind)
+        changes = {"connection_url": f"{SAFE}?sslmode=require", "max_connection_lifetime": "90s"}
+        await node.request("update", "database/config/pg", **changes, **kind)
         details = (await node.request("read", "database/config/pg")).data["connection_details"]
         assert details["max_connection_lifetime"] == "1m30s", "Terraform takes a text only"
-        elsewhere = SAFE.replace("@one", "@other")
+        other_url = SAFE.replace("@one", "@other")
         assert "provide the password too" in str(
-            await node.expect_error("update", "database/config/pg", connection_url=elsewhere, **kind)
+            await node.expect_error("update", "database/config/pg", connection_url=other_url, **kind)
         )
         await node.request(
-            "update", "database/config/pg", connection_url=elsewhere, username="root", password="new", **kind
+            "update", "database/config/pg", connection_url=other_url, username="root", password="new", **kind
         )

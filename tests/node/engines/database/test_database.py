@@ -10,48 +10,48 @@ from strongroom_node.expiration.intents import LeaseIntent
 from strongroom_node.sdk.errors import Unavailable
 
 
-async def test_the_database_begins_a_change_while_its_intent_is_being_stored(node, monkeypatch):
-    """One after the other they would add a round trip to each request."""
-    has_begun = asyncio.Event()
-    begin_there, begin_here = PostgreSQLSession.begin, LeaseIntent.begin
+async def test_transaction_begins_while_the_intent_is_being_stored(node, monkeypatch):
+    """Running the two in sequence would add a round trip to each request."""
+    session_started = asyncio.Event()
+    begin_session, begin_intent = PostgreSQLSession.begin, LeaseIntent.begin
 
     async def begin(session):
-        has_begun.set()
-        return await begin_there(session)
+        session_started.set()
+        return await begin_session(session)
 
     async def store(intent, write):
         async with asyncio.timeout(60):
-            await has_begun.wait()
-        await begin_here(intent, write)
+            await session_started.wait()
+        await begin_intent(intent, write)
 
     monkeypatch.setattr(PostgreSQLSession, "begin", begin)
     monkeypatch.setattr(LeaseIntent, "begin", store)
-    made = await node.request("read", "database/creds/readonly")
-    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    response = await node.request("read", "database/creds/readonly")
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.05])
-async def test_what_is_stored_late_is_dropped_when_the_database_gives_no_turn(node, monkeypatch, delay):
+async def test_intent_is_discarded_if_the_transaction_cannot_begin(node, monkeypatch, delay):
     begin = LeaseIntent.begin
 
     async def store(intent, write):
         await asyncio.sleep(delay)
         await begin(intent, write)
 
-    async def refuse(_session):
+    async def fail(_session):
         raise Unavailable("busy")
 
-    made = await node.request("read", "database/creds/readonly")
+    response = await node.request("read", "database/creds/readonly")
     leases = node.core.components.expiration._index.view.count("id")
     with monkeypatch.context() as patched:
         patched.setattr(LeaseIntent, "begin", store)
-        patched.setattr(PostgreSQLSession, "begin", refuse)
+        patched.setattr(PostgreSQLSession, "begin", fail)
         assert "busy" in str(await node.expect_error("read", "database/creds/readonly"))
     assert node.core.components.expiration._index.view.count("id") == leases
-    await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
+    await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
 
 
-async def test_a_url_that_cannot_be_read_any_more_can_be_replaced():
+async def test_unparsable_stored_url_can_be_replaced():
     clock = Clock()
     store = await open_memory(clock)
     mounted = Mounted(store, ENGINE, a_mount("database"), clock)

@@ -1,4 +1,4 @@
-"""An operator's session with the database engine, and an application that uses it, through both nodes of a cluster."""
+"""Vault's usual commands for the database engine, and an hvac application, through the active node and a standby."""
 
 import subprocess
 from contextlib import closing
@@ -34,7 +34,7 @@ vault read database/creds/readonly
 vault read database/creds/readwrite
 """
 
-# `vault` may make roles and give away rights on tables of others, and is no superuser.
+# `vault` can create roles and grant privileges on another owner's table, but is not a superuser.
 DATABASE = """
 CREATE ROLE vault LOGIN CREATEROLE PASSWORD 'vault_password';
 CREATE TABLE items (name text);
@@ -57,7 +57,7 @@ def database():
 
 
 @pytest.mark.integration
-def test_the_steps_run_unchanged(database, tmp_path):
+def test_vault_commands_and_hvac_work_through_a_standby_and_a_step_down(database, tmp_path):
     tools = tmp_path / "tools"
     tools.mkdir()
     (tools / "vault").symlink_to(BINARY)
@@ -66,41 +66,41 @@ def test_the_steps_run_unchanged(database, tmp_path):
         environment = clean_environment(tmp_path, {"VAULT_ADDR": standby.address, "VAULT_TOKEN": cluster.token})
         environment["PATH"] = f"{tools}:{environment['PATH']}"
         commands = COMMANDS.replace("postgres:5432", database.address)
-        done = subprocess.run(
+        process = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", commands], env=environment, capture_output=True, text=True, check=False
         )
-        assert done.returncode == 0, done.stdout + done.stderr
-        assert done.stdout.count("lease_duration     1h") == 2
-        assert done.stdout.count("v-root-readonly-") == 1
+        assert process.returncode == 0, process.stdout + process.stderr
+        assert process.stdout.count("lease_duration     1h") == 2
+        assert process.stdout.count("v-root-readonly-") == 1
         for node in (leader, standby):
-            use(hvac.Client(url=node.address, token=cluster.token), database)
-        before = sessions(database)
+            exercise_credentials(hvac.Client(url=node.address, token=cluster.token), database)
+        before = list_node_sessions(database)
         assert len(before) == 1
         cluster.root(leader, "PUT", "sys/step-down")
-        cluster.wait(lambda: before.isdisjoint(sessions(database)), "the old active node has no session", 60)
-        use(hvac.Client(url=leader.address, token=cluster.token), database)
-        assert len(sessions(database)) == 1
+        cluster.wait(lambda: before.isdisjoint(list_node_sessions(database)), "the old active node has no session", 60)
+        exercise_credentials(hvac.Client(url=leader.address, token=cluster.token), database)
+        assert len(list_node_sessions(database)) == 1
 
 
-def sessions(database):
-    """Those of nodes."""
+def list_node_sessions(database):
+    """Return the process IDs of the sessions that nodes have opened."""
     with closing(psycopg2.connect(database.url)) as session, session.cursor() as cursor:
         cursor.execute("SELECT pid FROM pg_stat_activity WHERE application_name = 'strongroom'")
         return {pid for (pid,) in cursor.fetchall()}
 
 
-def use(client, database):
-    """Ask for a user, work as it, renew it and give it back."""
-    made = client.read("database/creds/readwrite")
+def exercise_credentials(client, database):
+    """Request credentials, log in with them, then renew and revoke the lease."""
+    lease = client.read("database/creds/readwrite")
     host, port = database.address.split(":")
-    account = {"user": made["data"]["username"], "password": made["data"]["password"]}
+    account = {"user": lease["data"]["username"], "password": lease["data"]["password"]}
     session = psycopg2.connect(host=host, port=port, dbname="myapp", **account)
     with session, session.cursor() as cursor:
         cursor.execute("INSERT INTO items VALUES ('one')")
         cursor.execute("SELECT count(*) FROM items")
         assert cursor.fetchone()[0] >= 1
     session.close()
-    assert client.sys.renew_lease(made["lease_id"], increment=7200)["lease_duration"] == 7200
-    client.sys.revoke_lease(made["lease_id"])
+    assert client.sys.renew_lease(lease["lease_id"], increment=7200)["lease_duration"] == 7200
+    client.sys.revoke_lease(lease["lease_id"])
     with pytest.raises(psycopg2.OperationalError):
         psycopg2.connect(host=host, port=port, dbname="myapp", **account)

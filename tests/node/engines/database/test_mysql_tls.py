@@ -1,4 +1,4 @@
-"""Whose certificate a MySQL server may show. A stand-in for one says hello, speaks TLS and lets nobody in."""
+"""Verification of a MySQL server's certificate, against a fake server that completes TLS and denies every login."""
 
 import socket
 import ssl
@@ -15,43 +15,43 @@ GREETING = (
     + struct.pack("<I8sxHBHHB10x12sx", 1, b"s" * 8, 0x8A00, 45, 2, 8, 21, b"s" * 12)
     + b"mysql_native_password\0"
 )
-REFUSAL = b"\xff" + struct.pack("<H", 1045) + b"#28000Access denied"
+ACCESS_DENIED = b"\xff" + struct.pack("<H", 1045) + b"#28000Access denied"
 
 
-def packet(number: int, payload: bytes) -> bytes:
+def encode_packet(number: int, payload: bytes) -> bytes:
     return len(payload).to_bytes(3, "little") + bytes([number]) + payload
 
 
 @pytest.fixture
 def server():
-    """Its port and its authority; the certificate is for `db.test`."""
+    """Run the fake server with a certificate for `db.test`, and yield its port and CA certificate."""
     authority = trustme.CA()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("db.test").configure_cert(context)
 
-    listening = socket.create_server(("127.0.0.1", 0))
+    listener = socket.create_server(("127.0.0.1", 0))
 
     def serve() -> None:
-        client, _ = listening.accept()
+        client, _ = listener.accept()
         with client:
-            client.sendall(packet(0, GREETING))
-            client.recv(36)  # asks for TLS
+            client.sendall(encode_packet(0, GREETING))
+            client.recv(36)  # the SSLRequest packet
             with (
                 suppress(OSError),
-                context.wrap_socket(client, server_side=True) as secured,
-            ):  # unless it is not trusted
-                secured.recv(4096)
-                secured.sendall(packet(3, REFUSAL))
+                context.wrap_socket(client, server_side=True) as tls_socket,
+            ):  # the handshake fails if the client rejects the certificate
+                tls_socket.recv(4096)
+                tls_socket.sendall(encode_packet(3, ACCESS_DENIED))
 
-    serving = threading.Thread(target=serve)
-    serving.start()
-    yield listening.getsockname()[1], authority.cert_pem.bytes().decode()
-    serving.join()
-    listening.close()
+    thread = threading.Thread(target=serve)
+    thread.start()
+    yield listener.getsockname()[1], authority.cert_pem.bytes().decode()
+    thread.join()
+    listener.close()
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("fields", "message"),
     [
         ({}, "certificate"),
         ({"tls_server_name": "db.test"}, "Access denied"),
@@ -59,12 +59,10 @@ def server():
         ({"tls_skip_verify": True}, "Access denied"),
     ],
 )
-async def test_whom_a_connection_trusts(server, given, told):
-    port, authority = server
-    named = {"plugin_name": "mysql-database-plugin", "connection_url": f"ann:{{{{password}}}}@tcp(127.0.0.1:{port})/"}
+async def test_server_certificate_is_verified_against_tls_server_name_unless_skipped(server, fields, message):
+    port, ca_pem = server
+    config = {"plugin_name": "mysql-database-plugin", "connection_url": f"ann:{{{{password}}}}@tcp(127.0.0.1:{port})/"}
     async with running_node() as node:
         await node.request("update", "sys/mounts/database", type="database")
-        refusal = await node.expect_error(
-            "update", "database/config/my", **named, password="b", tls_ca=authority, **given
-        )
-    assert told in str(refusal)
+        error = await node.expect_error("update", "database/config/my", **config, password="b", tls_ca=ca_pem, **fields)
+    assert message in str(error)

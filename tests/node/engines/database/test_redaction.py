@@ -11,7 +11,7 @@ WRITTEN = 'CREATE ROLE "" WITH LOGIN PASSWORD \'\'; GRANT readers TO ""'
 
 
 @pytest.mark.parametrize(
-    ("message", "shown"),
+    ("message", "expected"),
     [
         ('role "readers" does not exist', 'role "readers" does not exist'),
         ('role "v-app-1" already exists', 'role "v-app-1" already exists'),
@@ -21,11 +21,11 @@ WRITTEN = 'CREATE ROLE "" WITH LOGIN PASSWORD \'\'; GRANT readers TO ""'
         ("Access denied for user 'other'@'host'", "Access denied for user '[…]'@'[…]'"),
     ],
 )
-def test_only_what_the_operator_wrote_is_shown(message, shown):
-    assert redact_message(message, WRITTEN, ["v-app-1"], ["s3cret-Password"]) == shown
+def test_error_message_quotes_only_words_of_the_statement_template(message, expected):
+    assert redact_message(message, WRITTEN, ["v-app-1"], ["s3cret-Password"]) == expected
 
 
-def test_the_rest_of_a_statement_is_cut_at_the_first_value():
+def test_quoted_statement_is_truncated_at_the_first_value():
     message = "You have an error; check the manual near 'IDENTIFIEDD BY 's3cret-Pass' at line 1"
     written = "CREATE USER ''@'%' IDENTIFIEDD BY ''"
     assert redact_message(message, written, [], ["s3cret-Password"]).startswith(
@@ -36,7 +36,7 @@ def test_the_rest_of_a_statement_is_cut_at_the_first_value():
 
 @pytest.mark.integration
 @given(st.text(st.sampled_from("abcXYZ019-'\"\\ "), min_size=6, max_size=20), st.integers(0, 60))
-def test_no_six_characters_of_a_password_are_shown(password, cut):
+def test_no_six_character_fragment_of_a_password_survives_redaction(password, cut):
     written = "CREATE USER ''@'%' IDENTIFIED BY ''"
     statement = f"IDENTIFIED BY '{password}' REQUIRE SSL"
     for message in (
@@ -44,12 +44,14 @@ def test_no_six_characters_of_a_password_are_shown(password, cut):
         f'syntax error at or near "{password}"',
         f"what is '{password}'?",
     ):
-        shown = redact_message(message, written, [], [password])
-        pieces = {password[at : at + 6] for at in range(len(password) - 5)}
-        assert not [piece for piece in pieces if piece in shown and piece not in message.replace(password, "")]
+        redacted = redact_message(message, written, [], [password])
+        fragments = {password[at : at + 6] for at in range(len(password) - 5)}
+        assert not [
+            fragment for fragment in fragments if fragment in redacted and fragment not in message.replace(password, "")
+        ]
 
 
-def test_a_message_that_takes_long_to_read_is_hidden():
+def test_oversized_message_is_fully_redacted():
     assert redact_message(' "a' * 100_000, WRITTEN, [], []) == "[…]"
 
 

@@ -21,15 +21,15 @@ CONNECTION = {
 }
 
 
-async def execute(reply, *words):
+async def execute(reply, *arguments):
     reader, sent = asyncio.StreamReader(), []
     reader.feed_data(reply)
     reader.feed_eof()
     writer = SimpleNamespace(write=sent.append, is_closing=lambda: False)
-    return await RedisConnection(reader, writer).execute(*words), sent
+    return await RedisConnection(reader, writer).execute(*arguments), sent
 
 
-async def test_words_and_replies_keep_their_line_breaks():
+async def test_resp_encoding_preserves_line_breaks_in_arguments_and_replies():
     reply, sent = await execute(b"*4\r\n+OK\r\n:7\r\n$-1\r\n*1\r\n$3\r\na\r\n\r\n", "GET", "é\r\nX")
     assert reply == ["OK", 7, None, ["a\r\n"]]
     assert sent == [b"*2\r\n$3\r\nGET\r\n$5\r\n\xc3\xa9\r\nX\r\n"]
@@ -64,7 +64,7 @@ async def node():
     ("field", "value"),
     [("host", ""), ("host", "/run/redis"), ("port", 0), ("username", ""), ("tls", "maybe"), ("connection_url", "x")],
 )
-async def test_an_invalid_setting_is_named(node, field, value):
+async def test_invalid_setting_is_rejected_with_the_field_name(node, field, value):
     assert field in str(await node.expect_error("update", "database/config/cache", **{**CONNECTION, field: value}))
 
 
@@ -94,7 +94,7 @@ async def test_settings_that_a_plugin_ignores_give_a_warning(node):
     ],
     ids=["host", "port", "plugin"],
 )
-async def test_another_server_needs_the_password_again(node, change):
+async def test_changing_the_server_requires_the_password_again(node, change):
     await node.request("update", "database/config/cache", hide_root="port" in change, **CONNECTION)
     await node.request("update", "database/config/cache", allowed_roles="*", verify_connection=False)
     if "port" not in change:  # only hide_root pins the port
@@ -112,8 +112,8 @@ class FakeRedis:
         self.users, self.saved_users, self.save_error = set(), set(), ""
         self.ping_error = ""
 
-    async def execute(self, *words):
-        match words:
+    async def execute(self, *arguments):
+        match arguments:
             case ["PING"] if self.ping_error:
                 raise RedisError(self.ping_error)
             case "ACL", "GETUSER", name:
@@ -159,7 +159,7 @@ async def test_a_revocation_is_retried_until_the_acl_file_is_saved(node, redis):
 
 
 @pytest.mark.parametrize("reply", ["ERR This Redis instance is not configured to use an ACL file.", "NOPERM no"])
-async def test_a_server_that_is_set_up_not_to_save_users_can_revoke_them(node, redis, reply):
+async def test_revocation_succeeds_if_acl_save_is_not_configured_or_permitted(node, redis, reply):
     redis.save_error = reply
     lease_id = (await node.request("read", "database/creds/app")).secret.lease_id
     await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)

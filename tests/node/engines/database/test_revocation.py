@@ -31,7 +31,7 @@ RESET ROLE;
 """
 
 
-class Scene:
+class Harness:
     """A node and a PostgreSQL, with sessions that close when the test ends."""
 
     def __init__(self, node, server, stack):
@@ -85,19 +85,19 @@ def administrator(request):
 
 
 @pytest.fixture
-async def scene(administrator):
+async def harness(administrator):
     with running_postgres() as server, ExitStack() as stack:
         async with running_harness() as node:
-            scene = Scene(node, server, stack)
-            scene.admin(SCHEMA.format(attributes=ATTRIBUTES[administrator]))
+            harness = Harness(node, server, stack)
+            harness.admin(SCHEMA.format(attributes=ATTRIBUTES[administrator]))
             await connect(node, server.address, username="keeper", password="keeper")
-            yield scene
+            yield harness
 
 
-async def test_nothing_that_a_user_creates_gains_privileges(scene):
-    attacker, accomplice, victim = [await scene.lease(MEMBER) for _ in range(3)]
-    scene.log_in(**victim.data)("CREATE TABLE diary AS SELECT 'private' AS item")
-    session = scene.log_in(**attacker.data)
+async def test_nothing_that_a_user_creates_gains_privileges(harness):
+    attacker, accomplice, victim = [await harness.lease(MEMBER) for _ in range(3)]
+    harness.log_in(**victim.data)("CREATE TABLE diary AS SELECT 'private' AS item")
+    session = harness.log_in(**attacker.data)
     definer = "RETURNS text SECURITY DEFINER LANGUAGE plpgsql AS"
     session(f"""
         CREATE FUNCTION peek(t text) {definer} 'DECLARE r text; BEGIN EXECUTE ''TABLE '' || t INTO r; RETURN r; END';
@@ -112,23 +112,23 @@ async def test_nothing_that_a_user_creates_gains_privileges(scene):
         GRANT ALL ON window_view, ruled, triggered TO PUBLIC;
         ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC;
         SELECT lo_from_bytea(4242, 'blob')""")
-    await scene.revoke(victim)
-    await scene.revoke(attacker)
+    await harness.revoke(victim)
+    await harness.revoke(attacker)
 
-    scene.assert_locked_out(attacker, session)
-    assert scene.admin("SELECT 1 FROM pg_proc WHERE proname = 'who'") == []
-    other = scene.log_in(**accomplice.data)
+    harness.assert_locked_out(attacker, session)
+    assert harness.admin("SELECT 1 FROM pg_proc WHERE proname = 'who'") == []
+    other = harness.log_in(**accomplice.data)
     attempts = [f"SELECT peek('{table}')" for table in ("payroll", "orders", "diary")]
     attempts += ["TABLE window_view", "INSERT INTO ruled VALUES ('')", "INSERT INTO triggered VALUES ('')"]
-    scene.log_in("keeper", "keeper")("CREATE TABLE later (item text)")
+    harness.log_in("keeper", "keeper")("CREATE TABLE later (item text)")
     for attempt in [*attempts, "TABLE later"]:
         with pytest.raises(InsufficientPrivilege):
             other(attempt)
-    assert scene.admin("SELECT item, encode(lo_get(4242), 'escape') FROM diary") == [("private", "blob")]
+    assert harness.admin("SELECT item, encode(lo_get(4242), 'escape') FROM diary") == [("private", "blob")]
 
 
-async def test_a_kept_owner_has_no_privilege_of_any_kind(scene):
-    scene.admin("""
+async def test_retained_owner_role_has_no_privileges(harness):
+    harness.admin("""
         GRANT CREATE ON DATABASE app TO keeper WITH GRANT OPTION; ALTER ROLE keeper CREATEDB; SET ROLE keeper;
         CREATE SCHEMA "Odd.Name"; CREATE SEQUENCE "Odd.Name".counter; CREATE TYPE mood AS ENUM ('ok');
         CREATE PROCEDURE tidy(int) LANGUAGE sql AS ''; SELECT lo_create(7); RESET ROLE""")
@@ -143,56 +143,56 @@ async def test_a_kept_owner_has_no_privilege_of_any_kind(scene):
     grants = [f"GRANT ALL ON {name}" for name in objects] + ["GRANT SELECT (item) ON payroll", "GRANT shop"]
     grants += [f"ALTER DEFAULT PRIVILEGES {scope} GRANT SELECT ON TABLES" for scope in ("", "IN SCHEMA public")]
     statements = "".join(grant + ' TO "{{name}}"; ' for grant in grants)
-    lease = await scene.lease(READER + statements + 'ALTER ROLE "{{name}}" CREATEDB CREATEROLE')
-    scene.log_in(**lease.data)("CREATE TABLE kept AS SELECT 1")
-    await scene.revoke(lease)
+    lease = await harness.lease(READER + statements + 'ALTER ROLE "{{name}}" CREATEDB CREATEROLE')
+    harness.log_in(**lease.data)("CREATE TABLE kept AS SELECT 1")
+    await harness.revoke(lease)
 
-    [(oid, name, *attributes)] = scene.admin(
+    [(oid, name, *attributes)] = harness.admin(
         "SELECT oid, rolname, rolcanlogin, rolcreatedb, rolcreaterole, rolpassword FROM pg_authid "
         "WHERE oid = (SELECT relowner FROM pg_class WHERE relname = 'kept')"
     )
     assert name.startswith(f"revoked-{oid}-v-")
     assert attributes == [False, False, False, None]
-    assert scene.admin(f"SELECT DISTINCT deptype FROM pg_shdepend WHERE refobjid = {oid}") == [("o",)]
-    assert scene.admin(f"SELECT 1 FROM pg_auth_members WHERE member = {oid}") == []
-    assert (await scene.node.request("list", "database/unleased/pg")).data["keys"] == [name]
-    assert "owner of table" in str(await scene.node.expect_error("delete", f"database/unleased/pg/{name}"))
-    scene.admin("DROP TABLE kept")
-    await scene.node.request("delete", f"database/unleased/pg/{name}")
-    assert isinstance(await scene.node.expect_error("list", "database/unleased/pg"), NotFound)
+    assert harness.admin(f"SELECT DISTINCT deptype FROM pg_shdepend WHERE refobjid = {oid}") == [("o",)]
+    assert harness.admin(f"SELECT 1 FROM pg_auth_members WHERE member = {oid}") == []
+    assert (await harness.node.request("list", "database/unleased/pg")).data["keys"] == [name]
+    assert "owner of table" in str(await harness.node.expect_error("delete", f"database/unleased/pg/{name}"))
+    harness.admin("DROP TABLE kept")
+    await harness.node.request("delete", f"database/unleased/pg/{name}")
+    assert isinstance(await harness.node.expect_error("list", "database/unleased/pg"), NotFound)
 
 
-async def test_no_function_of_a_user_shadows_a_built_in(scene):
-    attacker = await scene.lease()
+async def test_no_function_of_a_user_shadows_a_built_in(harness):
+    attacker = await harness.lease()
     trap = "LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''shadowed''; END'"
     signatures = ["shobj_description(oid, text)", "pg_get_userbyid(oid)", "current_setting(text)", "format(text, name)"]
-    session = scene.log_in(**attacker.data)
+    session = harness.log_in(**attacker.data)
     for signature in signatures:
         session(f"CREATE FUNCTION public.{signature} RETURNS text {trap}")
     session(f"CREATE FUNCTION public.starts_with(text, text) RETURNS bool {trap}")
     session(f"CREATE FUNCTION public.equal(oid, regclass) RETURNS bool {trap}")
     session("CREATE OPERATOR public.= (LEFTARG = oid, RIGHTARG = regclass, FUNCTION = public.equal)")
-    scene.admin("ALTER ROLE keeper SET search_path = public, pg_catalog")
-    await scene.node.request("update", "database/reset/pg")
-    await scene.revoke(await scene.lease(READER + 'GRANT shop TO "{{name}}"'))
-    custom = await scene.lease(revocation_statements='REVOKE ALL ON orders FROM "{{name}}"; DROP ROLE "{{name}}"')
-    await scene.revoke(custom)  # `orders` is resolved through the operator's search path
-    assert not scene.exists(custom)
-    assert isinstance(await scene.node.expect_error("list", "database/unleased/pg"), NotFound)
+    harness.admin("ALTER ROLE keeper SET search_path = public, pg_catalog")
+    await harness.node.request("update", "database/reset/pg")
+    await harness.revoke(await harness.lease(READER + 'GRANT shop TO "{{name}}"'))
+    custom = await harness.lease(revocation_statements='REVOKE ALL ON orders FROM "{{name}}"; DROP ROLE "{{name}}"')
+    await harness.revoke(custom)  # `orders` is resolved through the operator's search path
+    assert not harness.exists(custom)
+    assert isinstance(await harness.node.expect_error("list", "database/unleased/pg"), NotFound)
 
 
-async def test_a_user_that_cannot_be_dropped_is_locked_out(scene):
-    lease = await scene.lease(READER + 'GRANT shop TO "{{name}}"')
-    session = scene.log_in(**lease.data)
-    scene.log_in(**lease.data, database="postgres")("SELECT lo_create(7)")
-    assert "1 object in database postgres" in await scene.fail_to_revoke(lease)
-    scene.assert_locked_out(lease, session)
-    scene.log_in(ADMIN, ADMIN_PASSWORD, "postgres")("SELECT lo_unlink(7)")
-    await scene.revoke(lease)
-    assert not scene.exists(lease)
+async def test_a_user_that_cannot_be_dropped_is_locked_out(harness):
+    lease = await harness.lease(READER + 'GRANT shop TO "{{name}}"')
+    session = harness.log_in(**lease.data)
+    harness.log_in(**lease.data, database="postgres")("SELECT lo_create(7)")
+    assert "1 object in database postgres" in await harness.fail_to_revoke(lease)
+    harness.assert_locked_out(lease, session)
+    harness.log_in(ADMIN, ADMIN_PASSWORD, "postgres")("SELECT lo_unlink(7)")
+    await harness.revoke(lease)
+    assert not harness.exists(lease)
 
 
-async def test_open_sessions_neither_block_a_revocation_nor_keep_access(scene):
+async def test_open_sessions_neither_block_a_revocation_nor_keep_access(harness):
     for statement in (
         "CREATE TEMP TABLE scratch (); COMMIT; BEGIN; LOCK scratch",
         "BEGIN; ALTER ROLE CURRENT_USER PASSWORD 'mine'",
@@ -201,71 +201,71 @@ async def test_open_sessions_neither_block_a_revocation_nor_keep_access(scene):
         "SET ROLE shop",
         "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC",
     ):
-        lease = await scene.lease(READER + 'GRANT shop TO "{{name}}"' if "shop" in statement else READER)
-        session = scene.log_in(**lease.data)
+        lease = await harness.lease(READER + 'GRANT shop TO "{{name}}"' if "shop" in statement else READER)
+        session = harness.log_in(**lease.data)
         session(statement)
-        await scene.revoke(lease)
-        scene.assert_locked_out(lease, session)
-        assert not scene.exists(lease), statement
+        await harness.revoke(lease)
+        harness.assert_locked_out(lease, session)
+        assert not harness.exists(lease), statement
 
 
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
-async def test_an_open_transaction_reads_nothing_after_the_revocation(scene):
+async def test_an_open_transaction_reads_nothing_after_the_revocation(harness):
     for opening, read in (
         ("PREPARE peek AS TABLE orders; BEGIN; EXECUTE peek", "EXECUTE peek"),
         ("BEGIN; DECLARE peek CURSOR FOR TABLE orders", "FETCH ALL peek"),
     ):
-        lease, idle_lease = await scene.lease(), await scene.lease()
-        session, idle_session = scene.log_in(**lease.data), scene.log_in(**idle_lease.data)
+        lease, idle_lease = await harness.lease(), await harness.lease()
+        session, idle_session = harness.log_in(**lease.data), harness.log_in(**idle_lease.data)
         session(opening)
-        await scene.node.request("update", "sys/leases/revoke-prefix/database/creds/app", sync=True)
+        await harness.node.request("update", "sys/leases/revoke-prefix/database/creds/app", sync=True)
         with pytest.raises(psycopg2.Error):
             session(read)
         assert idle_session("SELECT 1") == [(1,)]
 
 
 @pytest.mark.parametrize("administrator", ["createrole"])
-async def test_another_users_lock_does_not_delay_the_lockout(scene):
-    lease, blocker = await scene.lease(), scene.log_in(**(await scene.lease()).data)
-    session = scene.log_in(**lease.data)
+async def test_another_users_lock_does_not_delay_the_lockout(harness):
+    lease, blocker = await harness.lease(), harness.log_in(**(await harness.lease()).data)
+    session = harness.log_in(**lease.data)
     blocker("BEGIN; GRANT SELECT ON orders TO PUBLIC")  # grants nothing, but locks the table's ACL
-    assert "lock timeout" in await scene.fail_to_revoke(lease)
+    assert "lock timeout" in await harness.fail_to_revoke(lease)
     with pytest.raises(psycopg2.OperationalError):
-        scene.log_in(**lease.data)
+        harness.log_in(**lease.data)
     with pytest.raises(psycopg2.OperationalError):
         session("TABLE orders")
     blocker("ROLLBACK")
-    await scene.revoke(lease)
-    assert not scene.exists(lease)
+    await harness.revoke(lease)
+    assert not harness.exists(lease)
 
 
 @pytest.mark.parametrize("administrator", ["superuser"])
-async def test_a_table_that_a_session_creates_just_before_it_exits_is_kept(scene, monkeypatch):
-    lease = await scene.lease(CREATE + 'CREATE POLICY mine ON orders TO "{{name}}" USING (true)')
+async def test_table_created_just_before_a_session_exits_is_not_dropped(harness, monkeypatch):
+    lease = await harness.lease(CREATE + 'CREATE POLICY mine ON orders TO "{{name}}" USING (true)')
     end_sessions = UserRevocation._end_sessions
 
     async def create_table_first(revocation, users):
-        scene.admin(f'SET ROLE "{lease.data["username"]}"; CREATE TABLE IF NOT EXISTS late (); RESET ROLE')
+        harness.admin(f'SET ROLE "{lease.data["username"]}"; CREATE TABLE IF NOT EXISTS late (); RESET ROLE')
         return await end_sessions(revocation, users)
 
     monkeypatch.setattr(UserRevocation, "_end_sessions", create_table_first)
-    await scene.fail_to_revoke(lease)
-    assert scene.admin("TABLE late") == []
+    await harness.fail_to_revoke(lease)
+    assert harness.admin("TABLE late") == []
 
 
-async def test_a_user_is_locked_out_if_the_operators_statements_fail(scene):
-    lease = await scene.lease(revocation_statements='DROP ROLE "{{name}}"; SELECT no_such_function()')
-    session = scene.log_in(**lease.data)
-    assert "SQLSTATE" in await scene.fail_to_revoke(lease)
-    scene.assert_locked_out(lease, session)
+async def test_user_is_locked_out_if_the_revocation_statements_fail(harness):
+    lease = await harness.lease(revocation_statements='DROP ROLE "{{name}}"; SELECT no_such_function()')
+    session = harness.log_in(**lease.data)
+    assert "SQLSTATE" in await harness.fail_to_revoke(lease)
+    harness.assert_locked_out(lease, session)
 
 
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
-async def test_every_kind_of_administrator_drops_every_kind_of_user(scene):
-    scene.admin("CREATE ROLE sales; GRANT sales TO keeper; CREATE TABLE leads (); ALTER TABLE leads OWNER TO sales")
-    has_cycles = scene.admin("SELECT current_setting('server_version_num')::int < 160000") == [(True,)]
+async def test_every_kind_of_administrator_drops_every_kind_of_user(harness):
+    harness.admin("CREATE ROLE sales; GRANT sales TO keeper; CREATE TABLE leads (); ALTER TABLE leads OWNER TO sales")
+    has_cycles = harness.admin("SELECT current_setting('server_version_num')::int < 160000") == [(True,)]
     if has_cycles:  # later versions make a creator a member of its roles, and so forbid this
-        scene.admin("GRANT keeper TO shop")
+        harness.admin("GRANT keeper TO shop")
     for statements in (
         CREATE,
         MEMBER,
@@ -273,46 +273,46 @@ async def test_every_kind_of_administrator_drops_every_kind_of_user(scene):
         CREATE + 'SET ROLE sales; GRANT SELECT ON leads TO "{{name}}"',
         READER + 'CREATE POLICY mine ON orders TO "{{name}}" USING (true)',
     ):
-        lease = await scene.lease(statements)
-        scene.log_in(**lease.data)("CREATE TEMP TABLE scratch ()")
-        await scene.revoke(lease)
-        assert not scene.exists(lease), statements
+        lease = await harness.lease(statements)
+        harness.log_in(**lease.data)("CREATE TEMP TABLE scratch ()")
+        await harness.revoke(lease)
+        assert not harness.exists(lease), statements
 
 
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
-async def test_objects_are_reassigned_on_request_but_never_to_an_administrator(scene):
-    scene.admin("CREATE ROLE heir; GRANT heir TO keeper")
+async def test_objects_are_reassigned_on_request_but_never_to_an_administrator(harness):
+    harness.admin("CREATE ROLE heir; GRANT heir TO keeper")
     for new_owner, expected in (("heir", "heir"), ("keeper", "revoked-"), (ADMIN, "revoked-")):
-        lease = await scene.lease(reassign_to=new_owner)
-        scene.log_in(**lease.data)(f"CREATE TABLE for_{new_owner} AS SELECT 1")
-        await scene.revoke(lease)
-        [(owner,)] = scene.admin(f"SELECT tableowner FROM pg_tables WHERE tablename = 'for_{new_owner}'")
+        lease = await harness.lease(reassign_to=new_owner)
+        harness.log_in(**lease.data)(f"CREATE TABLE for_{new_owner} AS SELECT 1")
+        await harness.revoke(lease)
+        [(owner,)] = harness.admin(f"SELECT tableowner FROM pg_tables WHERE tablename = 'for_{new_owner}'")
         assert owner.startswith(expected)
-        assert scene.exists(lease) is (expected != "heir")
+        assert harness.exists(lease) is (expected != "heir")
 
 
 @pytest.mark.parametrize("administrator", ["createrole"])
-async def test_session_state_does_not_reach_the_next_operation(scene):
-    scene.log_in("keeper", "keeper")("GRANT shop TO keeper")
+async def test_session_state_does_not_reach_the_next_operation(harness):
+    harness.log_in("keeper", "keeper")("GRANT shop TO keeper")
     for leak in ("SET ROLE shop", "SET search_path = nowhere", "CREATE TEMP TABLE orders ()"):
         revocation = 'DROP ROLE "{{name}}"; ' + leak
-        leaky = [await scene.lease(CREATE + leak, "leaky", revocation_statements=revocation) for _ in range(2)]
-        await scene.node.request("update", "sys/leases/revoke-prefix/database/creds/leaky", sync=True)
-        assert not any(map(scene.exists, leaky))
-        await scene.node.request(
+        leaky = [await harness.lease(CREATE + leak, "leaky", revocation_statements=revocation) for _ in range(2)]
+        await harness.node.request("update", "sys/leases/revoke-prefix/database/creds/leaky", sync=True)
+        assert not any(map(harness.exists, leaky))
+        await harness.node.request(
             "update", "database/roles/bad", db_name="pg", creation_statements=f"{leak}; COMMIT; SELECT 1/0"
         )
-        assert "division by zero" in str(await scene.node.expect_error("read", "database/creds/bad"))
-        assert scene.log_in(**(await scene.lease()).data)("TABLE orders") == [("order",)]
+        assert "division by zero" in str(await harness.node.expect_error("read", "database/creds/bad"))
+        assert harness.log_in(**(await harness.lease()).data)("TABLE orders") == [("order",)]
 
 
 @pytest.mark.parametrize("administrator", ["superuser"])
-async def test_a_user_that_is_missing_on_another_server_is_not_revoked(scene, postgres):
-    first, second = await scene.lease(), await scene.lease()
-    await connect(scene.node, postgres.address)
-    assert f"write moved_from={scene.server.address}" in await scene.fail_to_revoke(first)
-    await connect(scene.node, scene.server.address)
-    await scene.revoke(first)
-    assert not scene.exists(first)
-    assert await connect(scene.node, postgres.address, moved_from=scene.server.address) is None
-    await scene.revoke(second)
+async def test_revocation_fails_if_the_user_is_missing_on_a_different_server(harness, postgres):
+    first, second = await harness.lease(), await harness.lease()
+    await connect(harness.node, postgres.address)
+    assert f"write moved_from={harness.server.address}" in await harness.fail_to_revoke(first)
+    await connect(harness.node, harness.server.address)
+    await harness.revoke(first)
+    assert not harness.exists(first)
+    assert await connect(harness.node, postgres.address, moved_from=harness.server.address) is None
+    await harness.revoke(second)

@@ -1,4 +1,4 @@
-"""The connection's own user, whose password changes too."""
+"""Rotation of the root credentials of a connection."""
 
 from contextlib import suppress
 
@@ -17,90 +17,90 @@ from .conftest import ROUNDS, connect, running_harness
 
 
 @pytest.fixture
-async def owned(postgres, ask):
-    """A node whose connection has a user of its own."""
-    ask("CREATE ROLE root_of_pg LOGIN SUPERUSER PASSWORD 'first'")
-    async with running_harness() as made:
-        await connect(made, postgres.address, username="root_of_pg", password="first")
-        yield made
-    ask("DROP ROLE root_of_pg")
+async def root_node(postgres, run_sql):
+    """Run a node whose connection has a dedicated root user."""
+    run_sql("CREATE ROLE root_of_pg LOGIN SUPERUSER PASSWORD 'first'")
+    async with running_harness() as node:
+        await connect(node, postgres.address, username="root_of_pg", password="first")
+        yield node
+    run_sql("DROP ROLE root_of_pg")
 
 
-async def test_the_root_password_changes_and_the_connection_goes_on(owned, ask):
-    made = await owned.request("read", "database/creds/readonly")
-    await owned.request("update", "database/rotate-root/pg")
+async def test_rotate_root_changes_the_password_and_the_connection_still_works(root_node, run_sql):
+    response = await root_node.request("read", "database/creds/readonly")
+    await root_node.request("update", "database/rotate-root/pg")
     with pytest.raises(psycopg2.OperationalError):
-        ask("SELECT 1", "root_of_pg", "first")
-    await owned.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
-    await owned.request("update", "database/reset/pg")
-    shown = (await owned.request("read", "database/root-creds/pg")).data
-    assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
-    owned.time += 3601
-    await revoke_all_due(owned.core.components.expiration)
-    assert (await owned.request("read", "database/root-creds/pg")).data["password"] != shown["password"]
+        run_sql("SELECT 1", "root_of_pg", "first")
+    await root_node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    await root_node.request("update", "database/reset/pg")
+    data = (await root_node.request("read", "database/root-creds/pg")).data
+    assert run_sql("SELECT 1", data["username"], data["password"]) == [(1,)]
+    root_node.time += 3601
+    await revoke_all_due(root_node.core.components.expiration)
+    assert (await root_node.request("read", "database/root-creds/pg")).data["password"] != data["password"]
 
 
-async def test_a_request_that_waited_for_a_root_rotation_logs_in(owned, monkeypatch):
+async def test_request_that_waited_for_a_root_rotation_logs_in_with_the_new_password(root_node, monkeypatch):
     run, states = PasswordRotation.run, []
 
-    async def followed(rotation, passwords):
+    async def run_then_reconnect(rotation, passwords):
         await run(rotation, passwords)
-        rotation._database._abort_session()  # as a lost connection does
+        rotation._database._abort_session()  # as if the connection were lost
         async with rotation._database.open_change():
             states.append("begun")
 
-    monkeypatch.setattr(PasswordRotation, "run", followed)
-    await owned.request("update", "database/rotate-root/pg")
+    monkeypatch.setattr(PasswordRotation, "run", run_then_reconnect)
+    await root_node.request("update", "database/rotate-root/pg")
     assert states == ["begun"]
 
 
-async def test_a_hidden_root_password_stays_hidden(owned, postgres):
-    await connect(owned, postgres.address, username="root_of_pg", password="first", hide_root=True)
-    await connect(owned, postgres.address, username="root_of_pg", password="first", hide_root=False)
-    assert "hide_root" in str(await owned.expect_error("read", "database/root-creds/pg"))
+async def test_hide_root_cannot_be_turned_off(root_node, postgres):
+    await connect(root_node, postgres.address, username="root_of_pg", password="first", hide_root=True)
+    await connect(root_node, postgres.address, username="root_of_pg", password="first", hide_root=False)
+    assert "hide_root" in str(await root_node.expect_error("read", "database/root-creds/pg"))
 
 
-async def test_a_configuration_that_is_written_again_leaves_the_rotated_password(owned, postgres, ask):
+async def test_rewriting_the_config_with_the_old_password_keeps_the_rotated_one(root_node, postgres, run_sql):
     old = {"username": "root_of_pg", "password": "first", "verify_connection": False}
     for password in ("first", "second"):
-        ask(f"ALTER ROLE root_of_pg PASSWORD '{password}'")
-        await connect(owned, postgres.address, **{**old, "password": password})
+        run_sql(f"ALTER ROLE root_of_pg PASSWORD '{password}'")
+        await connect(root_node, postgres.address, **{**old, "password": password})
         for _ in range(2):
-            await owned.request("update", "database/rotate-root/pg")
-            await connect(owned, postgres.address, **{**old, "password": password})
-        await owned.request("update", "database/reset/pg")
-        shown = (await owned.request("read", "database/root-creds/pg")).data
-        assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
-    assert "written" not in str(await owned.request("read", "database/config/pg"))
-    ask("ALTER ROLE root_of_pg PASSWORD 'second'")
-    refusal = await owned.expect_error("update", "database/config/pg", password="second", verify_connection=True)
-    assert "provide a different one" in str(refusal)
+            await root_node.request("update", "database/rotate-root/pg")
+            await connect(root_node, postgres.address, **{**old, "password": password})
+        await root_node.request("update", "database/reset/pg")
+        data = (await root_node.request("read", "database/root-creds/pg")).data
+        assert run_sql("SELECT 1", data["username"], data["password"]) == [(1,)]
+    assert "written" not in str(await root_node.request("read", "database/config/pg"))
+    run_sql("ALTER ROLE root_of_pg PASSWORD 'second'")
+    error = await root_node.expect_error("update", "database/config/pg", password="second", verify_connection=True)
+    assert "provide a different one" in str(error)
 
 
-async def test_a_rotated_password_that_somebody_writes_is_the_one_given_last(owned, ask):
-    await owned.request("update", "database/rotate-root/pg")
-    shown = (await owned.request("read", "database/root-creds/pg")).data
+async def test_rewriting_the_config_with_a_previously_rotated_password_keeps_the_latest(root_node, run_sql):
+    await root_node.request("update", "database/rotate-root/pg")
+    data = (await root_node.request("read", "database/root-creds/pg")).data
     for _ in range(2):
-        await owned.request("update", "database/config/pg", verify_connection=False, **shown)
-        await owned.request("update", "database/rotate-root/pg")
-    again = (await owned.request("read", "database/root-creds/pg")).data
-    assert ask("SELECT 1", again["username"], again["password"]) == [(1,)]
+        await root_node.request("update", "database/config/pg", verify_connection=False, **data)
+        await root_node.request("update", "database/rotate-root/pg")
+    latest = (await root_node.request("read", "database/root-creds/pg")).data
+    assert run_sql("SELECT 1", latest["username"], latest["password"]) == [(1,)]
 
 
-async def test_an_old_password_sends_a_hidden_one_to_no_other_host(owned, postgres):
-    await owned.request("update", "database/config/pg", hide_root=True)
-    await owned.request("update", "database/rotate-root/pg")
+async def test_old_password_does_not_redirect_the_hidden_password_to_another_host(root_node, postgres):
+    await root_node.request("update", "database/config/pg", hide_root=True)
+    await root_node.request("update", "database/rotate-root/pg")
     async with Relay(postgres.port) as other:
-        for given in ({"password": "first"}, {"connection_url": f"postgresql://root_of_pg:first@{other.address}/app"}):
+        for fields in ({"password": "first"}, {"connection_url": f"postgresql://root_of_pg:first@{other.address}/app"}):
             url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{other.address}/app"
-            refusal = await owned.expect_error("update", "database/config/pg", **{"connection_url": url, **given})
-            assert "never sent to another host" in str(refusal)
+            error = await root_node.expect_error("update", "database/config/pg", **{"connection_url": url, **fields})
+            assert "never sent to another host" in str(error)
         assert not other.accepted
 
 
-def test_another_user_with_the_old_password_is_not_the_one_that_was_rotated():
-    given = Passwords(given=Account(username="a", password="first"))
-    rotated = Config(root=given).with_rotation_step(Passwords(given=Account(username="a", password="made")))
+def test_replaced_password_is_accepted_for_a_different_user():
+    passwords = Passwords(given=Account(username="a", password="first"))
+    rotated = Config(root=passwords).with_rotation_step(Passwords(given=Account(username="a", password="made")))
     assert rotated.was_replaced("first")
     assert not rotated.was_replaced("made")
     assert "first" not in f"{rotated} {rotated.written!r}"
@@ -111,7 +111,7 @@ def test_another_user_with_the_old_password_is_not_the_one_that_was_rotated():
 
 
 class Killed(BaseException):
-    """The node ends here."""
+    """Simulates a crash of the node."""
 
 
 STEPS = [(step, when) for step in ("store", "set_password", "log_in") for when in ("before", "after")]
@@ -119,105 +119,107 @@ STEPS = [(step, when) for step in ("store", "set_password", "log_in") for when i
 
 @pytest.mark.parametrize("count", [0, 1])
 @pytest.mark.parametrize(("step", "when"), STEPS)
-async def test_a_root_rotation_that_was_cut_off_needs_no_operator(owned, ask, monkeypatch, step, when, count):
-    work = getattr(PasswordRotation, step)
+async def test_interrupted_root_rotation_completes_automatically(root_node, run_sql, monkeypatch, step, when, count):
+    original = getattr(PasswordRotation, step)
     for _ in range(ROUNDS):
         seen = []
 
-        async def cut(rotation, *values, seen=seen):
+        async def crash(rotation, *values, seen=seen):
             seen.append(step)
             is_last = len(seen) > count
             if is_last and when == "before":
                 raise Killed
-            await work(rotation, *values)
+            await original(rotation, *values)
             if is_last:
                 raise Killed
 
         with monkeypatch.context() as patched:
-            patched.setattr(PasswordRotation, step, cut)
+            patched.setattr(PasswordRotation, step, crash)
             with suppress(Killed):
-                await owned.request("update", "database/rotate-root/pg")
-        await owned.request("update", "database/reset/pg")
-        made = await owned.request("read", "database/creds/readonly")
-        await owned.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
-        owned.time += 61
-        await revoke_all_due(owned.core.components.expiration)
-        shown = (await owned.request("read", "database/root-creds/pg")).data
-        assert "next_password" not in shown
-        assert ask("SELECT 1", shown["username"], shown["password"]) == [(1,)]
+                await root_node.request("update", "database/rotate-root/pg")
+        await root_node.request("update", "database/reset/pg")
+        response = await root_node.request("read", "database/creds/readonly")
+        await root_node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+        root_node.time += 61
+        await revoke_all_due(root_node.core.components.expiration)
+        data = (await root_node.request("read", "database/root-creds/pg")).data
+        assert "next_password" not in data
+        assert run_sql("SELECT 1", data["username"], data["password"]) == [(1,)]
 
 
-async def test_a_connection_can_be_written_while_its_rotation_is_cut_off(owned, monkeypatch):
-    """The database has the next password already."""
+async def test_config_can_be_written_during_an_interrupted_root_rotation(root_node, monkeypatch):
+    """The database already has the next password."""
 
-    async def cut(*_values):
+    async def crash(*_values):
         raise Killed
 
     with monkeypatch.context() as patched, suppress(Killed):
-        patched.setattr(PasswordRotation, "log_in", cut)
-        await owned.request("update", "database/rotate-root/pg")
-    await owned.request("update", "database/config/pg", allowed_roles="readonly")
-    assert "authentication failed" in str(await owned.expect_error("update", "database/config/pg", password="wrong"))
+        patched.setattr(PasswordRotation, "log_in", crash)
+        await root_node.request("update", "database/rotate-root/pg")
+    await root_node.request("update", "database/config/pg", allowed_roles="readonly")
+    assert "authentication failed" in str(
+        await root_node.expect_error("update", "database/config/pg", password="wrong")
+    )
 
 
-async def test_a_password_that_is_read_often_changes_in_time(owned):
-    shown = (await owned.request("read", "database/root-creds/pg")).data
-    owned.time += 3000
-    assert (await owned.request("read", "database/root-creds/pg")).data == shown
-    await owned.request("update", "database/config/pg", allowed_roles="readonly")
-    owned.time += 601
-    await revoke_all_due(owned.core.components.expiration)
-    assert (await owned.request("read", "database/root-creds/pg")).data["password"] != shown["password"]
+async def test_repeated_reads_do_not_postpone_the_root_rotation(root_node):
+    data = (await root_node.request("read", "database/root-creds/pg")).data
+    root_node.time += 3000
+    assert (await root_node.request("read", "database/root-creds/pg")).data == data
+    await root_node.request("update", "database/config/pg", allowed_roles="readonly")
+    root_node.time += 601
+    await revoke_all_due(root_node.core.components.expiration)
+    assert (await root_node.request("read", "database/root-creds/pg")).data["password"] != data["password"]
 
 
-async def test_a_period_takes_the_place_of_a_schedule(owned):
-    await owned.request("update", "database/config/pg", rotation_schedule="0 3 1 1 *", rotation_window="1h")
-    await owned.request("update", "database/config/pg", rotation_period="24h")
-    details = (await owned.request("read", "database/config/pg")).data["connection_details"]
+async def test_rotation_period_replaces_the_rotation_schedule(root_node):
+    await root_node.request("update", "database/config/pg", rotation_schedule="0 3 1 1 *", rotation_window="1h")
+    await root_node.request("update", "database/config/pg", rotation_period="24h")
+    details = (await root_node.request("read", "database/config/pg")).data["connection_details"]
     assert details["rotation_period"] == 86400
     assert not details.keys() & {"rotation_schedule", "rotation_window"}
     both = {"rotation_period": "24h", "rotation_schedule": "0 3 1 1 *"}
-    assert "mutually exclusive" in str(await owned.expect_error("update", "database/config/pg", **both))
+    assert "mutually exclusive" in str(await root_node.expect_error("update", "database/config/pg", **both))
 
 
-async def test_a_password_that_was_read_changes_in_time_whatever_the_period_is_then(owned):
-    shown = (await owned.request("read", "database/root-creds/pg")).data
-    await owned.request("update", "database/config/pg", rotation_period="720h")
-    await owned.request("update", "database/config/pg", rotation_period=0)
-    owned.time += 3601
-    await revoke_all_due(owned.core.components.expiration)
-    assert (await owned.request("read", "database/root-creds/pg")).data != shown
+async def test_root_password_is_rotated_after_a_read_regardless_of_period_changes(root_node):
+    data = (await root_node.request("read", "database/root-creds/pg")).data
+    await root_node.request("update", "database/config/pg", rotation_period="720h")
+    await root_node.request("update", "database/config/pg", rotation_period=0)
+    root_node.time += 3601
+    await revoke_all_due(root_node.core.components.expiration)
+    assert (await root_node.request("read", "database/root-creds/pg")).data != data
 
 
-async def test_a_root_password_that_cannot_be_verified_is_stored_beside_the_old_one(owned, ask):
-    await owned.request("update", "database/config/pg", verify_connection=False)
-    lease = await owned.request("read", "database/creds/readonly")  # opens the session
-    ask("ALTER ROLE root_of_pg NOLOGIN")
+async def test_unverifiable_root_password_is_stored_together_with_the_old_one(root_node, run_sql):
+    await root_node.request("update", "database/config/pg", verify_connection=False)
+    lease = await root_node.request("read", "database/creds/readonly")  # opens the session
+    run_sql("ALTER ROLE root_of_pg NOLOGIN")
     for _ in range(3):
-        assert "both stored" in str(await owned.expect_error("update", "database/rotate-root/pg"))
-    ask("ALTER ROLE root_of_pg LOGIN")
-    await owned.request("update", "database/reset/pg")
-    await owned.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
-    await owned.request("update", "database/rotate-root/pg")
-    assert ask("SELECT 1", *(await owned.request("read", "database/root-creds/pg")).data.values()) == [(1,)]
+        assert "both stored" in str(await root_node.expect_error("update", "database/rotate-root/pg"))
+    run_sql("ALTER ROLE root_of_pg LOGIN")
+    await root_node.request("update", "database/reset/pg")
+    await root_node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
+    await root_node.request("update", "database/rotate-root/pg")
+    assert run_sql("SELECT 1", *(await root_node.request("read", "database/root-creds/pg")).data.values()) == [(1,)]
 
 
-async def test_automated_rotation_can_be_suspended(owned, ask):
-    await owned.request("update", "database/config/pg", rotation_period="1h", disable_automated_rotation=True)
-    data = (await owned.request("read", "database/config/pg")).data
+async def test_automated_rotation_can_be_suspended(root_node, run_sql):
+    await root_node.request("update", "database/config/pg", rotation_period="1h", disable_automated_rotation=True)
+    data = (await root_node.request("read", "database/config/pg")).data
     names = ("rotation_period", "rotation_schedule", "rotation_window", "rotation_policy", "disable_automated_rotation")
     assert [data[name] for name in names] == [3600, "", 0, "", True]
-    owned.time += 3601
-    await revoke_all_due(owned.core.components.expiration)
-    assert ask("SELECT 1", "root_of_pg", "first") == [(1,)]
-    await owned.request("update", "database/config/pg", disable_automated_rotation=False)
-    owned.time += 3601
-    await revoke_all_due(owned.core.components.expiration)
+    root_node.time += 3601
+    await revoke_all_due(root_node.core.components.expiration)
+    assert run_sql("SELECT 1", "root_of_pg", "first") == [(1,)]
+    await root_node.request("update", "database/config/pg", disable_automated_rotation=False)
+    root_node.time += 3601
+    await revoke_all_due(root_node.core.components.expiration)
     with pytest.raises(psycopg2.OperationalError):
-        ask("SELECT 1", "root_of_pg", "first")
+        run_sql("SELECT 1", "root_of_pg", "first")
 
 
 @pytest.mark.parametrize(("field", "empty", "value"), [("auth_type", "", "gcp_iam"), ("self_managed", False, True)])
-async def test_unsupported_ways_to_log_in_are_rejected_by_name(owned, field, empty, value):
-    assert await owned.request("update", "database/config/pg", **{field: empty}) is None
-    assert f'"{field}"' in str(await owned.expect_error("update", "database/config/pg", **{field: value}))
+async def test_unsupported_auth_settings_are_rejected_by_name(root_node, field, empty, value):
+    assert await root_node.request("update", "database/config/pg", **{field: empty}) is None
+    assert f'"{field}"' in str(await root_node.expect_error("update", "database/config/pg", **{field: value}))

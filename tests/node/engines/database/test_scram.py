@@ -1,4 +1,4 @@
-"""The example of RFC 7677, section 3, against what is stored for its password."""
+"""The SCRAM verifier, checked against the example in RFC 7677, section 3."""
 
 import base64
 import hmac
@@ -14,7 +14,7 @@ MESSAGES = (
 SIGNATURE = "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
 
 
-def test_the_servers_key_signs_the_example(monkeypatch):
+def test_server_key_reproduces_the_rfc_7677_signature(monkeypatch):
     monkeypatch.setattr(scram, "random_bytes", lambda _count: base64.b64decode(SALT))
     kind, parameters, keys = scram.compute_scram_verifier("pencil").split("$")
     assert (kind, parameters) == ("SCRAM-SHA-256", f"4096:{SALT}")

@@ -12,10 +12,10 @@ from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, State
 from strongroom_node.engines.database.usernames import generate_username
 
 TEXTS = st.text(st.characters(blacklist_characters="\0", blacklist_categories=["Cs"]), min_size=1, max_size=12)
-AWKWARD = st.text(st.sampled_from("'\"`\\;$-/*{}aZ \n"), min_size=1, max_size=8)
+METACHARACTERS = st.text(st.sampled_from("'\"`\\;$-/*{}aZ \n"), min_size=1, max_size=8)
 
 
-def filled(text, dialect=POSTGRESQL, **values):
+def fill_statements(text, dialect=POSTGRESQL, **values):
     return [statement.fill(values) for statement in parse_statements([text], dialect)]
 
 
@@ -40,14 +40,14 @@ def filled(text, dialect=POSTGRESQL, **values):
         ("DO LANGUAGE plperl $$ # it's; Perl $$; SELECT 2", 2),
     ],
 )
-def test_a_semicolon_ends_a_statement_only_outside_of_quotes(text, count):
+def test_semicolon_splits_statements_only_outside_quotes_and_comments(text, count):
     assert len(parse_statements([text], POSTGRESQL)) == count
 
 
 def test_mysql_has_backslashes_and_no_dollar_quotes():
     assert len(parse_statements([r"SELECT 'it\'s;'; SELECT 2"], MYSQL)) == 2
     assert len(parse_statements(["SELECT $$; SELECT 2"], MYSQL)) == 2
-    assert filled(r"SET @a = '{{password}}'", MYSQL, password="a\\'b") == [r"SET @a = 'a\\''b'"]
+    assert fill_statements(r"SET @a = '{{password}}'", MYSQL, password="a\\'b") == [r"SET @a = 'a\\''b'"]
 
 
 @pytest.mark.parametrize(
@@ -65,83 +65,88 @@ def test_mysql_has_its_own_comments_and_quotes(text, count):
 
 
 def test_mysql_executes_versioned_comments():
-    assert filled("/*!80000 DROP USER '{{name}}' */ /*M! , '{{name}}' */", MYSQL, name="a") == [
+    assert fill_statements("/*!80000 DROP USER '{{name}}' */ /*M! , '{{name}}' */", MYSQL, name="a") == [
         "/*!80000 DROP USER 'a' */ /*M! , 'a' */"
     ]
 
 
-def test_statements_come_as_texts_arrays_and_base64():
-    two = ["CREATE USER a, b", "GRANT x TO a"]
-    for texts in (two, [";".join(two)], [json.dumps(two)], [base64.b64encode(json.dumps(two).encode()).decode()]):
-        assert [statement.text.strip() for statement in parse_statements(texts, POSTGRESQL)] == two
+def test_statements_are_accepted_as_text_json_array_or_base64():
+    statements = ["CREATE USER a, b", "GRANT x TO a"]
+    for texts in (
+        statements,
+        [";".join(statements)],
+        [json.dumps(statements)],
+        [base64.b64encode(json.dumps(statements).encode()).decode()],
+    ):
+        assert [statement.text.strip() for statement in parse_statements(texts, POSTGRESQL)] == statements
 
 
 @pytest.mark.parametrize("text", ["SELECT 'a", 'SELECT "a', "DO $a$ x $b$", "SELECT E'a\\'"])
-def test_a_text_without_an_end_is_refused(text):
+def test_unterminated_quote_is_rejected(text):
     with pytest.raises(StatementInvalid, match="unterminated"):
         parse_statements([text], POSTGRESQL)
 
 
-def test_there_are_limits():
+def test_statement_count_and_length_are_limited():
     with pytest.raises(StatementInvalid, match="at most 1000"):
         parse_statements(["SELECT 1;" * 1001], POSTGRESQL)
     with pytest.raises(StatementInvalid, match="at most 65536"):
         parse_statements(["x" * 65537], POSTGRESQL)
 
 
-def test_values_are_spelled_for_their_place():
+def test_placeholder_is_escaped_for_its_quoting_context():
     name = "a\"b'c"
     text = "CREATE ROLE {{name}}; ALTER ROLE \"{{name}}\" SET x = '{{name}}' -- {{name}}"
-    assert filled(text, name=name) == [
+    assert fill_statements(text, name=name) == [
         'CREATE ROLE "a""b\'c"',
         " ALTER ROLE \"a\"\"b'c\" SET x = 'a\"b''c' -- {{name}}",
     ]
-    assert filled("CREATE ROLE {{name}}", name="app_1") == ["CREATE ROLE app_1"]
+    assert fill_statements("CREATE ROLE {{name}}", name="app_1") == ["CREATE ROLE app_1"]
     with pytest.raises(StatementInvalid, match=r"password\}\} is not available"):
-        filled("SELECT '{{password}}'", name="x")
+        fill_statements("SELECT '{{password}}'", name="x")
     with pytest.raises(StatementInvalid, match="contains this delimiter"):
-        filled("DO $$ {{name}} $$", name="a$$b")
+        fill_statements("DO $$ {{name}} $$", name="a$$b")
 
 
 @pytest.mark.integration
-@given(AWKWARD | TEXTS)
-def test_no_value_ends_its_quotes(value):
+@given(METACHARACTERS | TEXTS)
+def test_value_cannot_escape_its_quotes(value):
     for mark, dialect in (("'", POSTGRESQL), ('"', POSTGRESQL), ("E'", POSTGRESQL), ("'", MYSQL), ("`", MYSQL)):
         text = f"SELECT {mark}{{{{name}}}}{mark[-1]}; SELECT 2"
-        (first, second) = filled(text, dialect, name=value)
-        again = parse_statements([first + ";" + second], dialect)
-        assert len(again) == 2
-        assert again[1].text.strip() == "SELECT 2"
+        (first, second) = fill_statements(text, dialect, name=value)
+        reparsed = parse_statements([first + ";" + second], dialect)
+        assert len(reparsed) == 2
+        assert reparsed[1].text.strip() == "SELECT 2"
 
 
-def test_each_value_arrives_as_it_was(ask):
-    """10,000 values, read by the server."""
+def test_escaped_values_round_trip_through_postgresql(run_sql):
+    """PostgreSQL parses 10,000 random values."""
     characters = "'\"\\;$-/*{}%aZ0 \n\té€𝄞"
     values = ["".join(secrets.choice(characters) for _ in range(1 + number % 12)) for number in range(10_000)]
     row = parse_statements(["('{{name}}', E'{{name}}')"], POSTGRESQL)[0]
-    answer = ask("VALUES " + ",".join(row.fill({"name": value}) for value in values))
-    assert answer == [(value, value) for value in values]
+    rows = run_sql("VALUES " + ",".join(row.fill({"name": value}) for value in values))
+    assert rows == [(value, value) for value in values]
 
 
-def test_postgresql_gets_a_verifier_behind_comments_too():
+def test_scram_verifier_replaces_the_password_after_leading_comments():
     statements = parse_statements(["-- reports\n/* for x */ CREATE ROLE x PASSWORD '{{password}}'"], POSTGRESQL)
     (text,) = PLUGIN.fill(statements, {"password": "open"}, "SCRAM-SHA-256$1")
     assert text.endswith("PASSWORD 'SCRAM-SHA-256$1'")
 
 
-def test_a_display_name_ends_no_quotes_in_a_text_that_is_read_twice():
+def test_quotes_in_a_display_name_are_replaced_in_the_username():
     template = "{{.DisplayName}}-{{random 8}}"
     name, _ = generate_username(template, PLUGIN, """ann" '`\\$;@a.test""", "app", 0.0)
     assert name[:-9] == "ann_ _____@a.test"
 
 
-def test_comments_without_an_end_are_read_once():
-    """Else some thousand of them would hold up the node for seconds."""
+def test_unterminated_comments_are_scanned_in_linear_time():
+    """A quadratic scan of a few thousand would block the node for seconds."""
     text = "/* " * 20_000 + "{{name}}"
-    assert filled(text, name="a") == [text]
+    assert fill_statements(text, name="a") == [text]
 
 
-def test_rights_on_all_tables_are_noticed():
+def test_schema_wide_grant_is_detected():
     assert is_schema_wide_grant("GRANT SELECT ON ALL TABLES IN SCHEMA public TO a")
     assert not is_schema_wide_grant("REVOKE SELECT ON ALL TABLES IN SCHEMA public FROM a")
     assert not is_schema_wide_grant("ON ALL a IN SCHEMA " * 20_000), "and that is found at once"

@@ -20,35 +20,35 @@ from .conftest import ROUNDS, connect
 
 
 @pytest.fixture
-def user(ask):
-    """A user that applications have."""
-    ask("CREATE ROLE app LOGIN PASSWORD 'first'")
+def user(run_sql):
+    """Create an existing application user."""
+    run_sql("CREATE ROLE app LOGIN PASSWORD 'first'")
     yield "app"
-    ask("DROP ROLE app")
+    run_sql("DROP ROLE app")
 
 
-async def given(node):
+async def read_credentials(node):
     data = (await node.request("read", "database/static-creds/app")).data
     return data["username"], data["password"]
 
 
-async def test_the_password_changes_at_once_and_in_time(node, ask, user):
+async def test_password_is_rotated_on_creation_on_schedule_and_on_demand(node, run_sql, user):
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
-    first = await given(node)
-    assert ask("SELECT 1", *first) == [(1,)]
+    first = await read_credentials(node)
+    assert run_sql("SELECT 1", *first) == [(1,)]
     with pytest.raises(psycopg2.OperationalError):
-        ask("SELECT 1", user, "first")
+        run_sql("SELECT 1", user, "first")
     assert (await node.request("read", "database/static-creds/app")).data["ttl"] == 3600
     node.time += 3599
     await revoke_all_due(node.core.components.expiration)
-    assert await given(node) == first
+    assert await read_credentials(node) == first
     node.time += 2
     await revoke_all_due(node.core.components.expiration)
-    second = await given(node)
+    second = await read_credentials(node)
     assert second != first
-    assert ask("SELECT 1", *second) == [(1,)]
+    assert run_sql("SELECT 1", *second) == [(1,)]
     await node.request("update", "database/rotate-role/app")
-    assert await given(node) != second
+    assert await read_credentials(node) != second
 
 
 async def test_a_rotation_wakes_the_watch_of_the_credentials(node, user):
@@ -66,36 +66,38 @@ async def test_a_rotation_wakes_the_watch_of_the_credentials(node, user):
     assert (await watch(indexes)).keys() == {"database/static-creds/app", "database/static-roles/app"}
 
 
-async def test_a_role_that_is_allowed_no_more_gives_nothing(node, ask, user):
+async def test_role_outside_allowed_roles_can_be_neither_read_nor_rotated(node, run_sql, user):
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     await node.request("update", "database/config/pg", allowed_roles="readonly")
-    for asked in (("read", "database/static-creds/app"), ("update", "database/rotate-role/app")):
-        assert '"app" is not an allowed role' in str(await node.expect_error(*asked))
+    for request in (("read", "database/static-creds/app"), ("update", "database/rotate-role/app")):
+        assert '"app" is not an allowed role' in str(await node.expect_error(*request))
     await node.request("update", "database/config/pg", allowed_roles="a*")
-    assert ask("SELECT 1", *await given(node)) == [(1,)]
+    assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
 
 
-async def test_the_password_of_a_role_without_a_connection_stays(node, ask, user, postgres):
+async def test_rotation_is_suspended_while_the_connection_is_missing_or_disallows_the_role(
+    node, run_sql, user, postgres
+):
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
-    first = await given(node)
-    with capture_logs() as said:
+    first = await read_credentials(node)
+    with capture_logs() as logs:
         for cause in ("update", "delete"):
             await node.request(cause, "database/config/pg", allowed_roles="readonly")
             for _ in range(3):
                 node.time += 3601
                 await revoke_all_due(node.core.components.expiration)
-    assert ask("SELECT 1", *first) == [(1,)]
-    warned = [(line["role"], line["error"]) for line in said if line["log_level"] == "warning"]
+    assert run_sql("SELECT 1", *first) == [(1,)]
+    warned = [(line["role"], line["error"]) for line in logs if line["log_level"] == "warning"]
     assert warned == [("app", "RoleNotAllowed"), ("app", "ConnectionNotConfigured")]
     await connect(node, postgres.address, allowed_roles="app")
     node.time += 3601
     await revoke_all_due(node.core.components.expiration)
-    assert await given(node) != first
+    assert await read_credentials(node) != first
 
 
-async def test_a_connection_that_takes_the_user_of_a_role_is_not_locked_out(node, ask, user, postgres):
+async def test_static_role_does_not_rotate_the_root_user_of_its_connection(node, run_sql, user, postgres):
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
-    username, password = await given(node)
+    username, password = await read_credentials(node)
     await connect(node, postgres.address, username=username, password=password)
     assert "use rotate-root" in str(await node.expect_error("update", "database/rotate-role/app"))
     node.time += 3601
@@ -103,17 +105,17 @@ async def test_a_connection_that_takes_the_user_of_a_role_is_not_locked_out(node
     await connect(node, postgres.address, username=username, password=password)
 
 
-async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, user, postgres, monkeypatch):
+async def test_changing_db_name_rotates_the_password_on_the_new_connection(node, run_sql, user, postgres, monkeypatch):
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
-    first = await given(node)
-    ask("CREATE ROLE weak LOGIN PASSWORD 'weak'")
+    first = await read_credentials(node)
+    run_sql("CREATE ROLE weak LOGIN PASSWORD 'weak'")
     await connect(node, postgres.address, "weak", username="weak", password="weak")
     assert "permission denied" in str(await node.expect_error("update", "database/static-roles/app", db_name="weak"))
-    assert await given(node) == first
+    assert await read_credentials(node) == first
     assert (await node.request("read", "database/static-roles/app")).data["db_name"] == "pg"
     node.time += 3601
     await revoke_all_due(node.core.components.expiration)
-    second = await given(node)
+    second = await read_credentials(node)
     assert second != first
 
     run, seen = PasswordRotation.run, []
@@ -127,13 +129,13 @@ async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, u
     monkeypatch.setattr(PasswordRotation, "run", read_before)
     await node.request("update", "database/static-roles/app", db_name="other", skip_import_rotation=True)
     assert "not set yet" in seen[0]
-    assert await given(node) != second
-    assert ask("SELECT 1", *await given(node)) == [(1,)]
-    ask("DROP ROLE weak")
+    assert await read_credentials(node) != second
+    assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
+    run_sql("DROP ROLE weak")
 
 
-async def test_two_users_take_turns(node, ask, user):
-    ask("CREATE ROLE app_b LOGIN")
+async def test_alternating_users_keep_the_previous_credentials_valid(node, run_sql, user):
+    run_sql("CREATE ROLE app_b LOGIN")
     await node.request(
         "update",
         "database/static-roles/app",
@@ -142,26 +144,26 @@ async def test_two_users_take_turns(node, ask, user):
         second_username="app_b",
         rotation_period="1h",
     )
-    seen = [await given(node)]
+    seen = [await read_credentials(node)]
     for _ in range(4):
         await node.request("update", "database/rotate-role/app")
-        seen.append(await given(node))
-        for account in seen[-2:]:  # what was read before works until the rotation after the next
-            assert ask("SELECT current_user", *account) == [(account[0],)]
+        seen.append(await read_credentials(node))
+        for account in seen[-2:]:  # credentials stay valid until the second rotation after the read
+            assert run_sql("SELECT current_user", *account) == [(account[0],)]
     assert [name for name, _ in seen] == ["app_b", "app", "app_b", "app", "app_b"]
     await node.request("delete", "database/static-roles/app")
-    ask("DROP ROLE app_b")
+    run_sql("DROP ROLE app_b")
 
 
-async def test_no_login_is_refused_while_two_users_take_turns(node, ask, user):
-    """Eight readers log in again and again, each at least once between two rotations."""
-    ask("CREATE ROLE app_b LOGIN")
-    turns = {"username": user, "second_username": "app_b", "rotation_period": "1h"}
-    await node.request("update", "database/static-roles/app", db_name="pg", **turns)
+async def test_no_login_fails_while_alternating_users_rotate(node, run_sql, user):
+    """Eight readers log in continuously, each at least once between two rotations."""
+    run_sql("CREATE ROLE app_b LOGIN")
+    fields = {"username": user, "second_username": "app_b", "rotation_period": "1h"}
+    await node.request("update", "database/static-roles/app", db_name="pg", **fields)
 
     async def read(has_logged_in):
         while True:
-            await asyncio.to_thread(ask, "SELECT 1", *await given(node))
+            await asyncio.to_thread(run_sql, "SELECT 1", *await read_credentials(node))
             has_logged_in.set()
 
     events = [asyncio.Event() for _ in range(8)]
@@ -170,53 +172,55 @@ async def test_no_login_is_refused_while_two_users_take_turns(node, ask, user):
         await node.request("update", "database/rotate-role/app")
         for event in events:
             event.clear()
-        everybody = asyncio.gather(*(event.wait() for event in events))
-        await asyncio.wait([everybody, *readers], return_when=asyncio.FIRST_COMPLETED)
+        all_logged_in = asyncio.gather(*(event.wait() for event in events))
+        await asyncio.wait([all_logged_in, *readers], return_when=asyncio.FIRST_COMPLETED)
         assert not [reader.exception() for reader in readers if reader.done()]
     for reader in readers:
         reader.cancel()
     await asyncio.wait(readers)
     await node.request("delete", "database/static-roles/app")
-    ask("DROP ROLE app_b")
+    run_sql("DROP ROLE app_b")
 
 
-async def test_two_users_with_other_rights_are_noticed(node, ask, user):
-    ask("CREATE ROLE app_b LOGIN; CREATE ROLE shop; CREATE ROLE stock; GRANT shop, stock TO app; GRANT stock TO app_b")
-    turns = {"username": user, "second_username": "app_b", "rotation_period": "1h"}
-    written = await node.request("update", "database/static-roles/app", db_name="pg", **turns)
+async def test_alternating_users_with_different_roles_get_a_warning(node, run_sql, user):
+    run_sql(
+        "CREATE ROLE app_b LOGIN; CREATE ROLE shop; CREATE ROLE stock; GRANT shop, stock TO app; GRANT stock TO app_b"
+    )
+    fields = {"username": user, "second_username": "app_b", "rotation_period": "1h"}
+    written = await node.request("update", "database/static-roles/app", db_name="pg", **fields)
     assert "only one of app and app_b is a member of shop:" in written.warnings[0]
     await node.request("delete", "database/static-roles/app")
-    ask("GRANT shop TO app_b")
-    assert await node.request("update", "database/static-roles/app", db_name="pg", **turns) is None
+    run_sql("GRANT shop TO app_b")
+    assert await node.request("update", "database/static-roles/app", db_name="pg", **fields) is None
     await node.request("delete", "database/static-roles/app")
-    ask("DROP ROLE app_b; DROP ROLE shop; DROP ROLE stock")
+    run_sql("DROP ROLE app_b; DROP ROLE shop; DROP ROLE stock")
 
 
-async def test_a_schedule_is_kept(node, ask, user):
-    wishes = {"db_name": "pg", "username": user, "rotation_schedule": "0 3 * * *", "rotation_window": "1h"}
-    await node.request("update", "database/static-roles/app", **wishes)
-    read = (await node.request("read", "database/static-roles/app")).data
-    assert (read["rotation_schedule"], read["rotation_window"]) == ("0 3 * * *", 3600)
-    first = await given(node)
-    missed = (node.time // 86400 + 2) * 86400 + 4.5 * 3600  # an hour and a half too late
+async def test_scheduled_rotation_runs_only_within_its_window(node, run_sql, user):
+    fields = {"db_name": "pg", "username": user, "rotation_schedule": "0 3 * * *", "rotation_window": "1h"}
+    await node.request("update", "database/static-roles/app", **fields)
+    data = (await node.request("read", "database/static-roles/app")).data
+    assert (data["rotation_schedule"], data["rotation_window"]) == ("0 3 * * *", 3600)
+    first = await read_credentials(node)
+    missed = (node.time // 86400 + 2) * 86400 + 4.5 * 3600  # 90 minutes after the scheduled time
     node.time = missed
     await revoke_all_due(node.core.components.expiration)
-    assert await given(node) == first
+    assert await read_credentials(node) == first
     node.time = missed + 23 * 3600
     await revoke_all_due(node.core.components.expiration)
-    assert await given(node) != first
+    assert await read_credentials(node) != first
 
 
-async def test_a_role_that_the_database_refuses_is_not_there(node):
-    refusal = await node.expect_error(
+async def test_static_role_is_not_stored_if_the_database_rejects_it(node):
+    error = await node.expect_error(
         "update", "database/static-roles/no", db_name="pg", username="nobody_here", rotation_period="1h"
     )
-    assert 'role "nobody_here" does not exist (SQLSTATE 42704)' in str(refusal)
+    assert 'role "nobody_here" does not exist (SQLSTATE 42704)' in str(error)
     assert isinstance(await node.expect_error("read", "database/static-roles/no"), NotFound)
 
 
 @pytest.mark.parametrize(
-    ("wishes", "said"),
+    ("fields", "message"),
     [
         ({"username": "a", "rotation_period": "1h"}, "database name is a required field"),
         ({"db_name": "pg", "rotation_period": "1h"}, "username is a required field"),
@@ -228,14 +232,14 @@ async def test_a_role_that_the_database_refuses_is_not_there(node):
         ({"db_name": "other", "username": "a", "rotation_period": "1h"}, 'with name: "other"'),
     ],
 )
-async def test_refusals_name_their_cause(node, wishes, said):
-    refusal = await node.expect_error("update", "database/static-roles/app", **wishes)
-    assert isinstance(refusal, BadRequest)
-    assert said in str(refusal)
+async def test_invalid_static_role_is_rejected(node, fields, message):
+    error = await node.expect_error("update", "database/static-roles/app", **fields)
+    assert isinstance(error, BadRequest)
+    assert message in str(error)
 
 
-async def test_a_write_keeps_a_password_that_is_being_stored():
-    """The database may have it already, and then nobody would know it."""
+async def test_role_write_preserves_the_pending_password_of_a_concurrent_rotation():
+    """The database may already have the pending password, which would otherwise be lost."""
     clock = Clock()
     store = await open_memory(clock)
     mounted = Mounted(store, ENGINE, a_mount("database"), clock)
@@ -257,40 +261,40 @@ async def test_a_write_keeps_a_password_that_is_being_stored():
     await store.close()
 
 
-async def test_a_role_that_is_written_often_has_its_password_changed_in_time(node, ask, user):
-    wishes = {"db_name": "pg", "username": user, "rotation_period": "1h"}
-    await node.request("update", "database/static-roles/app", **wishes)
-    first = await given(node)
+async def test_rewriting_a_role_does_not_postpone_its_rotation(node, run_sql, user):
+    fields = {"db_name": "pg", "username": user, "rotation_period": "1h"}
+    await node.request("update", "database/static-roles/app", **fields)
+    first = await read_credentials(node)
     node.time += 3000
-    await node.request("update", "database/static-roles/app", **wishes)
+    await node.request("update", "database/static-roles/app", **fields)
     node.time += 601
     await revoke_all_due(node.core.components.expiration)
-    assert await given(node) != first
+    assert await read_credentials(node) != first
 
 
 ROLE = {"db_name": "pg", "username": "app", "rotation_period": "1h"}
 
 
 @pytest.mark.parametrize("restriction", ["VALID UNTIL '2000-01-01'", "NOLOGIN"])
-async def test_a_password_that_cannot_be_verified_is_returned(node, ask, user, restriction):
-    ask(f"ALTER ROLE app {restriction}")
+async def test_unverifiable_password_is_stored_with_a_warning(node, run_sql, user, restriction):
+    run_sql(f"ALTER ROLE app {restriction}")
     assert "verification login" in (await node.request("update", "database/static-roles/app", **ROLE)).warnings[0]
     assert "verification login" in (await node.request("update", "database/rotate-role/app")).warnings[0]
-    ask("ALTER ROLE app LOGIN VALID UNTIL 'infinity'")
-    assert ask("SELECT 1", *await given(node)) == [(1,)]
+    run_sql("ALTER ROLE app LOGIN VALID UNTIL 'infinity'")
+    assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
 
 
-async def test_a_user_at_its_connection_limit_is_verified(node, ask, user, postgres):
+async def test_a_user_at_its_connection_limit_is_verified(node, run_sql, user, postgres):
     with closing(psycopg2.connect(f"postgresql://app:first@{postgres.address}/app")):
-        ask("ALTER ROLE app CONNECTION LIMIT 1")
+        run_sql("ALTER ROLE app CONNECTION LIMIT 1")
         assert await node.request("update", "database/static-roles/app", **ROLE) is None
         assert await node.request("update", "database/rotate-role/app") is None
-    ask("ALTER ROLE app CONNECTION LIMIT -1")
-    assert ask("SELECT 1", *await given(node)) == [(1,)]
+    run_sql("ALTER ROLE app CONNECTION LIMIT -1")
+    assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
 
 
 @pytest.mark.parametrize("error", [TimeoutError(), SystemUnreachable("too many clients")], ids=["timeout", "full"])
-async def test_a_failed_verification_does_not_affect_other_roles(node, ask, user, monkeypatch, error):
+async def test_a_failed_verification_does_not_affect_other_roles(node, run_sql, user, monkeypatch, error):
     await node.request("update", "database/static-roles/app", **ROLE)
 
     async def fail(*_arguments):
@@ -298,38 +302,38 @@ async def test_a_failed_verification_does_not_affect_other_roles(node, ask, user
 
     monkeypatch.setattr(Database, "connect", fail)
     assert "verification login" in (await node.request("update", "database/rotate-role/app")).warnings[0]
-    assert ask("SELECT 1", *await given(node)) == [(1,)]
+    assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
     lease = await node.request("read", "database/creds/readonly")
     await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
 
 
-async def test_the_old_password_stays_if_the_statements_do_not_change_it(node, ask, user):
+async def test_the_old_password_stays_if_the_statements_do_not_change_it(node, run_sql, user):
     await node.request("update", "database/static-roles/app", **ROLE)
-    first = await given(node)
+    first = await read_credentials(node)
     response = await node.request("update", "database/static-roles/app", rotation_statements="SELECT '{{name}}'")
     assert "has no {{password}}" in response.warnings[0]
     for _ in range(3):
         assert "only the old password logs in" in str(await node.expect_error("update", "database/rotate-role/app"))
-    assert await given(node) == first
-    assert ask("SELECT 1", *first) == [(1,)]
+    assert await read_credentials(node) == first
+    assert run_sql("SELECT 1", *first) == [(1,)]
 
 
-async def test_a_password_that_may_be_set_is_never_discarded(node, ask, user, monkeypatch):
+async def test_pending_password_that_may_be_in_effect_is_never_discarded(node, run_sql, user, monkeypatch):
     await node.request("update", "database/static-roles/app", **ROLE)
-    ask("ALTER ROLE app NOLOGIN")
+    run_sql("ALTER ROLE app NOLOGIN")
     partial = "ALTER ROLE app PASSWORD '{{password}}'; COMMIT; SELECT 1/0"
     for statements in (partial, "SELECT 1/0", "SELECT 1/0"):
         await node.request("update", "database/static-roles/app", rotation_statements=statements)
         assert "both stored" in str(await node.expect_error("update", "database/rotate-role/app"))
-    ask("ALTER ROLE app LOGIN")
+    run_sql("ALTER ROLE app LOGIN")
     monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     pending = (await node.request("read", "database/static-creds/app")).data["next_password"]
-    assert ask("SELECT 1", user, pending) == [(1,)]
+    assert run_sql("SELECT 1", user, pending) == [(1,)]
     await node.request("update", "database/rotate-role/app")
-    assert await given(node) == (user, pending)
+    assert await read_credentials(node) == (user, pending)
 
 
-async def test_a_resumed_rotation_sets_the_password_although_any_would_log_in(node, ask, user, monkeypatch):
+async def test_resumed_rotation_sets_the_password_under_trust_authentication(node, run_sql, user, monkeypatch):
     async def stop(*_arguments):
         raise SystemUnreachable("stopped")
 
@@ -341,10 +345,10 @@ async def test_a_resumed_rotation_sets_the_password_although_any_would_log_in(no
         await node.expect_error("update", "database/static-roles/app", **ROLE)
     monkeypatch.setattr(Database, "try_login", trust)
     await node.request("update", "database/rotate-role/app")
-    assert ask("SELECT 1", *await given(node)) == [(1,)]
+    assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
 
 
 async def test_a_connection_can_skip_the_import_rotation_of_its_roles(node, user):
     await node.request("update", "database/config/pg", skip_static_role_import_rotation=True)
     await node.request("update", "database/static-roles/app", password="first", **ROLE)
-    assert await given(node) == (user, "first")
+    assert await read_credentials(node) == (user, "first")

@@ -117,7 +117,7 @@ async def test_credentials_are_issued_while_gcp_lags_and_throttles(node, gcp, ap
     assert not account.keys
 
 
-async def test_an_outage_is_named_and_does_not_prevent_a_deletion(node, gcp, root_account):
+async def test_outage_is_reported_and_deletion_is_retried_in_the_background(node, gcp, root_account):
     await write_roleset(node, gcp, **TOKENS)
     gcp.throttle_every = 1
     error = await node.expect_error("read", "gcp/token/web")
@@ -131,7 +131,7 @@ async def test_an_outage_is_named_and_does_not_prevent_a_deletion(node, gcp, roo
 
 
 @pytest.mark.parametrize("missing_key_status", [403, 404])
-async def test_a_key_lives_as_long_as_its_lease(node, gcp, missing_key_status):
+async def test_key_is_deleted_when_its_lease_expires(node, gcp, missing_key_status):
     gcp.iam.missing_key_status = missing_key_status
     account = await write_roleset(node, gcp, **KEYS)
     short, long = [await node.request("update", "gcp/roleset/web/key", **fields) for fields in ({"ttl": "5m"}, {})]
@@ -159,7 +159,7 @@ async def test_a_denied_deletion_does_not_count_as_a_missing_key(node, gcp, deni
     assert not account.keys
 
 
-async def test_the_key_limit_names_the_keys_without_a_lease(node, gcp, root_account, app):
+async def test_key_limit_error_lists_the_unleased_keys(node, gcp, root_account, app):
     root_account.permissions = KEY_ADMIN
     await node.request("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
     foreign = [gcp.iam.add_key(app).id for _ in range(9)]

@@ -32,7 +32,7 @@ ROLES = {"roles": ["roles/a", "roles/b"]}
     ],
     ids=["hcl", "base64", "json", "json-lists"],
 )
-def test_every_notation_gives_the_same_bindings(text):
+def test_hcl_base64_and_json_bindings_are_equivalent(text):
     assert parse_bindings(text) == {"buckets/a": ("roles/a", "roles/b")}
 
 
@@ -97,7 +97,7 @@ def test_invalid_bindings_are_rejected_by_cause(text, message):
         ),
     ],
 )
-def test_every_form_of_a_name_gives_the_same_resource(url, names):
+def test_every_form_of_a_resource_name_parses_to_the_same_resource(url, names):
     for name in names:
         resource = parse_resource(name)
         assert resource.url == f"https://{url}"
@@ -105,7 +105,7 @@ def test_every_form_of_a_name_gives_the_same_resource(url, names):
 
 
 class DiscoveryValidator:
-    """Takes the place of the client, and validates each call against its discovery document."""
+    """Replaces the client, and validates each call against its discovery document."""
 
     def __init__(self):
         self.methods = []

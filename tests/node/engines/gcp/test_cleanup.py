@@ -1,4 +1,4 @@
-"""An interrupted change leaves nothing behind, and nothing foreign is deleted."""
+"""Cleanup after interrupted changes, which must spare foreign accounts and keys."""
 
 import itertools
 import math

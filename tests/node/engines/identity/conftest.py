@@ -1,4 +1,4 @@
-"""The identity engine over a store in memory, beside two auth methods and a secrets engine."""
+"""The identity engine on an in-memory store, with two auth mounts and one secrets mount."""
 
 import pytest
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory

@@ -117,13 +117,15 @@ def interrupt(number, when):
         ),
     ],
 )
-async def test_objects_last_as_long_as_their_lease(node, cluster, namespace, role, is_cluster_wide, kinds):
+async def test_objects_are_created_with_the_lease_and_deleted_when_it_expires(
+    node, cluster, namespace, role, is_cluster_wide, kinds
+):
     await node.request("update", "k8s/roles/app", **role, extra_annotations={"owner": "shop"})
     response = await node.request("update", "k8s/creds/app", cluster_role_binding=is_cluster_wide)
     objects = list_objects(cluster, namespace)
     assert objects.keys() == {f"{kind}/{response.data['service_account_name']}" for kind in ("serviceaccounts", *kinds)}
     assert all(
-        (each["labels"]["test"], each["annotations"]) == (namespace, {"owner": "shop"}) for each in objects.values()
+        (entry["labels"]["test"], entry["annotations"]) == (namespace, {"owner": "shop"}) for entry in objects.values()
     )
     assert (response.secret.ttl, response.secret.renewable) == (3600, False)
     await node.request("delete", "k8s/roles/app")
@@ -131,7 +133,7 @@ async def test_objects_last_as_long_as_their_lease(node, cluster, namespace, rol
     assert not list_objects(cluster, namespace)
 
 
-async def test_an_existing_account_gets_a_token_that_expires_with_the_lease_and_is_kept(node, cluster, namespace):
+async def test_existing_service_account_gets_a_token_and_survives_the_lease(node, cluster, namespace):
     await node.request(
         "update", "k8s/roles/app", generated_role_rules="", service_account_name="web", token_max_ttl="2h"
     )
@@ -190,7 +192,7 @@ async def test_a_foreign_object_with_the_same_name_remains(node, cluster, namesp
     assert list_objects(cluster, namespace) == before
 
 
-async def test_an_object_that_was_deleted_or_replaced_by_hand_does_not_fail_revocation(node, cluster, namespace):
+async def test_externally_deleted_or_replaced_object_does_not_fail_revocation(node, cluster, namespace):
     response = await node.request("update", "k8s/creds/app")
     name = response.data["service_account_name"]
     cluster.call("DELETE", f"{RBAC}/namespaces/{namespace}/rolebindings/{name}")
@@ -231,7 +233,7 @@ async def test_any_display_name_gives_a_valid_name(node):
     assert response.data["service_account_name"].startswith("v-s------a-app-")
 
 
-async def test_an_outage_names_the_api_and_delays_revocation(node, cluster, namespace, config):
+async def test_outage_is_reported_and_delays_revocation(node, cluster, namespace, config):
     await node.request("update", "k8s/creds/app")
     await node.request("update", "k8s/config", **config | {"kubernetes_host": "127.0.0.1:1"})
     error = await node.expect_error("update", "k8s/creds/app")
@@ -279,7 +281,7 @@ async def test_the_stored_token_is_not_sent_to_another_host(node, config):
     assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
 
 
-async def test_the_pod_s_token_is_sent_only_to_the_pod_s_cluster(node, cluster, config, tmp_path):
+async def test_pod_token_is_sent_only_to_the_local_cluster(node, cluster, config, tmp_path):
     (tmp_path / "token").write_text(config["service_account_jwt"])
     (tmp_path / "ca.crt").write_text(cluster.ca_pem)
     ca = trustme.CA()

@@ -45,7 +45,7 @@ def test_rules_are_json_or_yaml(text):
         ({"kubernetes_role_name": "a", "name_template": "{{ .RoleName"}, "invalid name_template"),
     ],
 )
-async def test_an_invalid_role_names_its_cause(fields, message):
+async def test_invalid_role_is_rejected_with_its_reason(fields, message):
     async with running_node() as node:
         await node.request("update", "sys/mounts/k8s", type="kubernetes")
         with pytest.raises(BadRequest, match=message):

@@ -26,7 +26,7 @@ async def read_metadata(node):
     return (await node.request("read", "kv/metadata/a")).data
 
 
-async def test_each_version_names_who_created_and_deleted_it(node):
+async def test_version_records_its_creator_and_deleter(node):
     await node.policy("kv", 'path "kv/*" { capabilities = ["update", "patch", "delete"] }')
     await node.request("update", "auth/token/roles/people", allowed_entity_aliases="ann")
     login = await node.request(
@@ -37,7 +37,9 @@ async def test_each_version_names_who_created_and_deleted_it(node):
     await node.request("patch", "kv/data/a", token, data={"y": 2})
     await node.request("delete", "kv/data/a")
     metadata = await read_metadata(node)
-    assert {number: (each["created_by"], each["deleted_by"]) for number, each in metadata["versions"].items()} == {
+    assert {
+        number: (version["created_by"], version["deleted_by"]) for number, version in metadata["versions"].items()
+    } == {
         "1": (ROOT | {"operation": "create"}, None),
         "2": (ann | {"operation": "patch"}, ROOT | {"operation": "delete"}),
     }
@@ -80,12 +82,12 @@ def test_a_record_that_an_earlier_release_rewrote_names_no_wrong_author():
     assert (versions["1"]["created_by"], versions["2"]["created_by"]["actor"]) == (None, "bob")
 
 
-def test_authors_are_stored_once_and_leave_with_their_versions():
+def test_authors_are_deduplicated_and_pruned_with_their_versions():
     secret = SecretMetadata("id", NOW, NOW)
     for number in range(200):
         secret, _ = record.add_version(Config(), secret, NOW, Author(f"user-{number // 5}", "update"))
     assert len(secret.authors) <= 3
-    assert [each["created_by"]["actor"] for each in secret.describe()["versions"].values()] == [
+    assert [version["created_by"]["actor"] for version in secret.describe()["versions"].values()] == [
         *["user-38"] * 5,
         *["user-39"] * 5,
     ]
@@ -102,6 +104,6 @@ def test_the_largest_record_fits_and_loses_only_its_oldest_authors():
         author = Author("\U0001f511" * ACTOR_CHARACTERS_MAX, "undelete", client_id=f"{number:044}")
         tail, _ = record.add_version(config, tail, NOW, author)
     assert len(record.encode(msgspec.structs.replace(secret, authors=tail.authors))) < VALUE_BYTES_MAX
-    authors = [each["created_by"] for each in tail.describe()["versions"].values()]
+    authors = [version["created_by"] for version in tail.describe()["versions"].values()]
     assert authors[:2] == [None, None]
-    assert [int(each["client_id"]) for each in authors[2:]] == list(range(2, AUTHORS_MAX + 2))
+    assert [int(version["client_id"]) for version in authors[2:]] == list(range(2, AUTHORS_MAX + 2))

@@ -14,44 +14,44 @@ async def put(v2, path, data, **options):
     return response.data["version"]
 
 
-async def test_write_answers_the_versions_metadata(v2):
-    answer = await v2.body("update", "data/app", {"data": {"user": "u"}})
-    assert answer == {
+async def test_write_returns_the_version_metadata(v2):
+    metadata = await v2.body("update", "data/app", {"data": {"user": "u"}})
+    assert metadata == {
         "created_time": "2023-11-14T22:13:20Z",
         "custom_metadata": None,
         "deletion_time": "",
         "destroyed": False,
         "version": 1,
     }
-    assert await v2.body("read", "data/app") == {"data": {"user": "u"}, "metadata": answer}
+    assert await v2.body("read", "data/app") == {"data": {"user": "u"}, "metadata": metadata}
 
 
 async def test_versions_are_read_by_number(v2):
     for number in (1, 2):
         await put(v2, "a", {"v": number})
     assert (await v2.body("read", "data/a", {"version": "1"}))["data"] == {"v": 1}
-    for newest in ("0", "-1", 2):
-        assert (await v2.body("read", "data/a", {"version": newest}))["data"] == {"v": 2}
+    for latest in ("0", "-1", 2):
+        assert (await v2.body("read", "data/a", {"version": latest}))["data"] == {"v": 2}
     for path, version in (("a", 3), ("a", 1 << 62), ("nothing", 0)):
         with pytest.raises(NotFound):
             await v2.request("read", f"data/{path}", {"version": version})
 
 
-async def test_json_survives_to_the_digit(v2):
+async def test_json_numbers_are_stored_without_loss_of_precision(v2):
     secret = '{"int":123456789012345678901234567890,"f":1.50,"e":1E5,"ü":"ß🔐","a":[1,{"k":null}],"b":0.10000000000000000001}'
     await v2.request("update", "data/n", body=b' { "data": %s , "options":{}}' % secret.encode())
     response = await v2.request("read", "data/n")
     assert msgspec.json.encode(response.data["data"]).decode() == secret
 
 
-async def test_the_last_of_two_members_counts_everywhere(v2):
-    """A decoder that took the first would store what the policy never saw."""
+async def test_last_duplicate_json_member_is_stored(v2):
+    """A decoder that used the first member would store a value that the policy check never saw."""
     await v2.request("update", "data/n", body=b'{"data":{"v":1},"d\\u0061ta":{"v":2}}')
     assert (await v2.body("read", "data/n"))["data"] == {"v": 2}
 
 
 @pytest.mark.parametrize("data", [{"user": "u"}, {}])
-async def test_no_data_is_refused(v2, data):
+async def test_write_without_data_is_rejected(v2, data):
     with pytest.raises(BadRequest, match="no data provided"):
         await v2.request("update", "data/a", data)
 
@@ -63,13 +63,13 @@ async def test_data_must_be_a_map(v2, data):
 
 
 @pytest.mark.parametrize("data", [{}, None])
-async def test_empty_data_is_a_version_too(v2, data):
+async def test_empty_data_creates_a_version(v2, data):
     body = msgspec.json.encode({"data": data})
     await v2.request("update", "data/e", body=body)
     assert (await v2.body("read", "data/e"))["data"] == {}
 
 
-async def test_cas(v2):
+async def test_cas_must_match_the_current_version(v2):
     assert await put(v2, "a", {"v": 1}, cas=0) == 1
     for cas in (0, 2, -1, "7"):
         with pytest.raises(BadRequest, match="did not match the current version"):
@@ -83,16 +83,16 @@ async def test_cas(v2):
         await put(v2, "b", {"v": 1}, cas=1)
 
 
-async def test_of_writers_with_one_cas_one_wins(v2):
+async def test_exactly_one_concurrent_write_with_the_same_cas_succeeds(v2):
     await put(v2, "a", {"v": 0})
-    answers = await asyncio.gather(*(put(v2, "a", {"v": n}, cas=1) for n in range(20)), return_exceptions=True)
-    assert sum(answer == 2 for answer in answers) == 1
-    assert sum(isinstance(answer, BadRequest) for answer in answers) == 19
+    responses = await asyncio.gather(*(put(v2, "a", {"v": n}, cas=1) for n in range(20)), return_exceptions=True)
+    assert sum(response == 2 for response in responses) == 1
+    assert sum(isinstance(response, BadRequest) for response in responses) == 19
     assert (await v2.body("read", "metadata/a"))["current_version"] == 2
 
 
 async def test_a_second_transaction_sees_the_first_before_it_is_applied(v2):
-    """The second write is decided while the first waits for its log entry."""
+    """The second write is evaluated while the first waits for its log entry."""
     first = asyncio.ensure_future(put(v2, "a", {"v": 1}, cas=0))
     await asyncio.sleep(0)
     assert v2.view.get("metadata/a") is None or first.done()
@@ -101,12 +101,12 @@ async def test_a_second_transaction_sees_the_first_before_it_is_applied(v2):
     assert await first == 1
 
 
-async def test_writers_without_cas_get_versions_of_their_own(v2):
+async def test_concurrent_writes_without_cas_get_distinct_versions(v2):
     versions = await asyncio.gather(*(put(v2, "a", {"v": n}) for n in range(8)))
     assert sorted(versions) == list(range(1, 9))
 
 
-async def test_cas_required(v2):
+async def test_mount_cas_required_rejects_writes_without_cas(v2):
     await v2.request("update", "config", {"cas_required": True})
     with pytest.raises(BadRequest, match="check-and-set parameter required"):
         await put(v2, "a", {"v": 1})
@@ -119,21 +119,21 @@ async def test_cas_required(v2):
         await put(v2, "a", {"v": 1})
 
 
-async def test_patch_merges_into_the_newest(v2):
+async def test_patch_merges_into_the_latest_version(v2):
     await put(v2, "a", {"keep": 1, "drop": 2, "map": {"x": 1, "y": 2}})
-    answer = await v2.body("patch", "data/a", {"data": {"drop": None, "add": "n", "map": {"y": None, "z": 3}}})
-    assert answer["version"] == 2
+    data = await v2.body("patch", "data/a", {"data": {"drop": None, "add": "n", "map": {"y": None, "z": 3}}})
+    assert data["version"] == 2
     assert (await v2.body("read", "data/a"))["data"] == {"keep": 1, "map": {"x": 1, "z": 3}, "add": "n"}
 
 
-async def test_patch_leaves_what_it_does_not_touch_to_the_digit(v2):
+async def test_patch_preserves_the_precision_of_untouched_numbers(v2):
     await v2.request("update", "data/a", body=b'{"data":{"pi":3.140000000000000000001,"v":1}}')
     await v2.request("patch", "data/a", body=b'{"data":{"v":2}}')
     response = await v2.request("read", "data/a")
     assert msgspec.json.encode(response.data["data"]) == b'{"pi":3.140000000000000000001,"v":2}'
 
 
-async def test_patch_needs_a_version_that_can_be_read(v2):
+async def test_patch_requires_a_readable_current_version(v2):
     with pytest.raises(NotFound):
         await v2.request("patch", "data/never", {"data": {"v": 1}})
     await put(v2, "a", {"v": 1})
@@ -154,23 +154,23 @@ async def test_patch_needs_a_version_that_can_be_read(v2):
         {"v": [[]] * 6000 + [{}] * 6000},
     ],
 )
-async def test_large_secrets_are_refused(v2, secret):
-    for more in ({}, {"body": msgspec.json.encode({"data": secret})}):
+async def test_oversized_secret_is_rejected(v2, secret):
+    for options in ({}, {"body": msgspec.json.encode({"data": secret})}):
         with pytest.raises(BadRequest, match=r'the secret|"data": value exceeds the limit of 10000 items'):
-            await v2.request("update", "data/a", {"data": secret}, **more)
+            await v2.request("update", "data/a", {"data": secret}, **options)
 
 
 @pytest.mark.parametrize("opening", ["[", '{"a":'])
-async def test_deep_secrets_are_refused_and_half_as_deep_ones_kept(v2, opening):
+async def test_secret_is_rejected_only_beyond_the_nesting_limit(v2, opening):
     closing = "]" if opening == "[" else "}"
 
-    def nested(depth):
+    def build_body(depth):
         return '{"data":{"d":' + opening * depth + "1" + closing * depth + "}}"
 
     with pytest.raises(BadRequest, match="nested"):
-        await v2.request("update", "data/a", body=nested(body_module.DEPTH_MAX + 1).encode())
-    await v2.request("update", "data/a", body=nested(body_module.DEPTH_MAX - 2).encode())
-    await v2.request("patch", "data/a", body=nested(body_module.DEPTH_MAX - 2).encode())
+        await v2.request("update", "data/a", body=build_body(body_module.DEPTH_MAX + 1).encode())
+    await v2.request("update", "data/a", body=build_body(body_module.DEPTH_MAX - 2).encode())
+    await v2.request("patch", "data/a", body=build_body(body_module.DEPTH_MAX - 2).encode())
     assert await v2.request("read", "subkeys/a")
 
 
@@ -181,13 +181,13 @@ async def test_a_patch_cannot_grow_a_secret_over_the_limit(v2):
     assert (await v2.body("read", "metadata/a"))["current_version"] == 1
 
 
-async def test_many_brackets_in_a_text_are_no_depth(v2):
+async def test_brackets_in_strings_do_not_count_as_nesting(v2):
     secret = {"v": "[{" * 50_000, "w": "," * 50_000}
     await put(v2, "a", secret)
     assert (await v2.body("read", "data/a"))["data"] == secret
 
 
-async def test_paths_that_look_like_versions_of_others_keep_apart(v2):
+async def test_paths_that_resemble_version_keys_do_not_collide(v2):
     await put(v2, "a", {"is": "a"})
     await put(v2, "a/1", {"is": "a/1"})
     await put(v2, "a/1/1", {"is": "a/1/1"})
@@ -197,7 +197,7 @@ async def test_paths_that_look_like_versions_of_others_keep_apart(v2):
     assert await v2.body("list", "metadata/") == {"keys": ["a/"]}
 
 
-async def test_a_secret_made_anew_never_meets_its_forerunners_data(v2):
+async def test_recreated_secret_does_not_expose_earlier_versions(v2):
     for number in (1, 2, 3):
         await put(v2, "a", {"v": number})
     await v2.request("delete", "metadata/a")
@@ -209,14 +209,14 @@ async def test_a_secret_made_anew_never_meets_its_forerunners_data(v2):
         await v2.request("read", "data/a", {"version": 2})
 
 
-async def test_the_prefix_alone_is_no_secret(v2):
+async def test_data_prefix_without_a_path_is_not_found(v2):
     for operation in ("read", "update", "delete"):
         response = await v2.request(operation, "data", {})
         assert response.missing
         assert response.warnings
 
 
-async def test_a_mount_without_prefix_points_to_the_command(v2):
+async def test_v1_style_path_gets_a_warning_with_the_kv_command(v2):
     for operation, command in (("read", "get"), ("update", "put"), ("list", "list"), ("patch", "patch")):
         response = await v2.request(operation, "app", {"v": "1"})
         assert response.missing
@@ -224,7 +224,7 @@ async def test_a_mount_without_prefix_points_to_the_command(v2):
         assert response.warnings[0].endswith(f"use 'vault kv {command}' for this operation.")
 
 
-async def test_no_secret_is_in_what_errors_print(v2):
+async def test_error_does_not_contain_the_secret(v2):
     with pytest.raises(BadRequest) as caught:
         await v2.request("update", "data/a", {"data": {"v": "hunter2" * 200_000}})
     assert "hunter2" not in repr(caught.value)

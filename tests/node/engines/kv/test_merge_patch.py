@@ -32,12 +32,12 @@ EXAMPLES = [
 
 
 @pytest.mark.parametrize(("target", "patch", "result"), EXAMPLES)
-def test_the_examples_of_the_rfc(target, patch, result):
+def test_merge_patch_matches_the_rfc_7386_examples(target, patch, result):
     assert msgspec.json.decode(merge_patch(target.encode(), patch.encode())) == msgspec.json.decode(result)
 
 
-def oracle(target, patch):
-    """The pseudocode of RFC 7386 §2."""
+def reference_merge_patch(target, patch):
+    """Apply the pseudocode of RFC 7386, section 2."""
     if not isinstance(patch, dict):
         return patch
     merged = dict(target) if isinstance(target, dict) else {}
@@ -45,7 +45,7 @@ def oracle(target, patch):
         if value is None:
             merged.pop(name, None)
         else:
-            merged[name] = oracle(merged.get(name), value)
+            merged[name] = reference_merge_patch(merged.get(name), value)
     return merged
 
 
@@ -58,29 +58,29 @@ JSON = st.recursive(
 
 @pytest.mark.integration
 @given(JSON, JSON)
-def test_as_the_pseudocode(target, patch):
+def test_merge_patch_matches_the_rfc_pseudocode(target, patch):
     merged = merge_patch(msgspec.json.encode(target), msgspec.json.encode(patch))
-    assert msgspec.json.decode(merged) == oracle(target, patch)
+    assert msgspec.json.decode(merged) == reference_merge_patch(target, patch)
 
 
-def test_a_deep_patch_is_refused():
+def test_patch_beyond_the_nesting_limit_is_rejected():
     with pytest.raises(BadRequest, match="nested"):
         merge_patch(b"{}", b'{"a":' * (DEPTH_MAX + 5) + b"1" + b"}" * (DEPTH_MAX + 5))
 
 
-def test_digits_stay():
+def test_merge_patch_preserves_number_formatting():
     merged = merge_patch(b'{"a":1.10,"b":1E400,"c":123456789012345678901234567890,"d":[0.10]}', b'{"e":2.50}')
     assert merged == b'{"a":1.10,"b":1E400,"c":123456789012345678901234567890,"d":[0.10],"e":2.50}'
 
 
-def test_a_deep_patch_costs_as_much_as_a_flat_one():
-    def seconds(depth):
+def test_merge_patch_cost_does_not_grow_with_depth():
+    def measure_seconds(depth):
         target, patch = (b'{"a":' * depth + value + b"}" * depth for value in (b'"%s"' % (b"x" * 300_000), b"1"))
         costs = []
         for _ in range(5):
-            began = time.thread_time()
+            start = time.thread_time()
             merge_patch(target, patch)
-            costs.append(time.thread_time() - began)
+            costs.append(time.thread_time() - start)
         return min(costs)
 
-    assert seconds(DEPTH_MAX - 1) < 20 * seconds(1)
+    assert measure_seconds(DEPTH_MAX - 1) < 20 * measure_seconds(1)

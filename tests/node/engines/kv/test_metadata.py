@@ -9,7 +9,7 @@ async def put(v2, path):
     await v2.request("update", f"data/{path}", {"data": {"v": 1}})
 
 
-async def test_metadata_before_any_data(v2):
+async def test_metadata_can_be_written_before_any_version(v2):
     await v2.request(
         "update",
         "metadata/a",
@@ -22,12 +22,12 @@ async def test_metadata_before_any_data(v2):
     assert metadata["custom_metadata"] == {"owner": "me"}
     with pytest.raises(NotFound):
         await v2.request("read", "data/a")
-    answer = await v2.body("update", "data/a", {"data": {"v": 1}, "options": {"cas": 0}})
-    assert answer["version"] == 1
-    assert answer["custom_metadata"] == {"owner": "me"}
+    data = await v2.body("update", "data/a", {"data": {"v": 1}, "options": {"cas": 0}})
+    assert data["version"] == 1
+    assert data["custom_metadata"] == {"owner": "me"}
 
 
-async def test_write_changes_only_what_is_given(v2, clock):
+async def test_metadata_write_keeps_omitted_fields(v2, clock):
     await put(v2, "a")
     clock.advance(10)
     await v2.request("update", "metadata/a", {"custom_metadata": {"a": "1", "b": "2"}})
@@ -42,7 +42,7 @@ async def test_write_changes_only_what_is_given(v2, clock):
     assert (await v2.body("read", "metadata/a"))["custom_metadata"] is None
 
 
-async def test_an_empty_write_makes_nothing(v2):
+async def test_empty_metadata_write_creates_nothing(v2):
     await v2.request("update", "metadata/a", {})
     assert await v2.request("read", "metadata/a") is None
 
@@ -50,19 +50,19 @@ async def test_an_empty_write_makes_nothing(v2):
 async def test_patch_merges_and_null_resets(v2):
     with pytest.raises(NotFound):
         await v2.request("patch", "metadata/a", {"max_versions": 1})
-    given = {"max_versions": 4, "cas_required": True, "delete_version_after": "1h"}
-    await v2.request("update", "metadata/a", {**given, "custom_metadata": {"a": "1", "b": "2"}})
+    fields = {"max_versions": 4, "cas_required": True, "delete_version_after": "1h"}
+    await v2.request("update", "metadata/a", {**fields, "custom_metadata": {"a": "1", "b": "2"}})
     await v2.request("patch", "metadata/a", {"custom_metadata": {"b": None, "c": "3"}})
     metadata = await v2.body("read", "metadata/a")
     assert metadata["custom_metadata"] == {"a": "1", "c": "3"}
     assert metadata["max_versions"] == 4
-    await v2.request("patch", "metadata/a", dict.fromkeys([*given, "custom_metadata"]))
+    await v2.request("patch", "metadata/a", dict.fromkeys([*fields, "custom_metadata"]))
     metadata = await v2.body("read", "metadata/a")
     assert (metadata["max_versions"], metadata["cas_required"], metadata["delete_version_after"]) == (0, False, "0s")
     assert metadata["custom_metadata"] is None
 
 
-async def test_custom_metadata_becomes_text(v2):
+async def test_custom_metadata_values_are_converted_to_strings(v2):
     await v2.request("update", "metadata/a", {"custom_metadata": {"n": 5, "t": True, "f": 1.5}})
     assert (await v2.body("read", "metadata/a"))["custom_metadata"] == {"n": "5", "t": "1", "f": "1.5"}
 
@@ -84,13 +84,13 @@ async def test_custom_metadata_becomes_text(v2):
         {str(n): "v" for n in range(65)},
     ],
 )
-async def test_custom_metadata_has_limits(v2, custom):
+async def test_invalid_custom_metadata_is_rejected(v2, custom):
     with pytest.raises(BadRequest, match="custom_metadata"):
         await v2.request("update", "metadata/b", {"custom_metadata": custom})
     assert await v2.request("read", "metadata/b") is None
 
 
-async def test_a_patch_keeps_the_limits_too(v2):
+async def test_patch_enforces_the_custom_metadata_key_limit(v2):
     await v2.request("update", "metadata/a", {"custom_metadata": {str(n): "v" for n in range(64)}})
     with pytest.raises(BadRequest, match="at most 64 keys, provided 65"):
         await v2.request("patch", "metadata/a", {"custom_metadata": {"x": "v"}})
@@ -98,13 +98,13 @@ async def test_a_patch_keeps_the_limits_too(v2):
 
 
 @pytest.mark.parametrize("number", [-1, 10_001, 5_000_000_000, "many"])
-async def test_max_versions_has_limits(v2, number):
+async def test_invalid_max_versions_is_rejected(v2, number):
     for path in ("metadata/a", "config"):
         with pytest.raises(BadRequest, match="max_versions"):
             await v2.request("update", path, {"max_versions": number})
 
 
-async def test_config_is_changed_in_part(v2):
+async def test_config_write_keeps_omitted_fields(v2):
     assert await v2.body("read", "config") == {"cas_required": False, "delete_version_after": "0s", "max_versions": 0}
     await v2.request("update", "config", {"max_versions": 5})
     await v2.request("update", "config", {"delete_version_after": "3h25m19s"})
@@ -117,12 +117,12 @@ async def test_config_is_changed_in_part(v2):
         await v2.request("update", "config", {"delete_version_after": "soon"})
 
 
-async def test_a_secrets_period_is_not_negative(v2):
+async def test_negative_delete_version_after_is_rejected_for_a_secret(v2):
     with pytest.raises(BadRequest, match="negative"):
         await v2.request("update", "metadata/a", {"delete_version_after": "-5s"})
 
 
-async def test_lists(v2):
+async def test_list_and_scan_return_secrets_until_their_metadata_is_deleted(v2):
     for path in ("b", "team/x/y", "team"):
         await put(v2, path)
     await v2.request("update", "metadata/meta-only", {"max_versions": 3})
@@ -147,7 +147,7 @@ async def test_removing_the_metadata_removes_all_data(v2):
     assert await v2.request("delete", "metadata/") is None
 
 
-async def test_subkeys(v2):
+async def test_subkeys_returns_the_structure_down_to_the_requested_depth(v2):
     secret = {"s": "x", "l": [1, {"a": "b"}], "m": {"n": {"o": 1, "p": {"q": 2}}, "e": {}}, "nul": None}
     await v2.request("update", "data/a", {"data": secret})
     n = None

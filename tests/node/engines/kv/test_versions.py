@@ -15,7 +15,7 @@ async def put(v2, path, data):
     await v2.request("update", f"data/{path}", {"data": data})
 
 
-async def test_delete_and_undelete(v2):
+async def test_deleted_version_is_readable_again_after_undelete(v2):
     await put(v2, "a", {"v": 1})
     await put(v2, "a", {"v": 2})
     await v2.request("delete", "data/a")
@@ -38,7 +38,7 @@ async def test_a_second_delete_changes_nothing(v2, clock):
     assert await v2.body("read", "metadata/a") == before
 
 
-async def test_what_is_not_there_is_passed_over(v2):
+async def test_unknown_paths_and_versions_are_ignored(v2):
     await put(v2, "a", {"v": 1})
     for group in ("delete", "undelete", "destroy"):
         assert await v2.request("update", f"{group}/never", {"versions": [1]}) is None
@@ -49,7 +49,7 @@ async def test_what_is_not_there_is_passed_over(v2):
 
 
 @pytest.mark.parametrize("group", ["delete", "undelete", "destroy"])
-async def test_version_numbers_are_needed(v2, group):
+async def test_version_numbers_are_required(v2, group):
     for data in ({}, {"versions": []}, {"versions": ""}):
         with pytest.raises(BadRequest, match=r"[Nn]o version number provided"):
             await v2.request("update", f"{group}/a", data)
@@ -57,7 +57,7 @@ async def test_version_numbers_are_needed(v2, group):
         await v2.request("update", f"{group}/a", {"versions": ["x"]})
 
 
-async def test_destroyed_data_are_gone_from_the_store(v2):
+async def test_destroy_removes_the_version_data_from_storage(v2):
     await put(v2, "a", {"v": 1})
     await put(v2, "a", {"v": 2})
     assert len(v2.view.walk("versions/")) == 2
@@ -70,14 +70,14 @@ async def test_destroyed_data_are_gone_from_the_store(v2):
     assert (await v2.request("read", "data/a", {"version": 1})).missing
 
 
-async def test_a_destroyed_newest_version_is_not_deleted_as_well(v2):
+async def test_delete_does_not_mark_a_destroyed_version_as_deleted(v2):
     await put(v2, "a", {"v": 1})
     await v2.request("update", "destroy/a", {"versions": [1]})
     await v2.request("delete", "data/a")
     assert (await v2.body("read", "metadata/a"))["versions"]["1"]["deletion_time"] == ""
 
 
-async def test_oldest_version_moves_once_the_limit_is_met(v2):
+async def test_oldest_version_advances_once_max_versions_is_reached(v2):
     await v2.request("update", "config", {"max_versions": 2})
     seen = []
     for number in (1, 2, 3, 4):
@@ -90,7 +90,7 @@ async def test_oldest_version_moves_once_the_limit_is_met(v2):
     assert len(v2.view.walk("versions/")) == 2
 
 
-async def test_the_larger_limit_holds(v2):
+async def test_larger_of_mount_and_secret_max_versions_applies(v2):
     await v2.request("update", "config", {"max_versions": 2})
     await v2.request("update", "metadata/more", {"max_versions": 3})
     await v2.request("update", "metadata/less", {"max_versions": 1})
@@ -110,7 +110,7 @@ async def test_a_lowered_limit_trims_all_at_once(v2):
     assert len(v2.view.walk("versions/")) == 2
 
 
-async def test_delete_version_after(v2, clock):
+async def test_version_is_deleted_after_delete_version_after(v2, clock):
     await v2.request("update", "metadata/a", {"delete_version_after": "2s"})
     await put(v2, "a", {"v": 1})
     assert not (await v2.request("read", "data/a")).missing
@@ -135,7 +135,7 @@ async def test_delete_version_after(v2, clock):
         ("0", "0", ""),
     ],
 )
-async def test_the_shorter_period_holds(v2, mount, secret, deleted):
+async def test_shorter_of_mount_and_secret_delete_version_after_applies(v2, mount, secret, deleted):
     await v2.request("update", "config", {"delete_version_after": mount})
     await v2.request("update", "metadata/a", {"delete_version_after": secret})
     await put(v2, "a", {"v": 1})
@@ -152,7 +152,7 @@ class ModelVersion:
 
 @dataclass
 class Model:
-    """A secret as its documentation describes it, kept in a dictionary."""
+    """Reference model of a secret, following Vault's documentation."""
 
     versions: dict[int, ModelVersion] = field(default_factory=dict)
     current: int = 0
@@ -191,60 +191,60 @@ STEPS = st.lists(
 )
 
 
-async def _play(steps):  # one branch per step of the model
+async def _run_steps(steps):  # one branch per step of the model
     clock = Clock()
     store = await open_memory(clock)
     v2 = Mounted(store, ENGINE, a_mount("kv", options={"version": "2"}), clock)
-    model, made = Model(), False
-    for what, value in steps:
+    model, exists = Model(), False
+    for action, value in steps:
         now = clock()
-        if what == "write":
+        if action == "write":
             await put(v2, "a", {"v": value})
             model.write(value, now)
-            made = True
-        elif what == "cas":
+            exists = True
+        elif action == "cas":
             try:
                 await v2.request("update", "data/a", {"data": {"v": 0}, "options": {"cas": value}})
                 assert value == model.current
                 model.write(0, now)
-                made = True
+                exists = True
             except BadRequest:
                 assert value != model.current
-        elif what in {"delete", "undelete", "destroy"}:
-            await v2.request("update", f"{what}/a", {"versions": value})
+        elif action in {"delete", "undelete", "destroy"}:
+            await v2.request("update", f"{action}/a", {"versions": value})
             for number in value:
                 version = model.versions.get(number)
                 if version is None or version.destroyed:
                     continue
-                if what == "destroy":
+                if action == "destroy":
                     version.destroyed = True
-                elif what == "undelete":
+                elif action == "undelete":
                     version.deleted = now + model.period if model.period else None
                 elif version.deleted is None or version.deleted > now:
                     version.deleted = now
-        elif what == "remove":
+        elif action == "remove":
             await v2.request("delete", "data/a")
-            newest = model.versions.get(model.current)
-            if newest is not None and model.readable(model.current, now) != "gone":
-                newest.deleted = now
-        elif what == "drop":
+            latest = model.versions.get(model.current)
+            if latest is not None and model.readable(model.current, now) != "gone":
+                latest.deleted = now
+        elif action == "drop":
             await v2.request("delete", "metadata/a")
-            model, made = Model(), False
-        elif what == "limit":
+            model, exists = Model(), False
+        elif action == "limit":
             await v2.request("update", "metadata/a", {"max_versions": value})
-            model.limit, made = value, True
-        elif what == "period":
+            model.limit, exists = value, True
+        elif action == "period":
             await v2.request("update", "metadata/a", {"delete_version_after": value})
-            model.period, made = float(value), True
+            model.period, exists = float(value), True
         else:
             clock.advance(value)
-        await _compare(v2, model, made, clock())
+        await _compare(v2, model, exists, clock())
     await store.close()
 
 
-async def _compare(v2, model, made, now):
+async def _compare(v2, model, exists, now):
     metadata = await v2.body("read", "metadata/a")
-    assert (metadata is not None) == made
+    assert (metadata is not None) == exists
     assert {int(number) for number in (metadata or {}).get("versions", {})} == set(model.versions)
     assert (metadata or {"current_version": 0})["current_version"] == model.current
     for number in range(1, model.current + 2):
@@ -257,12 +257,12 @@ async def _compare(v2, model, made, now):
         assert response.missing == (expected == "gone")
         if not response.missing:
             assert bytes(response.data["data"]) == b'{"v":%d}' % expected
-    kept = sum(not version.destroyed for version in model.versions.values())
-    assert len(v2.view.walk("versions/")) == kept
+    stored_count = sum(not version.destroyed for version in model.versions.values())
+    assert len(v2.view.walk("versions/")) == stored_count
 
 
 @pytest.mark.integration
 @settings(max_examples=60)
 @given(STEPS)
-async def test_versions_behave_as_the_model(steps):
-    await _play(steps)
+async def test_versions_match_the_reference_model(steps):
+    await _run_steps(steps)

@@ -31,7 +31,7 @@ async def node(tree, monkeypatch):
         await running.request("update", "sys/mounts/ldap", type="ldap")
         await running.request("update", "ldap/config", **tree.config)
         yield running
-    async with asyncio.timeout(60):  # the engine has closed every connection, and TLS takes a round trip for that
+    async with asyncio.timeout(60):  # the engine has closed every connection, but the TLS shutdown takes a round trip
         while not all(connection._wire.is_gone for connection in opened):
             await asyncio.sleep(0.001)
 

@@ -169,7 +169,7 @@ async def test_an_interrupted_root_rotation_keeps_a_password_that_a_replica_lack
     assert (await read_role(node))["password"] == domain.get_password("app")
 
 
-async def test_a_borrowed_password_stops_working_at_the_check_in(node, tree):
+async def test_checked_out_password_stops_working_at_check_in(node, tree):
     await node.request("update", "ldap/library/desk", service_account_names="desk1")
     password = (await node.request("update", "ldap/library/desk/check-out")).data["password"]
     assert await tree.accepts("desk1", password)

@@ -29,7 +29,7 @@ async def list_leases(node):
     return None
 
 
-async def test_an_account_has_its_groups_and_lasts_as_long_as_its_lease(node, tree):
+async def test_account_is_created_with_its_groups_and_deleted_when_the_lease_expires(node, tree):
     before = await tree.read_entries()
     response = await node.request("read", "ldap/creds/app")
     name = response.data["username"]
@@ -122,7 +122,7 @@ async def test_a_repeated_name_is_not_deleted_by_an_earlier_lease(node, tree):
     assert await tree.accepts("fixed", winner.data["password"])
 
 
-async def test_revocation_removes_what_is_left_after_changes_by_hand(node, tree):
+async def test_revocation_cleans_up_after_manual_changes(node, tree):
     group = f"dn: {tree.dn('team')}\nchangetype: modify\n%s: ou\nou: a\nou: {{{{.Username}}}}\n\n"
     await node.request(
         "update",
@@ -186,7 +186,7 @@ async def test_an_active_directory_template_in_base64_encodes_any_password(node,
     assert entry.texts("description") == [str(int(node.time) + 3600)]
 
 
-async def test_an_outage_names_the_directory_and_delays_revocation(node, tree, monkeypatch):
+async def test_outage_is_reported_and_delays_revocation(node, tree, monkeypatch):
     before = await tree.read_entries()
     async with Relay(urlsplit(tree.slapd.url).port) as relay:
         await node.request("update", "ldap/config", **tree.config | {"url": f"ldap://{relay.address}"})
@@ -206,7 +206,7 @@ async def test_an_outage_names_the_directory_and_delays_revocation(node, tree, m
         assert await tree.read_entries() == before
 
 
-async def test_a_wrong_bind_password_is_reported_and_not_shown(node):
+async def test_wrong_bind_password_is_reported_without_the_password(node):
     await node.request("update", "ldap/config", bindpass="s3cret")
     error = await node.expect_error("read", "ldap/creds/app")
     assert isinstance(error, SystemRejected)
@@ -214,12 +214,12 @@ async def test_a_wrong_bind_password_is_reported_and_not_shown(node):
     assert "s3cret" not in f"{error}{(await node.request('read', 'ldap/config')).data}"
 
 
-async def test_an_untrusted_certificate_is_named(node):
+async def test_untrusted_certificate_is_reported(node):
     await node.request("update", "ldap/config", certificate="")
     assert "certificate is not trusted" in str(await node.expect_error("read", "ldap/creds/app"))
 
 
-async def test_roles_may_be_in_folders(node, tree):
+async def test_role_names_can_be_hierarchical(node, tree):
     await node.request("update", "ldap/role/Shop/web", **tree.role)
     assert (await node.request("list", "ldap/role")).data["keys"] == ["app", "shop/"]
     assert (await node.request("list", "ldap/role/shop")).data["keys"] == ["web"]

@@ -40,7 +40,7 @@ async def test_each_account_has_one_borrower_until_its_lease_expires(node, tree)
     assert await list_available(node) == ["desk1"]
 
 
-async def test_an_old_lease_does_not_end_the_next_check_out(node, tree):
+async def test_expired_old_lease_does_not_check_in_the_next_check_out(node, tree):
     old = await node.request("update", f"{SET}/check-out", ttl=60)
     assert (await node.request("update", f"{SET}/check-in")).data == {"check_ins": ["desk1"]}
     assert not await tree.accepts(*old.data.values())

@@ -13,29 +13,29 @@ from strongroom_node.sdk.rotation import password_schedule
 OUTSIDE = "cn=svc3,ou=svc,dc=example,dc=org"
 
 
-async def read(node, role="app"):
+async def read_credentials(node, role="app"):
     return (await node.request("read", f"ldap/static-cred/{role}")).data
 
 
-async def write(node, role="app", **fields):
+async def write_role(node, role="app", **fields):
     await node.request("update", f"ldap/static-role/{role}", **{"username": "app", "rotation_period": "1h", **fields})
 
 
-async def test_a_password_is_rotated_at_once_on_schedule_and_on_request(node, tree):
-    await write(node)
-    first = await read(node)
+async def test_password_is_rotated_on_creation_on_schedule_and_on_demand(node, tree):
+    await write_role(node)
+    first = await read_credentials(node)
     assert (first["last_password"], first["ttl"]) == ("", 3600)
     assert await tree.accepts("app", first["password"])
     assert (await tree.read_entries())["app"].texts("userPassword")[0].startswith("{SSHA}")
     await advance(node, 3000)
-    await write(node)
-    assert await read(node) == first | {"ttl": 600}
+    await write_role(node)
+    assert await read_credentials(node) == first | {"ttl": 600}
     await advance(node, 601)
-    second = await read(node)
+    second = await read_credentials(node)
     assert second["last_password"] == first["password"]
     assert not await tree.accepts("app", first["password"])
     await node.request("update", "ldap/rotate-role/app")
-    third = await read(node)
+    third = await read_credentials(node)
     assert third["last_password"] == second["password"]
     await node.request("delete", "ldap/static-role/app")
     await advance(node, 7200)
@@ -43,34 +43,34 @@ async def test_a_password_is_rotated_at_once_on_schedule_and_on_request(node, tr
 
 
 async def test_a_rotation_that_misses_its_window_waits(node):
-    await write(node, rotation_period=None, rotation_schedule="0 3 * * *", rotation_window="1h")
-    first = await read(node)
+    await write_role(node, rotation_period=None, rotation_schedule="0 3 * * *", rotation_window="1h")
+    first = await read_credentials(node)
     await advance(node, first["ttl"] + 3601)
-    assert (await read(node))["password"] == first["password"]
-    await advance(node, (await read(node))["ttl"] + 1)
-    assert (await read(node))["last_password"] == first["password"]
+    assert (await read_credentials(node))["password"] == first["password"]
+    await advance(node, (await read_credentials(node))["ttl"] + 1)
+    assert (await read_credentials(node))["last_password"] == first["password"]
 
 
 async def test_the_import_rotation_can_be_skipped(node, tree):
     await node.request("update", "ldap/config", skip_static_role_import_rotation=True)
-    await write(node)
-    await write(node, "desk", username="desk1", skip_import_rotation=False)
-    assert ((await read(node))["password"], await tree.accepts("app", "app-pw")) == ("", True)
+    await write_role(node)
+    await write_role(node, "desk", username="desk1", skip_import_rotation=False)
+    assert ((await read_credentials(node))["password"], await tree.accepts("app", "app-pw")) == ("", True)
     assert not await tree.accepts("desk1", "desk1-pw")
     await advance(node, 3601)
-    assert await tree.accepts("app", (await read(node))["password"])
+    assert await tree.accepts("app", (await read_credentials(node))["password"])
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
 async def test_an_interrupted_rotation_loses_no_password(node, tree, when, monkeypatch):
     monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
-    await write(node)
+    await write_role(node)
     with interrupt("set_password", 1, when):
         assert isinstance(await node.expect_error("update", "ldap/rotate-role/app"), SystemUnreachable)
-    pending = await read(node)
+    pending = await read_credentials(node)
     assert await tree.accepts("app", pending["password" if when == "before" else "next_password"])
     await advance(node, 61)
-    assert (await read(node))["password"] == pending["next_password"]
+    assert (await read_credentials(node))["password"] == pending["next_password"]
     assert await tree.accepts("app", pending["next_password"])
 
 
@@ -87,10 +87,10 @@ async def test_an_interrupted_rotation_loses_no_password(node, tree, when, monke
     ],
 )
 async def test_a_rejected_role_is_not_stored_and_changes_nothing(node, tree, fields, message):
-    await write(node)
+    await write_role(node)
     before = await tree.read_entries()
     with pytest.raises(BadRequest) as error:
-        await write(node, "other", **fields)
+        await write_role(node, "other", **fields)
     assert message in str(error.value)
     assert (await node.request("list", "ldap/static-role")).data["keys"] == ["app"]
     await advance(node, 61)
@@ -100,21 +100,21 @@ async def test_a_rejected_role_is_not_stored_and_changes_nothing(node, tree, fie
 async def test_an_ambiguous_name_is_rejected(node):
     await node.request("update", "ldap/config", userattr="objectClass")
     with pytest.raises(BadRequest, match="more than one entry"):
-        await write(node, username="person")
+        await write_role(node, username="person")
 
 
 async def test_a_name_with_special_characters_is_found(node, tree):
     await tree.add_account("Zoë (x), *")
-    await write(node, username="Zoë (x), *")
-    assert await tree.accepts(r"Zoë (x)\, *", (await read(node))["password"])
+    await write_role(node, username="Zoë (x), *")
+    assert await tree.accepts(r"Zoë (x)\, *", (await read_credentials(node))["password"])
 
 
 async def test_active_directory_gets_a_quoted_utf16_password(node, tree):
     await tree.add_account("ad", userPrincipalName="ad@example.org")
     await node.request("delete", "ldap/config")
     await node.request("update", "ldap/config", **tree.config, schema="ad")
-    await write(node, username="ad@example.org")
-    expected = f'"{(await read(node))["password"]}"'.encode("utf-16-le")
+    await write_role(node, username="ad@example.org")
+    expected = f'"{(await read_credentials(node))["password"]}"'.encode("utf-16-le")
     assert (await tree.read_entries())["ad"].attributes["unicodepwd"] == [expected]
 
 
@@ -122,8 +122,8 @@ async def test_active_directory_gets_a_quoted_utf16_password(node, tree):
 async def test_racf_gets_a_password_that_has_not_expired(node, tree, kind, attribute):
     await tree.add_account("host", racfid="HOST")
     await node.request("update", "ldap/config", schema="racf", userattr="", credential_type=kind, length=8)
-    await write(node, username="HOST")
-    entry, password = (await tree.read_entries())["host"], (await read(node))["password"]
+    await write_role(node, username="HOST")
+    entry, password = (await tree.read_entries())["host"], (await read_credentials(node))["password"]
     assert (entry.texts(attribute), entry.texts("racfAttributes"), len(password)) == ([password], ["noexpired"], 8)
 
 
@@ -132,8 +132,8 @@ async def test_a_directory_without_password_modify_gets_a_plain_modification(nod
         raise DirectoryErrorResult(2)
 
     monkeypatch.setattr(Connection, "set_password", reject)
-    await write(node)
-    assert await tree.accepts("app", (await read(node))["password"])
+    await write_role(node)
+    assert await tree.accepts("app", (await read_credentials(node))["password"])
 
 
 async def test_requests_succeed_during_root_rotations(node, tree):
@@ -149,12 +149,12 @@ async def test_the_engine_works_after_an_interrupted_root_rotation(node, tree, m
     with interrupt(method, number, when):
         assert isinstance(await node.expect_error("update", "ldap/rotate-root"), SystemUnreachable)
     node.time += 2
-    await write(node)
+    await write_role(node)
     await advance(node, 61)
     assert await tree.accepts("vault", MANAGER_PASSWORD) is ((method, number) == ("bind", 1))
     await node.request("update", "ldap/rotate-root")
     await node.request("update", "ldap/rotate-role/app")
-    assert await tree.accepts("app", (await read(node))["password"])
+    assert await tree.accepts("app", (await read_credentials(node))["password"])
 
 
 async def test_the_root_password_is_rotated_on_a_period_unless_that_is_disabled(node, tree):
@@ -167,29 +167,29 @@ async def test_the_root_password_is_rotated_on_a_period_unless_that_is_disabled(
     assert (
         (await node.request("read", "ldap/config")).data["last_bind_password_rotation"].startswith("2023-11-15T00:13")
     )
-    await write(node)
+    await write_role(node)
 
 
 async def test_a_rotated_root_password_is_replaced_only_by_one_that_works(node, tree):
     await node.request("update", "ldap/rotate-root")
     assert "rotated password stays" in (await node.request("update", "ldap/config", **tree.config)).warnings[0]
-    await write(node)
+    await write_role(node)
     async with tree.connect() as admin:
         await admin.set_password(tree.dn("vault"), MANAGER_PASSWORD)
     assert await node.request("update", "ldap/config", **tree.config) is None
     await node.request("update", "ldap/rotate-role/app")
 
 
-async def test_a_rotated_root_password_is_not_kept_for_another_server(node, tree):
+async def test_rotated_root_password_blocks_changing_the_server(node, tree):
     await node.request("update", "ldap/rotate-root")
     for fields in ({}, {"bindpass": "guess"}):
         error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, **fields)
         assert "never sent to another server" in str(error)
     assert (await node.request("read", "ldap/config")).data["url"] == tree.config["url"]
-    await write(node)
+    await write_role(node)
 
 
-async def test_a_pending_root_password_is_not_kept_for_another_server(node, tree):
+async def test_pending_root_password_blocks_changing_the_server(node, tree):
     with interrupt("set_password", 1, "after"):
         await node.expect_error("update", "ldap/rotate-root")
     error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass=MANAGER_PASSWORD)
@@ -206,14 +206,14 @@ async def test_a_request_in_flight_does_not_send_a_new_root_password_to_the_form
 
     monkeypatch.setattr(Connection, "bind", reconfigure_and_reject)
     with pytest.raises(RequestError):
-        await write(node)
+        await write_role(node)
     assert sent == [MANAGER_PASSWORD]
 
 
 async def test_the_bind_account_is_recognized_in_another_spelling(node, tree):
     await node.request("update", "ldap/config", binddn=tree.dn(r"v\61ult"))
     with pytest.raises(BadRequest, match="use rotate-root"):
-        await write(node, username="vault")
+        await write_role(node, username="vault")
 
 
 async def test_a_missing_password_policy_is_accepted_and_changes_no_password(node, tree):

@@ -44,12 +44,12 @@ async def unconfigured():
         ("library/manage/a", {"service_account_names": "a"}, "cannot start with manage/"),
     ],
 )
-async def test_an_invalid_write_names_its_cause(unconfigured, path, fields, message):
+async def test_invalid_write_is_rejected_with_its_reason(unconfigured, path, fields, message):
     with pytest.raises(BadRequest, match=message):
         await unconfigured.request("update", f"ldap/{path}", **fields)
 
 
-async def test_the_former_name_of_the_engine_stays_the_type_of_its_mount(unconfigured):
+async def test_openldap_alias_remains_the_mount_type(unconfigured):
     assert (await unconfigured.request("read", "sys/mounts/ldap")).data["type"] == "openldap"
 
 
@@ -58,7 +58,7 @@ async def test_a_setting_of_the_auth_method_gets_a_warning(unconfigured):
 
 
 @given(st.text(min_size=1, max_size=100))
-def test_no_display_name_adds_a_record_an_attribute_or_a_part_of_a_dn(display_name):
+def test_display_name_cannot_inject_ldif_records_attributes_or_rdns(display_name):
     role = Role(**ROLE)
     username = generate_username(role, "app", display_name, 0)
     (record,) = plan_account(role, build_values(username, "pw", "app", display_name, (0, 0))).creation.records

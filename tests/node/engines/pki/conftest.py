@@ -1,4 +1,4 @@
-"""A PKI mount over a store in memory. Keys are EC: an RSA key takes as long as a hundred of these tests."""
+"""A PKI mount on an in-memory store. Keys are EC, because generating an RSA key takes as long as 100 tests."""
 
 import pytest
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory
@@ -9,7 +9,7 @@ from strongroom_node.engines.pki import ENGINE
 
 @pytest.fixture
 async def pki():
-    """A mount without an authority."""
+    """Mount the engine without an issuer."""
     clock = Clock()
     store = await open_memory(clock)
     yield Mounted(store, ENGINE, a_mount("pki"), clock)
@@ -18,12 +18,12 @@ async def pki():
 
 @pytest.fixture
 def hierarchy():
-    """The kind of issuer that `authority` has. A module overrides this to run with each of `HIERARCHIES`."""
+    """Select the kind of issuer for `authority`. A module overrides this to run with each of `HIERARCHIES`."""
     return "root"
 
 
 @pytest.fixture
 async def authority(pki, hierarchy):
-    """A mount with a default issuer."""
+    """Mount the engine with a default issuer."""
     await set_up_mount(pki, hierarchy)
     return pki

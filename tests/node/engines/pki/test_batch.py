@@ -5,52 +5,52 @@ import pytest
 from strongroom_node.engines.pki.batch import BATCH_JOBS_MAX, BatchScheduler, run_unbatched
 
 
-async def test_each_gets_what_its_own_work_gives():
-    together = BatchScheduler()
-    found = await asyncio.gather(*(together.run(int, text) for text in ("1", "x", "3")), return_exceptions=True)
-    assert (found[0], type(found[1]), found[2]) == (1, ValueError, 3)
+async def test_each_job_gets_its_own_result_or_exception():
+    scheduler = BatchScheduler()
+    results = await asyncio.gather(*(scheduler.run(int, text) for text in ("1", "x", "3")), return_exceptions=True)
+    assert (results[0], type(results[1]), results[2]) == (1, ValueError, 3)
 
 
-def counting(taken, name, steps):
+def count_steps(log, name, steps):
     for step in range(steps):
-        taken.append(f"{name}{step}")
+        log.append(f"{name}{step}")
         yield
     return int(name)
 
 
-async def test_all_take_a_step_before_any_takes_the_next():
-    together, taken = BatchScheduler(), []
-    work = [together.run_steps(counting(taken, *each)) for each in (("1", 3), ("x", 1), ("3", 2))]
-    found = await asyncio.gather(*work, return_exceptions=True)
-    assert taken == ["10", "x0", "30", "11", "31", "12"]
-    assert (found[0], type(found[1]), found[2]) == (1, ValueError, 3)
+async def test_all_jobs_run_a_step_before_any_runs_the_next():
+    scheduler, log = BatchScheduler(), []
+    work = [scheduler.run_steps(count_steps(log, *item)) for item in (("1", 3), ("x", 1), ("3", 2))]
+    results = await asyncio.gather(*work, return_exceptions=True)
+    assert log == ["10", "x0", "30", "11", "31", "12"]
+    assert (results[0], type(results[1]), results[2]) == (1, ValueError, 3)
 
 
-async def test_a_panic_of_a_library_ends_its_own_work_only():
+async def test_base_exception_fails_only_its_own_job():
     class Panic(BaseException):
         pass
 
     def panic():
         raise Panic
 
-    together = BatchScheduler()
-    work = [together.run_steps(counting([], "1", 2)), together.run(panic), together.run(int, "3")]
-    found = await asyncio.wait_for(asyncio.gather(*work, return_exceptions=True), 60)
-    assert (found[0], type(found[1]), found[2]) == (1, Panic, 3)
+    scheduler = BatchScheduler()
+    work = [scheduler.run_steps(count_steps([], "1", 2)), scheduler.run(panic), scheduler.run(int, "3")]
+    results = await asyncio.wait_for(asyncio.gather(*work, return_exceptions=True), 60)
+    assert (results[0], type(results[1]), results[2]) == (1, Panic, 3)
 
 
-def test_steps_can_be_taken_alone():
-    taken = []
-    assert (run_unbatched(counting(taken, "7", 2)), taken) == (7, ["70", "71"])
+def test_steps_can_run_unbatched():
+    log = []
+    assert (run_unbatched(count_steps(log, "7", 2)), log) == (7, ["70", "71"])
 
 
-async def request(together, *work):
-    return await together.run(*work)
+async def submit(scheduler, *work):
+    return await scheduler.run(*work)
 
 
-async def test_others_have_their_turn_between_many():
-    together, done, seen = BatchScheduler(), [], []
-    work = [asyncio.create_task(request(together, done.append, number)) for number in range(2 * BATCH_JOBS_MAX + 1)]
+async def test_scheduler_yields_to_the_event_loop_between_batches():
+    scheduler, done, seen = BatchScheduler(), [], []
+    work = [asyncio.create_task(submit(scheduler, done.append, number)) for number in range(2 * BATCH_JOBS_MAX + 1)]
     while len(done) < len(work):
         await asyncio.sleep(0)
         seen.append(len(done))
@@ -58,9 +58,9 @@ async def test_others_have_their_turn_between_many():
     assert done == list(range(len(work)))
 
 
-async def test_what_nobody_waits_for_is_left_out():
-    together, done = BatchScheduler(), []
-    first, second = (asyncio.create_task(request(together, done.append, number)) for number in range(2))
+async def test_cancelled_job_is_skipped():
+    scheduler, done = BatchScheduler(), []
+    first, second = (asyncio.create_task(submit(scheduler, done.append, number)) for number in range(2))
     await asyncio.sleep(0)
     first.cancel()
     await second

@@ -25,16 +25,16 @@ CONSTRAINT_FIELDS = {
 DNS, EMAIL, URI = x509.DNSName, x509.RFC822Name, x509.UniformResourceIdentifier
 
 
-def network(text):
+def parse_network(text):
     return x509.IPAddress(ip_network(text))
 
 
 CONSTRAINTS = x509.NameConstraints(
     [
-        *(DNS("shop.test"), DNS(".b.test"), network("10.0.0.0/8"), network("2001:db8::/32")),
+        *(DNS("shop.test"), DNS(".b.test"), parse_network("10.0.0.0/8"), parse_network("2001:db8::/32")),
         *(EMAIL("shop.test"), URI(".shop.test")),
     ],
-    [DNS("prod.shop.test"), network("10.1.0.0/16"), EMAIL("boss@shop.test"), URI("vault.shop.test")],
+    [DNS("prod.shop.test"), parse_network("10.1.0.0/16"), EMAIL("boss@shop.test"), URI("vault.shop.test")],
 )
 
 
@@ -77,7 +77,7 @@ async def test_constraints_of_the_request_and_of_the_csr_both_apply(authority):
     fields |= {"permitted_email_addresses": "ann@shop.test,ann@a.shop.test", "excluded_dns_domains": "x.b.test"}
     combined = extension_of(load_issued(await sign(authority, csr, use_csr_values=True, **fields)), type(CONSTRAINTS))
     assert set(combined.permitted_subtrees) == {
-        *(DNS("a.shop.test"), DNS(".b.test"), network("10.0.0.0/8"), EMAIL("ann@shop.test"), URI(".shop.test"))
+        *(DNS("a.shop.test"), DNS(".b.test"), parse_network("10.0.0.0/8"), EMAIL("ann@shop.test"), URI(".shop.test"))
     }
     assert set(combined.excluded_subtrees) == {DNS("x.b.test"), *CONSTRAINTS.excluded_subtrees}
     for disjoint in ({"permitted_dns_domains": "myshop.test"}, {"permitted_ip_ranges": "11.0.0.0/8"}):

@@ -1,4 +1,4 @@
-"""Files are sent again only when they have changed."""
+"""Conditional requests for CA certificates and CRLs, with `If-Modified-Since`."""
 
 from support.harness.node import running_node
 
@@ -8,13 +8,13 @@ from strongroom_node.engines.pki.conditional import STABLE_AFTER_SECONDS
 ROOT = {"common_name": "R", "key_type": "ec", "ttl": "700h"}
 
 
-async def test_a_client_that_has_a_file_gets_no_other():
+async def test_unchanged_file_returns_304_for_if_modified_since():
     async with running_node() as node:
 
         async def fetch(path, since=""):
             headers = {"If-Modified-Since": since} if since else {}
-            answer = await node.request("read", f"pki/{path}", "", headers=headers)
-            return answer.raw.status, answer.headers.get("Last-Modified", "")
+            response = await node.request("read", f"pki/{path}", "", headers=headers)
+            return response.raw.status, response.headers.get("Last-Modified", "")
 
         await node.request("update", "sys/mounts/pki", type="pki")
         await node.request("update", "pki/root/generate/internal", **ROOT)
@@ -28,13 +28,13 @@ async def test_a_client_that_has_a_file_gets_no_other():
             assert await fetch(path, time) == (304, time)
             assert await fetch(path, "Thu, 01 Jan 1970 00:00:00 GMT") == (200, time)
             assert await fetch(path, "yesterday") == (200, time)
-        made = await node.request("update", "pki/issue/r", common_name="a.test")
-        await node.request("update", "pki/revoke", serial_number=made.data["serial_number"])
+        issued = await node.request("update", "pki/issue/r", common_name="a.test")
+        await node.request("update", "pki/revoke", serial_number=issued.data["serial_number"])
         assert await fetch("crl", times["crl"]) == (200, "")
         assert await fetch("ca", times["ca"]) == (304, times["ca"])
 
 
-async def test_few_times_are_kept(authority, monkeypatch):
+async def test_last_modified_cache_is_bounded(authority, monkeypatch):
     monkeypatch.setattr(conditional, "CACHE_ENTRIES_MAX", 2)
     for path in ("ca", "ca/pem", "crl", "crl/pem"):
         assert (await authority.request("read", path)).raw.status == 200

@@ -1,4 +1,4 @@
-"""An operator's session with the PKI engine, in one shell, with our command under the name `vault`."""
+"""Vault's usual commands for a root and an intermediate CA, run in one shell with our binary as `vault`."""
 
 import shutil
 import subprocess
@@ -33,7 +33,7 @@ vault write pki_int/roles/developer \
     max_ttl="720h"
 vault write pki_int/issue/developer common_name="app.example.com" ttl="24h"
 """
-# Enough of jq for these commands, where it is not installed.
+# A minimal replacement for jq, used if it is not installed.
 JQ = f"""#!{sys.executable}
 import json, sys
 found = json.load(sys.stdin)
@@ -45,7 +45,7 @@ print(found)
 
 @pytest.mark.integration
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="NO OPENSSL: the chain was not verified")
-def test_commands_run_unchanged_and_openssl_takes_the_chain(tmp_path):
+def test_vault_commands_build_a_chain_that_openssl_verifies(tmp_path):
     tools, work = tmp_path / "tools", tmp_path / "work"
     tools.mkdir()
     work.mkdir()
@@ -56,7 +56,7 @@ def test_commands_run_unchanged_and_openssl_takes_the_chain(tmp_path):
     with running_dev() as server:
         environment = clean_environment(work, {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token})
         environment["PATH"] = f"{tools}:{environment['PATH']}"
-        done = subprocess.run(
+        process = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", COMMANDS],
             cwd=work,
             check=False,
@@ -65,9 +65,9 @@ def test_commands_run_unchanged_and_openssl_takes_the_chain(tmp_path):
             text=True,
             timeout=200,
         )
-    assert done.returncode == 0, done.stdout + done.stderr
-    answers = done.stdout
-    for told in (
+    assert process.returncode == 0, process.stdout + process.stderr
+    output = process.stdout
+    for message in (
         "Success! Enabled the pki secrets engine at: pki/",
         "Success! Tuned the secrets engine at: pki/",
         "Success! Enabled the pki secrets engine at: pki_int/",
@@ -77,23 +77,23 @@ def test_commands_run_unchanged_and_openssl_takes_the_chain(tmp_path):
         "max_ttl",
         "private_key_type",
     ):
-        assert told in answers
+        assert message in output
 
     (root,) = x509.load_pem_x509_certificates((work / "CA_cert.crt").read_bytes())
     assert (work / "CA_cert.crt").read_text().strip().startswith("-----BEGIN CERTIFICATE-----")
     assert root.public_key().key_size == 2048
     assert (root.not_valid_after_utc - root.not_valid_before_utc).days == 3650
 
-    intermediate, above = x509.load_pem_x509_certificates((work / "intermediate.cert.pem").read_bytes())
-    assert above == root
+    intermediate, parent = x509.load_pem_x509_certificates((work / "intermediate.cert.pem").read_bytes())
+    assert parent == root
     assert intermediate.subject.rfc4514_string() == "CN=Example.com Intermediate Authority"
-    places = intermediate.extensions.get_extension_for_class(x509.CRLDistributionPoints).value
-    assert places[0].full_name[0].value == "http://vault.example.com:8200/v1/pki/crl"
+    distribution_points = intermediate.extensions.get_extension_for_class(x509.CRLDistributionPoints).value
+    assert distribution_points[0].full_name[0].value == "http://vault.example.com:8200/v1/pki/crl"
 
-    last = answers[answers.index("ca_chain") :]
+    last = output[output.index("ca_chain") :]
     leaf = next(
         certificate
-        for certificate in x509.load_pem_x509_certificates(_certificates(last))
+        for certificate in x509.load_pem_x509_certificates(_extract_certificates(last))
         if certificate.subject.rfc4514_string() == "CN=app.example.com"
     )
     assert (leaf.not_valid_after_utc - leaf.not_valid_before_utc).total_seconds() == 24 * 3600 + 30
@@ -117,11 +117,11 @@ def test_commands_run_unchanged_and_openssl_takes_the_chain(tmp_path):
     assert verified.stdout.strip() == "leaf.pem: OK", verified.stderr
 
 
-def _certificates(shown):
-    """The certificates of a printed table, without its first column and the brackets of lists."""
+def _extract_certificates(table):
+    """Return the PEM blocks of a CLI table, without its first column and list brackets."""
     lines = (
         line.split()[-1] if "-----" not in line else line[line.index("-----") :]
-        for line in shown.splitlines()
+        for line in table.splitlines()
         if line.strip()
     )
     return "\n".join(line.strip("[],") for line in lines).encode()

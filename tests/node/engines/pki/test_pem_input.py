@@ -53,11 +53,11 @@ async def test_a_file_name_is_recognized(error_for, path, field):
     ],
     ids=range(10),
 )
-async def test_the_wrong_kind_of_file_is_named(error_for, fields, value, message):
+async def test_wrong_pem_type_is_reported(error_for, fields, value, message):
     for path, field in fields:
         assert message in await error_for(path, field, value)
 
 
-async def test_a_csr_is_found_behind_its_key_and_under_any_label(authority):
+async def test_csr_is_accepted_after_its_key_and_with_any_label(authority):
     for text in (f"{OTHER.key_pem}\n{CSR}", *(CSR.replace("CERTIFICATE REQUEST", label) for label in ("CSR", "REQ"))):
         assert await authority.body("update", "sign-verbatim", {"csr": text, "ttl": "1h"})

@@ -1,4 +1,4 @@
-"""What roles let through, rule by rule. One wrong yes gives somebody a certificate for another's name."""
+"""Role policy, rule by rule. A wrong approval issues a certificate for a name that the caller does not own."""
 
 import pytest
 from hypothesis import given
@@ -20,18 +20,22 @@ LIMITS = ValidityLimits(ttl_default=3600, ttl_max=7200, issuer_ends=NOW + 100_00
 SUB = {"allowed_domains": ("example.com",), "allow_subdomains": True, "allow_localhost": False}
 
 
-def refused(role=None, limits=LIMITS, display_name="", **asked):
-    """The first refusal, as its text and the name of its rule; None if there is none."""
-    asked = {"common_name": "a.example.com", **asked}
-    found = evaluate_request(Role(**{**SUB, **(role or {})}), CertificateRequest(**asked), display_name, limits, NOW)
-    return None if isinstance(found, ApprovedRequest) else (found[0].text, found[0].rule.partition(":")[0])
+def find_rejection(role=None, limits=LIMITS, display_name="", **fields):
+    """Return the text and rule name of the first rejection, or None if the request is approved."""
+    fields = {"common_name": "a.example.com", **fields}
+    decision = evaluate_request(
+        Role(**{**SUB, **(role or {})}), CertificateRequest(**fields), display_name, limits, NOW
+    )
+    return None if isinstance(decision, ApprovedRequest) else (decision[0].text, decision[0].rule.partition(":")[0])
 
 
-def allowed(role=None, limits=LIMITS, display_name="", **asked):
-    asked = {"common_name": "a.example.com", **asked}
-    found = evaluate_request(Role(**{**SUB, **(role or {})}), CertificateRequest(**asked), display_name, limits, NOW)
-    assert isinstance(found, ApprovedRequest), found
-    return found
+def approve(role=None, limits=LIMITS, display_name="", **fields):
+    fields = {"common_name": "a.example.com", **fields}
+    decision = evaluate_request(
+        Role(**{**SUB, **(role or {})}), CertificateRequest(**fields), display_name, limits, NOW
+    )
+    assert isinstance(decision, ApprovedRequest), decision
+    return decision
 
 
 @pytest.mark.parametrize(
@@ -84,11 +88,11 @@ def allowed(role=None, limits=LIMITS, display_name="", **asked):
         ({"allowed_domains": ("",), "allow_subdomains": True, "allow_bare_domains": True}, "com.", "enforce_hostnames"),
     ],
 )
-def test_a_name_and_its_rule(role, name, rule):
+def test_name_is_allowed_or_rejected_by_the_expected_rule(role, name, rule):
     assert find_violated_rule(Role(**role), name, "").partition(":")[0] == rule
 
 
-def test_the_display_name_of_a_token():
+def test_allow_token_displayname_permits_the_display_name():
     role = Role(allow_token_displayname=True, allow_localhost=False)
     below = Role(allow_token_displayname=True, allow_localhost=False, allow_subdomains=True)
     assert not find_violated_rule(role, "ann.org", "ann.org")
@@ -101,7 +105,7 @@ def test_the_display_name_of_a_token():
 
 @pytest.mark.integration
 @given(st.text(alphabet="ab*.@-E\0 ", max_size=20), st.sampled_from([SUB, {"allowed_domains": ("b.a",)}]))
-def test_what_is_allowed_belongs_to_a_domain(name, role):
+def test_allowed_name_is_always_under_an_allowed_domain(name, role):
     role = {**role, "allow_localhost": False, "allow_subdomains": True}
     domain = role["allowed_domains"][0]
     if not find_violated_rule(Role(**role), name, ""):
@@ -109,117 +113,128 @@ def test_what_is_allowed_belongs_to_a_domain(name, role):
         assert name.count("@") <= 1
 
 
-def test_a_common_name():
-    assert refused(common_name="")[1] == "require_cn"
-    assert allowed({"require_cn": False}, common_name="").common_name == ""
-    assert refused({"cn_validations": ("email",)}) == (
+def test_common_name_follows_require_cn_and_cn_validations():
+    assert find_rejection(common_name="")[1] == "require_cn"
+    assert approve({"require_cn": False}, common_name="").common_name == ""
+    assert find_rejection({"cn_validations": ("email",)}) == (
         "common name a.example.com not allowed by this role",
         "cn_validations",
     )
-    assert refused({"cn_validations": ("hostname",)}, common_name="x@a.example.com")[1] == "cn_validations"
-    assert allowed({"cn_validations": ("disabled",), "enforce_hostnames": False}, common_name="Ann B.").hosts == ()
-    assert refused({"cn_validations": ("disabled",)}, common_name="evil.com")[0] == (
+    assert find_rejection({"cn_validations": ("hostname",)}, common_name="x@a.example.com")[1] == "cn_validations"
+    assert approve({"cn_validations": ("disabled",), "enforce_hostnames": False}, common_name="Ann B.").hosts == ()
+    assert find_rejection({"cn_validations": ("disabled",)}, common_name="evil.com")[0] == (
         "subject alternate name evil.com not allowed by this role"
     )
-    assert refused(exclude_common_name=True, common_name="evil.com")[1] == "allowed_domains"
+    assert find_rejection(exclude_common_name=True, common_name="evil.com")[1] == "allowed_domains"
 
 
 @pytest.mark.parametrize(
-    ("name", "more"),
+    ("name", "extra_fields"),
     [("a" * 60 + ".example.com", {"exclude_common_name": True}), ("Ann " * 17, {}), ("Zoë " + "é" * 61, {})],
 )
-def test_a_long_common_name_is_refused_if_it_would_stand_nowhere(name, more):
+def test_long_common_name_is_rejected_if_it_cannot_become_a_san(name, extra_fields):
     role = {"allow_any_name": True, "enforce_hostnames": False}
-    assert refused(role, common_name=name, **more) == ("the common name has more than 64 characters", "common_name")
-    assert allowed(role, common_name=name, keeps_subject=True, **more).warnings == ()
+    assert find_rejection(role, common_name=name, **extra_fields) == (
+        "the common name has more than 64 characters",
+        "common_name",
+    )
+    assert approve(role, common_name=name, keeps_subject=True, **extra_fields).warnings == ()
 
 
 @pytest.mark.parametrize(
-    ("name", "more"),
+    ("name", "extra_fields"),
     [
         ("é" * 30 + "." + "é" * 30 + ".example.com", {}),
         ("a" * 60 + "@b.example.com", {}),
         ("a" * 60 + ".example.com", {"exclude_common_name": True, "names": ("a" * 60 + ".example.com",)}),
     ],
 )
-def test_a_common_name_of_more_than_64_characters_becomes_a_san(name, more):
-    found = allowed(common_name=name, **more)
-    assert (found.common_name, len(found.hosts + found.emails)) == ("", 1)
+def test_a_common_name_of_more_than_64_characters_becomes_a_san(name, extra_fields):
+    approved = approve(common_name=name, **extra_fields)
+    assert (approved.common_name, len(approved.hosts + approved.emails)) == ("", 1)
 
 
-def test_a_long_common_name_stands_among_the_alternative_names():
+def test_long_common_name_moves_to_the_sans_with_a_warning():
     name = "a" * 60 + ".example.com"
-    found = allowed(common_name=name)
-    assert (found.common_name, found.hosts) == ("", (name,))
-    assert "only in the SANs" in found.warnings[0]
+    approved = approve(common_name=name)
+    assert (approved.common_name, approved.hosts) == ("", (name,))
+    assert "only in the SANs" in approved.warnings[0]
 
 
-def test_a_common_name_that_is_an_address_is_one():
+def test_ip_address_in_the_common_name_becomes_an_ip_san():
     role = {"allow_any_name": True, "allowed_ip_sans_cidr": ("10.0.0.0/8",)}
-    found = allowed(role, common_name="10.1.2.3")
-    assert (found.hosts, found.addresses) == ((), ("10.1.2.3",))
-    assert refused(role, common_name="11.1.2.3")[1] == "allowed_ip_sans_cidr"
-    assert refused(role | {"allow_ip_sans": False}, common_name="10.1.2.3")[1] == "allow_ip_sans"
+    approved = approve(role, common_name="10.1.2.3")
+    assert (approved.hosts, approved.addresses) == ((), ("10.1.2.3",))
+    assert find_rejection(role, common_name="11.1.2.3")[1] == "allowed_ip_sans_cidr"
+    assert find_rejection(role | {"allow_ip_sans": False}, common_name="10.1.2.3")[1] == "allow_ip_sans"
 
 
-def test_alternative_names():
-    found = allowed(names=("b.example.com", "x@m.example.com", "b.example.com"))
-    assert (found.hosts, found.emails) == (("a.example.com", "b.example.com"), ("x@m.example.com",))
+def test_dns_and_email_sans_are_validated_and_deduplicated():
+    approved = approve(names=("b.example.com", "x@m.example.com", "b.example.com"))
+    assert (approved.hosts, approved.emails) == (("a.example.com", "b.example.com"), ("x@m.example.com",))
     for name in ("not a host", "-a.example.com", "a-.example.com", "a_b.example.com", "*"):
-        assert refused(names=(name,))[0].startswith(f"subject alternate name {name} is not a valid DNS name")
-    assert refused(names=("evil.com",)) == (
+        assert find_rejection(names=(name,))[0].startswith(f"subject alternate name {name} is not a valid DNS name")
+    assert find_rejection(names=("evil.com",)) == (
         "subject alternate name evil.com not allowed by this role",
         "allowed_domains",
     )
-    assert refused(names=("x@evil.com",)) == ("email address x@evil.com not allowed by this role", "allowed_domains")
-    assert refused(names=("a..example.com",))[1].startswith("a host name must have labels")
-    assert allowed(names=("bücher.example.com",)).hosts[1] == "xn--bcher-kva.example.com"
-    assert refused(names=tuple(f"{number}.example.com" for number in range(100)))[0].startswith(
+    assert find_rejection(names=("x@evil.com",)) == (
+        "email address x@evil.com not allowed by this role",
+        "allowed_domains",
+    )
+    assert find_rejection(names=("a..example.com",))[1].startswith("a host name must have labels")
+    assert approve(names=("bücher.example.com",)).hosts[1] == "xn--bcher-kva.example.com"
+    assert find_rejection(names=tuple(f"{number}.example.com" for number in range(100)))[0].startswith(
         "a certificate can have at"
     )
 
 
-def test_addresses():
-    assert allowed(addresses=("10.0.0.1", "::1")).addresses == ("10.0.0.1", "::1")
-    assert allowed(addresses=("2001:DB8:0::1", "2001:db8::0001")).addresses == ("2001:db8::1",)
-    assert refused(addresses=("10.0.0.0/8",))[0] == 'the value "10.0.0.0/8" is not a valid IP address'
-    assert refused({"allow_ip_sans": False}, addresses=("10.0.0.1",), source="CSR")[0].endswith("provided via CSR")
-    assert refused({"allowed_ip_sans_cidr": ("10.0.0.0/8",)}, addresses=("11.0.0.1",))[1] == "allowed_ip_sans_cidr"
+def test_ip_sans_are_normalized_and_checked_against_the_role():
+    assert approve(addresses=("10.0.0.1", "::1")).addresses == ("10.0.0.1", "::1")
+    assert approve(addresses=("2001:DB8:0::1", "2001:db8::0001")).addresses == ("2001:db8::1",)
+    assert find_rejection(addresses=("10.0.0.0/8",))[0] == 'the value "10.0.0.0/8" is not a valid IP address'
+    assert find_rejection({"allow_ip_sans": False}, addresses=("10.0.0.1",), source="CSR")[0].endswith(
+        "provided via CSR"
+    )
     assert (
-        refused({"allowed_ip_sans_cidr": ("10.0.0.0/8",)}, addresses=("::ffff:11.0.0.1",))[1] == "allowed_ip_sans_cidr"
+        find_rejection({"allowed_ip_sans_cidr": ("10.0.0.0/8",)}, addresses=("11.0.0.1",))[1] == "allowed_ip_sans_cidr"
+    )
+    assert (
+        find_rejection({"allowed_ip_sans_cidr": ("10.0.0.0/8",)}, addresses=("::ffff:11.0.0.1",))[1]
+        == "allowed_ip_sans_cidr"
     )
 
 
-def test_uris():
+def test_uri_sans_must_match_allowed_uri_sans():
     role = {"allowed_uri_sans": ("spiffe://x/*",)}
-    assert allowed(role, uris=("spiffe://x/y",)).uris == ("spiffe://x/y",)
-    assert refused(uris=("spiffe://x/y",))[1] == "allowed_uri_sans"
-    assert refused(role, uris=("spiffe://evil/y",))[1] == "allowed_uri_sans"
-    assert refused({"allowed_uri_sans": ("*",)}, uris=("no scheme",))[1] == "uri_sans"
-    assert refused({"allowed_uri_sans": ("*",)}, uris=("x:" + "y" * 2048,))[1] == "uri_sans"
+    assert approve(role, uris=("spiffe://x/y",)).uris == ("spiffe://x/y",)
+    assert find_rejection(uris=("spiffe://x/y",))[1] == "allowed_uri_sans"
+    assert find_rejection(role, uris=("spiffe://evil/y",))[1] == "allowed_uri_sans"
+    assert find_rejection({"allowed_uri_sans": ("*",)}, uris=("no scheme",))[1] == "uri_sans"
+    assert find_rejection({"allowed_uri_sans": ("*",)}, uris=("x:" + "y" * 2048,))[1] == "uri_sans"
 
 
-def test_other_names_serial_numbers_and_user_ids():
+def test_other_sans_serial_numbers_and_user_ids_must_be_allowed():
     role = {"allowed_other_sans": ("1.2.3;UTF8:a*",), "allowed_serial_numbers": ("7*",), "allowed_user_ids": ("Ann",)}
-    assert allowed(role, others=("1.2.3;UTF8:ab",), serial_number="77", user_ids=("ann",)).user_ids == ("ann",)
-    assert refused(role, others=("1.2.4;UTF8:ab",))[0] == "other SAN OID 1.2.4 not allowed by this role"
-    assert refused(role, others=("1.2.3;UTF8:b",))[0] == "other SAN b not allowed for OID 1.2.3 by this role"
-    assert allowed({"allowed_other_sans": ("*",)}, others=("9.9;UTF8:z",))
-    assert refused(others=("1.2.3;UTF8:ab",))[1] == "allowed_other_sans"
-    assert refused(serial_number="7")[1] == "allowed_serial_numbers"
-    assert refused(role, user_ids=("bob",))[0] == "user_id bob is not allowed by this role"
+    assert approve(role, others=("1.2.3;UTF8:ab",), serial_number="77", user_ids=("ann",)).user_ids == ("ann",)
+    assert find_rejection(role, others=("1.2.4;UTF8:ab",))[0] == "other SAN OID 1.2.4 not allowed by this role"
+    assert find_rejection(role, others=("1.2.3;UTF8:b",))[0] == "other SAN b not allowed for OID 1.2.3 by this role"
+    assert approve({"allowed_other_sans": ("*",)}, others=("9.9;UTF8:z",))
+    assert find_rejection(others=("1.2.3;UTF8:ab",))[1] == "allowed_other_sans"
+    assert find_rejection(serial_number="7")[1] == "allowed_serial_numbers"
+    assert find_rejection(role, user_ids=("bob",))[0] == "user_id bob is not allowed by this role"
 
 
-def test_keys_of_csrs():
-    assert refused(key=KeySpec("ec", 256)) == ("role requires keys of type rsa", "key_type")
-    assert refused({"key_type": "any"}, key=KeySpec("rsa", 1024))[1] == "key_bits"
-    assert refused({"key_type": "ec", "key_bits": 384}, key=KeySpec("ec", 256))[1] == "key_bits"
+def test_csr_key_must_match_the_role_key_type_and_bits():
+    assert find_rejection(key=KeySpec("ec", 256)) == ("role requires keys of type rsa", "key_type")
+    assert find_rejection({"key_type": "any"}, key=KeySpec("rsa", 1024))[1] == "key_bits"
+    assert find_rejection({"key_type": "ec", "key_bits": 384}, key=KeySpec("ec", 256))[1] == "key_bits"
     for kind in (KeySpec("rsa", 4096), KeySpec("ec", 224), KeySpec("ed25519", 0)):
-        assert allowed({"key_type": "any"}, key=kind)
+        assert approve({"key_type": "any"}, key=kind)
 
 
-def test_all_refusals_are_found_in_order():
-    found = evaluate_request(
+def test_all_violations_are_reported_in_order():
+    rejections = evaluate_request(
         Role(allow_localhost=False),
         CertificateRequest(
             common_name="evil.com", serial_number="1", addresses=("x",), uris=("a:b",), times=ValidityRequest(ttl=10**9)
@@ -228,7 +243,7 @@ def test_all_refusals_are_found_in_order():
         replace(LIMITS, ttl_max=10**9),
         NOW,
     )
-    assert [refusal.rule.partition(":")[0] for refusal in found] == [
+    assert [error.rule.partition(":")[0] for error in rejections] == [
         "allowed_domains",
         "allowed_serial_numbers",
         "allowed_domains",
@@ -239,11 +254,11 @@ def test_all_refusals_are_found_in_order():
 
 
 @pytest.mark.parametrize(
-    "asked",
+    "fields",
     [{"names": ("x.org",) * 101}, {"user_ids": ("x",) * 101}, {"common_name": "x" * 70_000 + "@x.org"}],
     ids=["names", "user ids", "characters"],
 )
-def test_what_no_certificate_can_have_is_compared_with_nothing(asked):
-    """Millions of names fit into a request: each one compared with each domain would stop the node for minutes."""
-    found = evaluate_request(Role(allowed_domains=("example.com",)), CertificateRequest(**asked), "", LIMITS, NOW)
-    assert [refusal.text for refusal in found] == ["a certificate can have at most 100 names"]
+def test_oversized_request_is_rejected_before_names_are_matched(fields):
+    """A request can hold millions of names, and matching each against each domain would block the node for minutes."""
+    rejections = evaluate_request(Role(allowed_domains=("example.com",)), CertificateRequest(**fields), "", LIMITS, NOW)
+    assert [error.text for error in rejections] == ["a certificate can have at most 100 names"]

@@ -1,4 +1,4 @@
-"""A node with the rabbitmq engine, before a stand-in for RabbitMQ's management API."""
+"""Fixtures for the rabbitmq engine, which runs against a fake management API."""
 
 import pytest
 from support.fakes.rabbitmq import running_rabbitmq
@@ -15,12 +15,10 @@ def rabbitmq():
 
 @pytest.fixture
 async def node(rabbitmq, monkeypatch):
-    """A node with the engine at `rabbitmq/`, configured."""
-    monkeypatch.setattr(
-        credentials, "IN_FLIGHT_SECONDS_MAX", 0.01
-    )  # a removal waits so long for questions that are under way
-    async with running_node() as made:
-        made.core.components.plugins.register(ENGINE)
-        await made.request("update", "sys/mounts/rabbitmq", type="rabbitmq")
-        await made.request("update", "rabbitmq/config/connection", **rabbitmq.connection)
-        yield made
+    """Run a node with the engine mounted and configured at `rabbitmq/`."""
+    monkeypatch.setattr(credentials, "IN_FLIGHT_SECONDS_MAX", 0.01)  # revocation waits this long for calls in flight
+    async with running_node() as node:
+        node.core.components.plugins.register(ENGINE)
+        await node.request("update", "sys/mounts/rabbitmq", type="rabbitmq")
+        await node.request("update", "rabbitmq/config/connection", **rabbitmq.connection)
+        yield node

@@ -1,4 +1,4 @@
-"""Where RabbitMQ is, and what users may do."""
+"""Validation of RabbitMQ connections and roles."""
 
 import pytest
 from support.servers.server import free_port
@@ -6,7 +6,7 @@ from support.servers.server import free_port
 from strongroom_node.sdk.errors import BadRequest
 
 
-async def test_refused_connections(node, rabbitmq):
+async def test_invalid_connection_config_is_rejected(node, rabbitmq):
     for changes, reason in (
         ({"connection_uri": ""}, "missing connection_uri"),
         ({"username": ""}, "missing username"),
@@ -19,21 +19,21 @@ async def test_refused_connections(node, rabbitmq):
             raise await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
 
 
-async def test_a_connection_is_tried_first(node, rabbitmq):
+async def test_connection_is_verified_before_it_is_stored(node, rabbitmq):
     for changes, reason in (
         ({"password": "x"}, "RabbitMQ rejected vault: Login failed"),
         ({"connection_uri": f"http://127.0.0.1:{free_port()}"}, "cannot connect: connection refused"),
         ({"connection_uri": f"{rabbitmq.address}/x"}, "connection_uri does not point to the management API"),
     ):
-        refusal = await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
-        assert isinstance(refusal, BadRequest)
-        assert refusal.messages == (f"failed to validate the connection: {reason}",)
+        error = await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
+        assert isinstance(error, BadRequest)
+        assert error.messages == (f"failed to validate the connection: {reason}",)
     rabbitmq.tags = ["management"]
-    refusal = await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection)
-    assert refusal.messages == ("failed to validate the connection: vault is not an administrator",)
+    error = await node.expect_error("update", "rabbitmq/config/connection", **rabbitmq.connection)
+    assert error.messages == ("failed to validate the connection: vault is not an administrator",)
 
 
-async def test_refused_roles(node):
+async def test_invalid_role_is_rejected(node):
     for fields, reason in (
         ({}, "both tags and vhosts not specified"),
         ({"vhosts": "/"}, "failed to unmarshal vhosts"),

@@ -1,4 +1,4 @@
-"""An SSH mount over a store in memory."""
+"""An SSH mount on an in-memory store."""
 
 import pytest
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory

@@ -1,4 +1,4 @@
-"""The keys that sign."""
+"""The SSH CA key: generation, import and validation."""
 
 import time
 
@@ -10,19 +10,19 @@ from strongroom_node.engines.ssh import ca, keypair
 from strongroom_node.sdk.errors import BadRequest
 
 
-def pair(private):
+def encode_key_pair(private):
     return {
         "private_key": keypair.encode_private_key(private),
         "public_key": keypair.encode_public_key(private.public_key()),
     }
 
 
-async def test_keys_are_made_once(ssh):
-    made = await ssh.body("update", "config/ca", {"key_type": "ecdsa-sha2-nistp521"})
-    assert made["public_key"].startswith("ecdsa-sha2-nistp521 ")
-    assert made["public_key"].endswith("\n")
-    assert await ssh.body("read", "config/ca") == made
-    assert (await ssh.request("read", "public_key")).raw.body.decode() == made["public_key"]
+async def test_ca_key_is_generated_once_and_can_be_deleted(ssh):
+    data = await ssh.body("update", "config/ca", {"key_type": "ecdsa-sha2-nistp521"})
+    assert data["public_key"].startswith("ecdsa-sha2-nistp521 ")
+    assert data["public_key"].endswith("\n")
+    assert await ssh.body("read", "config/ca") == data
+    assert (await ssh.request("read", "public_key")).raw.body.decode() == data["public_key"]
     with pytest.raises(BadRequest, match="already configured"):
         await ssh.request("update", "config/ca")
     await ssh.request("delete", "config/ca")
@@ -30,42 +30,44 @@ async def test_keys_are_made_once(ssh):
         await ssh.request("read", "config/ca")
 
 
-async def test_both_halves_belong_together(ssh):
-    one, other = (pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
+async def test_mismatched_key_pair_is_rejected(ssh):
+    first, other = (encode_key_pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
     with pytest.raises(BadRequest, match="does not match public_key"):
-        await ssh.request("update", "config/ca", {**one, "public_key": other["public_key"]})
+        await ssh.request("update", "config/ca", {**first, "public_key": other["public_key"]})
 
 
 async def test_an_imported_public_key_is_read_as_written_and_only_its_first_line_is_published(ssh):
-    one, other = (pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
-    line = f"{one['public_key']} me@home\n"
+    first, other = (encode_key_pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
+    line = f"{first['public_key']} me@home\n"
     written = {"public_key": line + other["public_key"]}
-    assert await ssh.body("update", "config/ca", one | written) == written
+    assert await ssh.body("update", "config/ca", first | written) == written
     assert await ssh.body("read", "config/ca") == written
     assert (await ssh.request("read", "public_key")).raw.body.decode() == line
 
 
-async def test_what_is_no_key_is_refused(ssh):
-    good = pair(ec.generate_private_key(ec.SECP256R1()))
-    odd = pair(ec.generate_private_key(ec.SECP256R1()))["private_key"].replace("EC PRIVATE KEY", "RSA PRIVATE KEY")
-    for text in ("x", "x" * 20_000, odd, good["public_key"]):
+async def test_invalid_or_unsupported_ca_key_is_rejected(ssh):
+    valid = encode_key_pair(ec.generate_private_key(ec.SECP256R1()))
+    mislabelled = encode_key_pair(ec.generate_private_key(ec.SECP256R1()))["private_key"].replace(
+        "EC PRIVATE KEY", "RSA PRIVATE KEY"
+    )
+    for text in ("x", "x" * 20_000, mislabelled, valid["public_key"]):
         with pytest.raises(BadRequest, match="could not parse private_key"):
-            await ssh.request("update", "config/ca", {**good, "private_key": text})
+            await ssh.request("update", "config/ca", {**valid, "private_key": text})
     form = (Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    strange = ec.generate_private_key(ec.SECP256K1()).private_bytes(*form).decode()
+    unsupported_curve = ec.generate_private_key(ec.SECP256K1()).private_bytes(*form).decode()
     with pytest.raises(BadRequest, match="not a type of key that signs"):
-        await ssh.request("update", "config/ca", {**good, "private_key": strange})
-    for wanted in ({"key_type": "dsa"}, {"key_bits": 1024}, {"key_bits": 1 << 20}, {"key_type": "ec", "key_bits": 255}):
+        await ssh.request("update", "config/ca", {**valid, "private_key": unsupported_curve})
+    for fields in ({"key_type": "dsa"}, {"key_bits": 1024}, {"key_bits": 1 << 20}, {"key_type": "ec", "key_bits": 255}):
         with pytest.raises(BadRequest):
-            await ssh.request("update", "config/ca", wanted)
+            await ssh.request("update", "config/ca", fields)
 
 
-async def test_the_private_key_is_not_printed():
+async def test_ca_repr_omits_the_private_key():
     assert "secret" not in repr(ca.StoredCA(private=b"secret", public="ssh-ed25519 A"))
 
 
-def broken(key):
-    """Another private exponent, in both forms that a signature may be made with."""
+def corrupt_rsa_key(key):
+    """Return the key with a wrong private exponent, in both its plain and its CRT form."""
     numbers = key.private_numbers()
     fields = (
         numbers.p,
@@ -80,18 +82,20 @@ def broken(key):
 
 
 @pytest.mark.integration
-async def test_an_rsa_key_is_tried_without_holding_up_everybody(ssh):
+async def test_rsa_key_is_validated_without_the_slow_prime_check(ssh):
     key = rsa.generate_private_key(65537, 2048)
-    good = pair(key)
+    good = encode_key_pair(key)
     with pytest.raises(BadRequest, match="could not parse private_key"):
-        await ssh.request("update", "config/ca", {**good, "private_key": keypair.encode_private_key(broken(key))})
+        await ssh.request(
+            "update", "config/ca", {**good, "private_key": keypair.encode_private_key(corrupt_rsa_key(key))}
+        )
     assert await ssh.request("update", "config/ca", {**good, "generate_signing_key": False}) is None
     costs = []
-    for read in (lambda text: load_pem_private_key(text.encode(), None), keypair.parse_private_key):
-        began = time.thread_time()
+    for parse in (lambda text: load_pem_private_key(text.encode(), None), keypair.parse_private_key):
+        start = time.thread_time()
         for _ in range(3):
-            read(good["private_key"])
-        costs.append(time.thread_time() - began)
+            parse(good["private_key"])
+        costs.append(time.thread_time() - start)
     assert costs[1] < costs[0] / 4
 
 

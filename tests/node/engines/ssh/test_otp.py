@@ -20,16 +20,16 @@ async def role(ssh):
     return write
 
 
-async def test_of_many_helpers_one_is_told(ssh, role):
-    made = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
-    asked = [ssh.body("update", "verify", {"otp": made["key"]}) for _ in range(10)]
-    found = await asyncio.gather(*asked, return_exceptions=True)
-    told = [one for one in found if isinstance(one, dict)]
-    assert told == [{"username": "ubuntu", "ip": "10.1.1.1", "role_name": "o"}]
+async def test_exactly_one_concurrent_verification_of_an_otp_succeeds(ssh, role):
+    data = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
+    verifications = [ssh.body("update", "verify", {"otp": data["key"]}) for _ in range(10)]
+    results = await asyncio.gather(*verifications, return_exceptions=True)
+    accepted = [result for result in results if isinstance(result, dict)]
+    assert accepted == [{"username": "ubuntu", "ip": "10.1.1.1", "role_name": "o"}]
 
 
 @pytest.mark.integration
-async def test_users_may_be_named_by_their_identity():
+async def test_allowed_users_template_uses_the_entity_alias():
     async with running_node() as node:
         await node.request("update", "sys/auth/userpass", type="userpass")
         await node.request("update", "auth/userpass/users/ann", password="password", token_policies="ssh")
@@ -40,8 +40,8 @@ async def test_users_may_be_named_by_their_identity():
         role = {"key_type": "otp", "default_user": "ubuntu", "cidr_list": "10.0.0.0/8", "allowed_users": template}
         await node.request("update", "ssh/roles/o", **role, allowed_users_template=True)
         token = (await node.request("update", "auth/userpass/login/ann", password="password")).auth.client_token
-        made = await node.request("update", "ssh/creds/o", token, ip="10.1.1.1", username="ann")
-        assert made.data["username"] == "ann"
+        response = await node.request("update", "ssh/creds/o", token, ip="10.1.1.1", username="ann")
+        assert response.data["username"] == "ann"
         assert isinstance(
             await node.expect_error("update", "ssh/creds/o", token, ip="10.1.1.1", username="bob"), BadRequest
         )
@@ -52,48 +52,48 @@ async def test_users_may_be_named_by_their_identity():
         )
 
 
-async def test_a_role_with_templates_is_told_by_its_own_name(ssh, role):
-    """The names of users that a role allows are not names of roles: one of them may be that of another role."""
+async def test_templated_role_is_identified_by_its_own_name(ssh, role):
+    """An allowed username can equal the name of another role, and must not be mistaken for it."""
     await role(cidr_list="10.0.0.0/8", allowed_users="ann,anywhere", allowed_users_template=True)
     await ssh.request("update", "roles/anywhere", {"key_type": "otp", "default_user": "ubuntu"})
     await ssh.request("update", "config/zeroaddress", {"roles": "anywhere"})
-    made = await ssh.body("update", "creds/o", {"ip": "10.1.1.1", "username": "ann"})
-    assert (await ssh.body("update", "verify", {"otp": made["key"]}))["role_name"] == "o"
+    data = await ssh.body("update", "creds/o", {"ip": "10.1.1.1", "username": "ann"})
+    assert (await ssh.body("update", "verify", {"otp": data["key"]}))["role_name"] == "o"
     with pytest.raises(BadRequest, match="IP does not belong to role"):
         await ssh.request("update", "creds/o", {"ip": "11.0.0.1", "username": "ann"})
     await role(cidr_list="10.0.0.0/8", allowed_users="{{identity.entity.name}}", allowed_users_template=True)
-    made = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
-    assert (await ssh.body("update", "verify", {"otp": made["key"]}))["role_name"] == "o", "who has no such name"
+    data = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
+    assert (await ssh.body("update", "verify", {"otp": data["key"]}))["role_name"] == "o", "who has no such name"
 
 
-async def test_a_password_is_not_stored(ssh, role):
-    made = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
+async def test_otp_is_not_stored_in_plaintext(ssh, role):
+    data = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
     (record,) = ssh.view.walk("otp/")
-    assert made["key"] not in record
-    assert made["key"].encode() not in ssh.view.get("otp/" + record)
+    assert data["key"] not in record
+    assert data["key"].encode() not in ssh.view.get("otp/" + record)
 
 
-async def test_hosts(ssh, role):
-    async def reaches(address):
-        found = (await ssh.body("update", "lookup", {"ip": address}))["roles"]
-        if found == ["o"]:
+async def test_cidr_lists_and_zeroaddress_select_the_reachable_hosts(ssh, role):
+    async def can_reach(address):
+        roles = (await ssh.body("update", "lookup", {"ip": address}))["roles"]
+        if roles == ["o"]:
             assert await ssh.request("update", "creds/o", {"ip": address})
             return True
         with pytest.raises(BadRequest, match="IP does not belong to role"):
             await ssh.request("update", "creds/o", {"ip": address})
-        return found is not None
+        return roles is not None
 
-    assert [await reaches(address) for address in ("10.1.1.1", "::ffff:10.1.1.1", "fd00::1")] == [True] * 3
-    assert [await reaches(address) for address in ("10.9.1.1", "11.0.0.1", "::1")] == [False] * 3
+    assert [await can_reach(address) for address in ("10.1.1.1", "::ffff:10.1.1.1", "fd00::1")] == [True] * 3
+    assert [await can_reach(address) for address in ("10.9.1.1", "11.0.0.1", "::1")] == [False] * 3
     await ssh.request("update", "config/zeroaddress", {"roles": "o"})
     assert await ssh.body("read", "config/zeroaddress") == {"roles": ["o"]}
-    assert [await reaches(address) for address in ("11.0.0.1", "::1", "10.9.1.1")] == [True, True, False]
+    assert [await can_reach(address) for address in ("11.0.0.1", "::1", "10.9.1.1")] == [True, True, False]
     await ssh.request("delete", "config/zeroaddress")
     await role()
-    assert not await reaches("10.1.1.1"), "a role without networks reaches no host"
+    assert not await can_reach("10.1.1.1"), "a role without networks reaches no host"
 
 
-async def test_zero_address_takes_roles_that_have_passwords(ssh, role):
+async def test_zeroaddress_accepts_only_existing_otp_roles(ssh, role):
     await ssh.request("update", "roles/c", {"key_type": "ca", "allow_user_certificates": True})
     for names in ([], ["none"], ["o", "c"]):
         with pytest.raises(BadRequest):
@@ -105,27 +105,27 @@ async def test_zero_address_takes_roles_that_have_passwords(ssh, role):
     "fields",
     [{"cidr_list": "10.0.0.0/33"}, {"cidr_list": "x"}, {"exclude_cidr_list": "1/2/3"}, {"port": -1}, {"port": 65536}],
 )
-async def test_roles_that_could_not_work_are_refused(ssh, role, fields):
+async def test_role_with_an_invalid_cidr_or_port_is_rejected(ssh, role, fields):
     with pytest.raises(BadRequest):
         await role(**fields)
 
 
-async def test_an_ended_lease_ends_the_password():
+async def test_revoking_the_lease_invalidates_the_otp():
     async with running_node() as node:
         await node.request("update", "sys/mounts/ssh", type="ssh")
         await node.request("update", "ssh/roles/o", key_type="otp", default_user="u", cidr_list="0.0.0.0/0")
-        made = await node.request("update", "ssh/creds/o", ip="10.0.0.1")
-        await node.request("update", "sys/leases/revoke", lease_id=made.secret.lease_id)
-        assert (await node.expect_error("update", "ssh/verify", "", otp=made.data["key"])).messages == (
+        response = await node.request("update", "ssh/creds/o", ip="10.0.0.1")
+        await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id)
+        assert (await node.expect_error("update", "ssh/verify", "", otp=response.data["key"])).messages == (
             "OTP not found",
         )
 
 
-async def test_passwords_of_earlier_versions_are_good_once(ssh, role):
-    """They were random UUIDs, stored below their SHA-256."""
-    made = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
+async def test_otp_from_an_earlier_release_verifies_once(ssh, role):
+    """Earlier releases generated random UUIDs, and stored them under their SHA-256 hash."""
+    data = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
     (record,) = ssh.view.walk("otp/")
-    assert record.startswith(made["key"][:13].replace("-", "")), "those of one time stand together"
+    assert record.startswith(data["key"][:13].replace("-", "")), "those of one time stand together"
     for password in ("0c5bbd1e-92b5-4ff5-a3b1-2f1c5f1c9e60", "a/../b"):
         with ssh.view.transaction() as tx:
             tx.put("otp/" + hashlib.sha256(password.encode()).hexdigest(), ssh.view.get("otp/" + record))
@@ -135,16 +135,16 @@ async def test_passwords_of_earlier_versions_are_good_once(ssh, role):
             await ssh.body("update", "verify", {"otp": password})
 
 
-async def test_a_role_does_not_inherit_every_host_from_one_of_its_name(ssh, role):
+async def test_recreated_role_does_not_inherit_zeroaddress(ssh, role):
     await ssh.request("update", "roles/p", {"key_type": "otp", "default_user": "ubuntu"})
-    for end in (
+    for removal in (
         ssh.request("delete", "roles/o"),
         ssh.request("update", "roles/o", {"key_type": "ca", "allow_user_certificates": True}),
     ):
         await ssh.request("update", "config/zeroaddress", {"roles": ["o", "p"]})
         await role(cidr_list="10.0.0.0/8")
         assert await ssh.body("update", "lookup", {"ip": "11.0.0.1"}) == {"roles": ["o", "p"]}
-        await end
+        await removal
         assert await ssh.body("read", "config/zeroaddress") == {"roles": ["p"]}
         await role(cidr_list="10.0.0.0/8")
         assert await ssh.body("update", "lookup", {"ip": "11.0.0.1"}) == {"roles": ["p"]}
@@ -153,11 +153,11 @@ async def test_a_role_does_not_inherit_every_host_from_one_of_its_name(ssh, role
 
 
 @pytest.mark.integration
-async def test_other_requests_have_their_turn_while_many_roles_are_looked_at(ssh):
+async def test_lookup_over_many_roles_yields_to_the_event_loop(ssh):
     for number in range(100):
         blocks = ",".join(f"10.{number}.{block}.0/24" for block in range(50))
         await ssh.request("update", f"roles/r{number}", {"key_type": "otp", "default_user": "u", "cidr_list": blocks})
-    began = time.thread_time()
-    with pauses() as found:
+    start = time.thread_time()
+    with pauses() as measured:
         assert await ssh.body("update", "lookup", {"ip": "10.7.1.1"}) == {"roles": ["r7"]}
-    assert found.longest < (time.thread_time() - began) / 4
+    assert measured.longest < (time.thread_time() - start) / 4

@@ -1,4 +1,4 @@
-"""What a role lets through into a certificate."""
+"""Signing SSH keys: the principals, TTLs, key types and extensions that a role allows."""
 
 import time
 
@@ -19,7 +19,7 @@ FIDO = "sk-ssh-ed25519@openssh.com AAAAGnNrLXNzaC1lZDI1NTE5QG9wZW5zc2guY29tAAAAI
 
 @pytest.fixture
 async def role(ssh):
-    """Write the role `r`; `sign` answers with the certificate."""
+    """Generate a CA, and return a function that writes the role `r`."""
     await ssh.request("update", "config/ca", {"key_type": "ed25519"})
 
     async def write(**fields):
@@ -28,71 +28,71 @@ async def role(ssh):
     return write
 
 
-async def signed(ssh, **fields):
-    answer = await ssh.body("update", "sign/r", {"public_key": KEY, **fields})
-    certificate = load_ssh_public_identity(answer["signed_key"].encode())
+async def sign_key(ssh, **fields):
+    data = await ssh.body("update", "sign/r", {"public_key": KEY, **fields})
+    certificate = load_ssh_public_identity(data["signed_key"].encode())
     certificate.verify_cert_signature()
-    assert certificate.serial == int(answer["serial_number"], 16)
+    assert certificate.serial == int(data["serial_number"], 16)
     return certificate
 
 
-async def refused(ssh, told, **fields):
-    with pytest.raises(BadRequest, match=told):
-        await signed(ssh, **fields)
+async def expect_rejection(ssh, message, **fields):
+    with pytest.raises(BadRequest, match=message):
+        await sign_key(ssh, **fields)
 
 
-async def test_times_are_those_of_role_request_and_mount(ssh, role):
+async def test_validity_follows_the_role_and_the_requested_ttl(ssh, role):
     now = int(ssh.clock())
     await role(allowed_users="*", default_user="u", max_ttl="30m", not_before_duration=0)
-    assert ((made := await signed(ssh)).valid_after, made.valid_before) == (now, now + 1800)
-    assert (await signed(ssh, ttl="1m")).valid_before == now + 60
-    await refused(ssh, "larger than maximum allowed 1800", ttl="31m")
+    assert ((certificate := await sign_key(ssh)).valid_after, certificate.valid_before) == (now, now + 1800)
+    assert (await sign_key(ssh, ttl="1m")).valid_before == now + 60
+    await expect_rejection(ssh, "larger than maximum allowed 1800", ttl="31m")
 
 
-async def test_no_certificate_begins_before_all_times(ssh, role):
+async def test_valid_after_is_clamped_to_the_epoch(ssh, role):
     await role(allowed_users="*", default_user="u", not_before_duration="600000h")
-    assert (await signed(ssh)).valid_after == 0
+    assert (await sign_key(ssh)).valid_after == 0
 
 
-async def test_without_principals_nobody_is_signed_for(ssh, role):
-    """OpenSSH lets in everybody with a certificate that names nobody."""
+async def test_empty_principals_are_rejected_by_default(ssh, role):
+    """OpenSSH accepts a certificate without principals for any user."""
     await role(allowed_users="*")
     for principals in ("", ",", " , "):
-        await refused(ssh, "no principals", valid_principals=principals)
+        await expect_rejection(ssh, "no principals", valid_principals=principals)
     await role(allow_host_certificates=True, allowed_domains="*", default_user="u")
-    await refused(ssh, "no principals", cert_type="host")
+    await expect_rejection(ssh, "no principals", cert_type="host")
 
 
-async def test_a_host_is_what_the_role_says_and_nothing_that_looks_like_it(ssh, role):
+async def test_host_principal_must_be_a_true_subdomain(ssh, role):
     await role(allow_host_certificates=True, allowed_domains="example.com", allow_subdomains=True)
-    assert (await signed(ssh, cert_type="host", valid_principals="a.example.com")).valid_principals == [
+    assert (await sign_key(ssh, cert_type="host", valid_principals="a.example.com")).valid_principals == [
         b"a.example.com"
     ]
     for name in ("example.com", "evilexample.com", "example.com.evil.org", "a.example.com "[::-1], ".EXAMPLE.com"):
-        await refused(ssh, "not a valid value", cert_type="host", valid_principals=name)
+        await expect_rejection(ssh, "not a valid value", cert_type="host", valid_principals=name)
 
 
-async def test_users_may_not_name_themselves_into_a_role(ssh, role):
-    """Templates are filled with names that callers may choose."""
+async def test_entity_name_cannot_inject_principals_through_a_template(ssh, role):
+    """Templates are rendered with names that callers can choose."""
     await role(allowed_users="{{identity.entity.name}}-admin", allowed_users_template=True)
 
-    async def asked(entity, principal):
+    async def sign_as(entity, principal):
         declaration, fields = ssh.table.match("sign/r", Operation.UPDATE)
-        given = {**fields, "public_key": KEY, "valid_principals": principal}
+        data = {**fields, "public_key": KEY, "valid_principals": principal}
         token = TokenEntry(key="k", entity_id=entity, display_name="userpass-x")
-        request = Request(Operation.UPDATE, "ssh/sign/r", fields=given, declaration=declaration, auth=token)
+        request = Request(Operation.UPDATE, "ssh/sign/r", fields=data, declaration=declaration, auth=token)
         return await declaration.update(ssh.engine, request)
 
-    answer = await asked("ann", "ann-admin")
-    assert b"vault-userpass-x-" in load_ssh_public_identity(answer.data["signed_key"].encode()).key_id
+    response = await sign_as("ann", "ann-admin")
+    assert b"vault-userpass-x-" in load_ssh_public_identity(response.data["signed_key"].encode()).key_id
     for entity, principal in (("ann", "bob-admin"), ("root,x", "root"), ("", "-admin"), ("*", "root")):
         with pytest.raises(BadRequest, match=r"not a valid value|not configured to allow any"):
-            await asked(entity, principal)
+            await sign_as(entity, principal)
 
 
 @pytest.mark.parametrize("name", ["*", "?oot", "root,ann", "a/b", "a+b", "a b"])
-async def test_no_name_of_a_caller_becomes_a_pattern_or_a_list(name):
-    """Clients take principals of hosts for patterns, and a comma makes two of one."""
+async def test_templated_value_with_glob_or_list_characters_is_rejected(name):
+    """Clients treat host principals as patterns, and a comma splits one principal into two."""
     async with running_node() as node:
         await node.policy("signer", 'path "ssh/sign/r" { capabilities = ["update"] }')
         await node.request("update", "sys/mounts/ssh", type="ssh")
@@ -101,8 +101,8 @@ async def test_no_name_of_a_caller_becomes_a_pattern_or_a_list(name):
         await node.request("update", "auth/token/roles/any", allowed_entity_aliases="*")
         accessor = (await node.request("read", "sys/auth")).data["token/"]["accessor"]
         await node.request("update", "identity/entity-alias", name="ann", canonical_id=entity, mount_accessor=accessor)
-        made = await node.request("update", "auth/token/create/any", entity_alias="ann", policies=["signer"])
-        token, login = made.auth.client_token, "{{identity.entity.metadata.login}}"
+        response = await node.request("update", "auth/token/create/any", entity_alias="ann", policies=["signer"])
+        token, login = response.auth.client_token, "{{identity.entity.metadata.login}}"
         host = {"allow_host_certificates": True, "allowed_domains": login, "allowed_domains_template": True}
         user = {"allow_user_certificates": True, "allowed_users": login, "allowed_users_template": True}
         await node.request(
@@ -115,13 +115,13 @@ async def test_no_name_of_a_caller_becomes_a_pattern_or_a_list(name):
             **host,
             **user,
         )
-        for asked in ({}, {"valid_principals": name}, {"valid_principals": name, "cert_type": "host"}):
-            refusal = await node.expect_error("update", "ssh/sign/r", token, public_key=KEY, **asked)
-            assert isinstance(refusal, BadRequest)
+        for fields in ({}, {"valid_principals": name}, {"valid_principals": name, "cert_type": "host"}):
+            error = await node.expect_error("update", "ssh/sign/r", token, public_key=KEY, **fields)
+            assert isinstance(error, BadRequest)
 
 
 @pytest.mark.integration
-async def test_users_sign_in_with_the_name_they_logged_in_with():
+async def test_default_user_template_uses_the_login_name():
     async with running_node() as node:
         await node.request("update", "sys/auth/userpass", type="userpass")
         await node.request("update", "auth/userpass/users/ann", password="password", token_policies="signer")
@@ -135,30 +135,39 @@ async def test_users_sign_in_with_the_name_they_logged_in_with():
             "update", "ssh/roles/r", key_type="ca", default_user=name, default_user_template=True, **role
         )
         token = (await node.request("update", "auth/userpass/login/ann", "", password="password")).auth.client_token
-        made = await node.request("update", "ssh/sign/r", token, public_key=KEY)
-        assert load_ssh_public_identity(made.data["signed_key"].encode()).valid_principals == [b"ann"]
+        response = await node.request("update", "ssh/sign/r", token, public_key=KEY)
+        assert load_ssh_public_identity(response.data["signed_key"].encode()).valid_principals == [b"ann"]
 
 
-async def test_templates_of_default_user_and_extensions(ssh, role):
+async def test_unrenderable_template_fails_the_default_user_but_only_drops_an_extension(ssh, role):
     await role(allowed_users="*", default_user="{{identity.entity.name}}", default_user_template=True)
-    await refused(ssh, "could not be rendered")
+    await expect_rejection(ssh, "could not be rendered")
     extensions = {"permit-pty": "", "login@example.com": "{{identity.entity.name}}"}
     await role(allowed_users="*", default_user="u", default_extensions=extensions, default_extensions_template=True)
-    answer = await ssh.request("update", "sign/r", {"public_key": KEY})
-    assert "login@example.com" in answer.warnings[0]
-    assert load_ssh_public_identity(answer.data["signed_key"].encode()).extensions == {b"permit-pty": b""}
+    response = await ssh.request("update", "sign/r", {"public_key": KEY})
+    assert "login@example.com" in response.warnings[0]
+    assert load_ssh_public_identity(response.data["signed_key"].encode()).extensions == {b"permit-pty": b""}
 
 
-async def test_what_is_no_key_of_ours_is_refused(ssh, role):
+async def test_unsupported_public_key_is_rejected(ssh, role):
     await role(allowed_users="*", default_user="u")
     certificate = (await ssh.body("update", "sign/r", {"public_key": KEY}))["signed_key"]
-    small = KEY.replace("ssh-ed25519", "ssh-rsa")
-    for text in ("x", "ssh-ed25519", "ssh-ed25519 AAAA", small, certificate, FIDO, "ssh-rsa " + "A" * 20_000, "ß"):
-        await refused(ssh, "not a supported public key", public_key=text)
+    mislabelled = KEY.replace("ssh-ed25519", "ssh-rsa")
+    for text in (
+        "x",
+        "ssh-ed25519",
+        "ssh-ed25519 AAAA",
+        mislabelled,
+        certificate,
+        FIDO,
+        "ssh-rsa " + "A" * 20_000,
+        "ß",
+    ):
+        await expect_rejection(ssh, "not a supported public key", public_key=text)
 
 
 @pytest.mark.integration
-async def test_sizes_of_keys(ssh, role):
+async def test_allowed_user_key_lengths_restrict_key_types_and_sizes(ssh, role):
     texts = {
         "rsa": keypair.encode_public_key(rsa.generate_private_key(65537, 2048).public_key()),
         "p256": keypair.encode_public_key(ec.generate_private_key(ec.SECP256R1()).public_key()),
@@ -170,55 +179,55 @@ async def test_sizes_of_keys(ssh, role):
         ({"ssh-rsa": 2048}, {"rsa"}),
         ({"rsa": "3072", "ec": [256, 384]}, {"p256", "p384"}),
         ({"ecdsa-sha2-nistp384": 384, "ed25519": 0}, {"p384", "ed25519"}),
-        ({"ecdsa-sha2-nistp256": 0, "ssh-ed25519": 256}, {"p256", "ed25519"}),  # the name says how long the key is
+        ({"ecdsa-sha2-nistp256": 0, "ssh-ed25519": 256}, {"p256", "ed25519"}),  # the type name implies the key length
         ({"dsa": 1024}, set()),
     ):
         await role(allowed_users="*", default_user="u", allowed_user_key_lengths=lengths)
         for name, text in texts.items():
             if name in allowed:
-                await signed(ssh, public_key=text)
+                await sign_key(ssh, public_key=text)
             else:
-                await refused(ssh, "key requirements", public_key=text)
+                await expect_rejection(ssh, "key requirements", public_key=text)
 
 
-async def test_a_certificate_has_a_size(ssh, role):
+async def test_principal_count_and_certificate_size_are_limited(ssh, role):
     await role(allowed_users="*", default_user="u", allow_user_key_ids=True, allowed_extensions="*")
-    await refused(ssh, "at most 256 principals", valid_principals=",".join(map(str, range(257))))
-    await refused(ssh, "16384 bytes in total", key_id="x" * 20_000)
-    await refused(ssh, "16384 bytes in total", valid_principals="x," * 20_000)
-    await refused(ssh, "16384 bytes in total", extensions={"a@b": "x" * 20_000})
+    await expect_rejection(ssh, "at most 256 principals", valid_principals=",".join(map(str, range(257))))
+    await expect_rejection(ssh, "16384 bytes in total", key_id="x" * 20_000)
+    await expect_rejection(ssh, "16384 bytes in total", valid_principals="x," * 20_000)
+    await expect_rejection(ssh, "16384 bytes in total", extensions={"a@b": "x" * 20_000})
 
 
-async def test_many_names_cost_little_however_many_a_role_allows(ssh, role):
+async def test_principal_check_is_fast_with_many_allowed_names(ssh, role):
     names = [f"n{number}" for number in range(5000)]
     host = {"allow_host_certificates": True, "allow_subdomains": True, "allowed_domains": ",".join(names)}
     await role(allowed_users=",".join(names), **host)
     costs = []
     for count in (1, 256):
-        began = time.thread_time()
-        await signed(ssh, valid_principals=",".join(names[-count:]))
-        await signed(ssh, cert_type="host", valid_principals=",".join(f"a.b.{name}" for name in names[-count:]))
-        costs.append(time.thread_time() - began)
+        start = time.thread_time()
+        await sign_key(ssh, valid_principals=",".join(names[-count:]))
+        await sign_key(ssh, cert_type="host", valid_principals=",".join(f"a.b.{name}" for name in names[-count:]))
+        costs.append(time.thread_time() - start)
     assert costs[1] < costs[0] + 0.05
-    with pauses() as found:
-        await refused(ssh, "at most 256 principals", valid_principals=",".join(names[-2000:]))
-    assert found.longest < 0.05
+    with pauses() as measured:
+        await expect_rejection(ssh, "at most 256 principals", valid_principals=",".join(names[-2000:]))
+    assert measured.longest < 0.05
 
 
 @pytest.mark.integration
-async def test_rsa_works_off_the_event_loop(ssh):
+async def test_rsa_signing_runs_off_the_event_loop(ssh):
     await ssh.request("update", "config/ca", {"key_bits": 2048})
     await ssh.request("update", "roles/r", {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*"})
     before = ssh.system.blocking_calls
-    await signed(ssh, valid_principals="u")
+    await sign_key(ssh, valid_principals="u")
     assert ssh.system.blocking_calls == before + 1
 
 
 @pytest.mark.parametrize("cert_type", ["user", "host"])
 async def test_a_role_may_allow_empty_principals(ssh, role, cert_type):
     await role(allow_host_certificates=True)
-    await refused(ssh, "allow_empty_principals", cert_type=cert_type)
+    await expect_rejection(ssh, "allow_empty_principals", cert_type=cert_type)
     await role(allow_host_certificates=True, allow_empty_principals=True)
     assert (await ssh.body("read", "roles/r"))["allow_empty_principals"] is True
-    assert (await signed(ssh, cert_type=cert_type)).valid_principals == []
-    await refused(ssh, "not configured to allow any principals", cert_type=cert_type, valid_principals="root")
+    assert (await sign_key(ssh, cert_type=cert_type)).valid_principals == []
+    await expect_rejection(ssh, "not configured to allow any principals", cert_type=cert_type, valid_principals="root")

@@ -1,4 +1,4 @@
-"""A TOTP mount over a store in memory."""
+"""A TOTP mount on an in-memory store."""
 
 import pytest
 from support.harness.mounted import Clock, Mounted, a_mount, open_memory

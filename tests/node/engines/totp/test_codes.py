@@ -1,4 +1,4 @@
-"""Codes are good once."""
+"""Generation and single-use validation of TOTP codes."""
 
 import asyncio
 
@@ -11,13 +11,13 @@ SECRET = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"
 
 @pytest.fixture
 async def code(totp, clock):
-    """The code of now, with the clock at the beginning of its period."""
+    """Set the clock to the start of a period, and return the current code."""
     clock.seconds = 1_700_000_010.0  # a multiple of 30
     await totp.request("update", "keys/k", {"key": SECRET})
     return (await totp.body("read", "code/k"))["code"]
 
 
-async def test_a_code_tells_how_long_it_lasts(totp, clock, code):
+async def test_code_response_includes_its_expiry(totp, clock, code):
     clock.advance(29.9)
     assert await totp.body("read", "code/k") == {
         "code": code,
@@ -27,28 +27,28 @@ async def test_a_code_tells_how_long_it_lasts(totp, clock, code):
     }
 
 
-async def test_of_many_at_once_one_is_accepted(totp, code):
-    asked = [totp.body("update", "code/k", {"code": code}) for _ in range(20)]
-    found = await asyncio.gather(*asked, return_exceptions=True)
-    assert found.count({"valid": True}) == 1
-    assert all("already used" in str(error) for error in found if isinstance(error, BadRequest))
+async def test_exactly_one_concurrent_validation_of_a_code_succeeds(totp, code):
+    validations = [totp.body("update", "code/k", {"code": code}) for _ in range(20)]
+    results = await asyncio.gather(*validations, return_exceptions=True)
+    assert results.count({"valid": True}) == 1
+    assert all("already used" in str(error) for error in results if isinstance(error, BadRequest))
 
 
-async def test_a_used_code_stays_used_as_long_as_it_would_count(totp, clock, code):
+async def test_used_code_is_rejected_for_its_whole_validity_window(totp, clock, code):
     assert await totp.body("update", "code/k", {"code": f" {code}\n"}) == {"valid": True}
     clock.advance(59)
-    following = (await totp.body("read", "code/k"))["code"]
-    assert await totp.body("update", "code/k", {"code": following}) == {"valid": True}
+    next_code = (await totp.body("read", "code/k"))["code"]
+    assert await totp.body("update", "code/k", {"code": next_code}) == {"valid": True}
     with pytest.raises(BadRequest, match="already used"):
         await totp.request("update", "code/k", {"code": code})
     clock.advance(1)
     assert await totp.body("update", "code/k", {"code": code}) == {"valid": False}
-    newest = (await totp.body("read", "code/k"))["code"]
-    assert await totp.body("update", "code/k", {"code": newest}) == {"valid": True}
+    latest = (await totp.body("read", "code/k"))["code"]
+    assert await totp.body("update", "code/k", {"code": latest}) == {"valid": True}
     assert len(totp.engine.get_key("k").used) == 2, "what counts no more is forgotten"
 
 
-async def test_writing_the_same_secret_again_makes_no_code_good_again(totp, code):
+async def test_rewriting_the_same_key_does_not_reset_used_codes(totp, code):
     await totp.request("update", "code/k", {"code": code})
     await totp.request("update", "keys/k", {"key": SECRET, "issuer": "other"})
     with pytest.raises(BadRequest, match="already used"):

@@ -1,4 +1,4 @@
-"""Keys that are made here, and keys that were made elsewhere."""
+"""Generated and imported TOTP keys."""
 
 import base64
 from urllib.parse import parse_qs, urlsplit
@@ -10,22 +10,22 @@ from strongroom_node.sdk.errors import BadRequest
 SECRET = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"
 
 
-async def test_what_a_user_scans_is_what_the_engine_checks(totp):
-    """The URL imported elsewhere gives codes that are accepted here."""
-    made = await totp.body(
+async def test_generated_url_yields_codes_that_the_key_accepts(totp):
+    """Importing the URL stands in for a user who scans the barcode."""
+    data = await totp.body(
         "update",
         "keys/ann",
         {"generate": True, "issuer": "My Co", "account_name": "a b:c", "digits": 8, "period": "1m"},
     )
-    assert base64.b64decode(made["barcode"]).startswith(b"\x89PNG")
-    assert parse_qs(urlsplit(made["url"]).query)["issuer"] == ["My Co"]
-    await totp.request("update", "keys/phone", {"url": made["url"]})
+    assert base64.b64decode(data["barcode"]).startswith(b"\x89PNG")
+    assert parse_qs(urlsplit(data["url"]).query)["issuer"] == ["My Co"]
+    await totp.request("update", "keys/phone", {"url": data["url"]})
     assert await totp.body("read", "keys/phone") == await totp.body("read", "keys/ann")
     code = (await totp.body("read", "code/phone"))["code"]
     assert await totp.body("update", "code/ann", {"code": code}) == {"valid": True}
 
 
-async def test_what_a_url_does_not_say_other_fields_do(totp):
+async def test_fields_supply_the_values_that_the_url_omits(totp):
     url = f"otpauth://totp/ann?secret={SECRET}&digits=8"
     await totp.request("update", "keys/k", {"url": url, "issuer": "My Co", "account_name": "bob", "period": "1m"})
     expected = {"issuer": "My Co", "account_name": "ann", "period": 60, "algorithm": "SHA1", "digits": 8}
@@ -34,15 +34,15 @@ async def test_what_a_url_does_not_say_other_fields_do(totp):
     assert (await totp.body("read", "keys/k"))["issuer"] == "Other"
 
 
-async def test_a_secret_is_shown_once_or_never(totp):
-    wishes = {"generate": True, "issuer": "I", "account_name": "a"}
-    assert await totp.request("update", "keys/k", {**wishes, "exported": False}) is None
-    assert (await totp.body("update", "keys/k", {**wishes, "qr_size": 0})).keys() == {"url"}
+async def test_secret_is_returned_at_most_once(totp):
+    fields = {"generate": True, "issuer": "I", "account_name": "a"}
+    assert await totp.request("update", "keys/k", {**fields, "exported": False}) is None
+    assert (await totp.body("update", "keys/k", {**fields, "qr_size": 0})).keys() == {"url"}
     assert (await totp.body("read", "keys/k")).keys() == {"issuer", "account_name", "period", "algorithm", "digits"}
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"),
+    ("fields", "message"),
     [
         ({}, "the key value is required"),
         ({"key": "1"}, "invalid key value"),
@@ -63,13 +63,13 @@ async def test_a_secret_is_shown_once_or_never(totp):
         ({"generate": True, "issuer": "ß" * 200, "account_name": "a"}, "QR code"),
     ],
 )
-async def test_what_is_refused(totp, fields, told):
-    with pytest.raises(BadRequest, match=told):
+async def test_invalid_key_is_rejected(totp, fields, message):
+    with pytest.raises(BadRequest, match=message):
         await totp.request("update", "keys/k", fields)
     assert await totp.request("read", "keys/k") is None
 
 
-async def test_listing_and_deleting(totp):
+async def test_keys_can_be_listed_and_deleted(totp):
     for name in ("a", "b", "c"):
         await totp.request("update", f"keys/{name}", {"key": SECRET})
     assert await totp.body("list", "keys/", {"after": "a", "limit": 1}) == {"keys": ["b"]}

@@ -1,4 +1,4 @@
-"""A transit mount over a store in memory."""
+"""A transit mount on an in-memory store."""
 
 import pytest
 from support.harness.mounted import Clock, a_mount, open_memory
@@ -26,6 +26,6 @@ def transit(store, clock) -> Transit:
 
 @pytest.fixture
 def other(store, clock) -> Transit:
-    """A second mount of the same store."""
+    """Mount a second transit engine on the same store."""
     mount = a_mount("transit")
     return Transit(store, ENGINE, type(mount)(uuid="two", path="two/", type="transit", accessor="two"), clock)

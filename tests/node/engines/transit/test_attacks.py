@@ -1,4 +1,4 @@
-"""What somebody tries who wants a key, a plaintext, or the node to stop."""
+"""Hostile input to transit: attempts to obtain a key or a plaintext, or to crash the node."""
 
 import base64
 import json
@@ -25,25 +25,25 @@ async def test_a_version_prefix_moved_to_another_version_does_not_decrypt(transi
     await transit.post("keys/k/rotate")
     new = await transit.encrypt(b"data")
     for text in (old.replace(":v1:", ":v2:"), new.replace(":v2:", ":v1:")):
-        told = await transit.expect_error("update", "decrypt/k", ciphertext=text)
-        assert told == "cipher: message authentication failed"
+        error = await transit.expect_error("update", "decrypt/k", ciphertext=text)
+        assert error == "cipher: message authentication failed"
 
 
-async def test_a_forbidden_version_is_not_reached_by_another_spelling(transit):
+async def test_disallowed_version_is_rejected_in_any_numeric_spelling(transit):
     await transit.key()
     body = (await transit.encrypt(b"data")).split(":")[2]
     await transit.post("keys/k/rotate")
     await transit.post("keys/k/config", min_decryption_version=2)
     for version in ("1", "01", "+1", "-1", " 1", "1 ", "1_", "0x1", "1.0", "1e0", "٠١", "１", "0", "00", "-0", ""):
-        told = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
-        assert "disallowed by policy" in told or "version number could not be decoded" in told
-    for version in ("4294967297", "18446744073709551617", "9" * 5000):  # which would be 1 in 32 or 64 bits
-        told = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
-        assert "too new" in told or "version number could not be decoded" in told
+        error = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
+        assert "disallowed by policy" in error or "version number could not be decoded" in error
+    for version in ("4294967297", "18446744073709551617", "9" * 5000):  # these overflow to 1 in 32 or 64 bits
+        error = await transit.expect_error("update", "decrypt/k", ciphertext=f"vault:v{version}:{body}")
+        assert "too new" in error or "version number could not be decoded" in error
 
 
 @pytest.mark.parametrize("number", [2, 10_000, 999_999_999, 1 << 31, 1 << 62])
-async def test_huge_versions(transit, number):
+async def test_nonexistent_key_version_is_rejected_on_every_path(transit, number):
     await transit.key()
     await transit.key("e", type="ed25519")
     for path, fields in (
@@ -65,7 +65,7 @@ async def test_huge_versions(transit, number):
         assert await transit.expect_error("read", f"export/public-key/e/{text}")
 
 
-async def test_a_ciphertext_of_another_key_of_the_mount_or_of_another_mount(transit, other):
+async def test_ciphertext_does_not_decrypt_with_another_key_or_mount(transit, other):
     await transit.key()
     await transit.key("other")
     await other.key()
@@ -74,7 +74,7 @@ async def test_a_ciphertext_of_another_key_of_the_mount_or_of_another_mount(tran
     assert "authentication failed" in await other.expect_error("update", "decrypt/k", ciphertext=text)
 
 
-async def test_a_key_made_anew_under_its_name_opens_nothing_of_its_forerunner(transit):
+async def test_recreated_key_does_not_decrypt_earlier_ciphertexts(transit):
     await transit.key()
     text = await transit.encrypt(b"data")
     await transit.post("keys/k/config", deletion_allowed=True)
@@ -87,8 +87,8 @@ async def test_a_key_made_anew_under_its_name_opens_nothing_of_its_forerunner(tr
 
 
 @pytest.mark.parametrize("convergent", [False, True])
-async def test_contexts_are_not_confused(transit, convergent):
-    """No two contexts share a key: not by length, by trailing zeros, nor by where context and data meet."""
+async def test_ciphertext_decrypts_only_with_its_own_context(transit, convergent):
+    """Contexts that differ only in length, padding or case must derive different keys."""
     await transit.key(derived=True, convergent_encryption=convergent)
     contexts = [
         b"a",
@@ -104,15 +104,15 @@ async def test_contexts_are_not_confused(transit, convergent):
         bytes(2),
         bytes(64),
     ]
-    made = [await transit.encrypt(b"data", context=b64(context)) for context in contexts]
-    for text, own in zip(made, contexts, strict=True):
+    ciphertexts = [await transit.encrypt(b"data", context=b64(context)) for context in contexts]
+    for text, own in zip(ciphertexts, contexts, strict=True):
         _, results = await transit.batch(
             "decrypt/k", [{"ciphertext": text, "context": b64(context)} for context in contexts]
         )
-        assert [context for context, one in zip(contexts, results, strict=True) if "error" not in one] == [own]
+        assert [context for context, result in zip(contexts, results, strict=True) if "error" not in result] == [own]
 
 
-async def test_an_empty_context_is_no_context(transit):
+async def test_empty_context_counts_as_missing(transit):
     await transit.key(derived=True)
     for context in ("", "\n"):
         assert "missing 'context'" in await transit.expect_error(
@@ -120,14 +120,14 @@ async def test_an_empty_context_is_no_context(transit):
         )
 
 
-async def test_context_and_associated_data_cannot_stand_for_each_other(transit):
+async def test_context_and_associated_data_are_not_interchangeable(transit):
     await transit.key(derived=True)
     text = await transit.encrypt(b"data", context=b64(b"a"), associated_data=b64(b"b"))
     for context, associated in ((b"b", b"a"), (b"ab", b""), (b"a", b""), (b"a", b"bb")):
-        told = await transit.expect_error(
+        error = await transit.expect_error(
             "update", "decrypt/k", ciphertext=text, context=b64(context), associated_data=b64(associated)
         )
-        assert told == "cipher: message authentication failed"
+        assert error == "cipher: message authentication failed"
 
 
 # --- base64
@@ -136,7 +136,7 @@ async def test_context_and_associated_data_cannot_stand_for_each_other(transit):
 @pytest.mark.parametrize(
     "text", ["aGk", "aG k=", "aGk==", "aGk=aGk=", "YQ==YQ==", "____", "=", "a", "é", "aGk=\x00", "%"]
 )
-async def test_base64_that_is_none(transit, text):
+async def test_invalid_base64_is_rejected_on_every_path(transit, text):
     await transit.key()
     await transit.key("e", type="ed25519")
     assert "illegal base64" in await transit.expect_error("update", "encrypt/k", plaintext=text)
@@ -150,7 +150,7 @@ async def test_base64_that_is_none(transit, text):
 # --- sizes
 
 
-async def test_oversized_batches(transit):
+async def test_batch_beyond_the_item_limit_is_rejected(transit):
     await transit.key()
     items = [{"plaintext": ""}] * (batch.ITEMS_MAX + 1)
     error = await transit.expect_error("update", "encrypt/k", batch_input=items)
@@ -160,26 +160,26 @@ async def test_oversized_batches(transit):
     assert len(results) == batch.ITEMS_MAX
 
 
-async def test_sizes_of_what_is_parsed(transit):
+async def test_oversized_pem_input_is_rejected(transit):
     await transit.key("p", type="ecdsa-p256", exportable=True)
     big = "-----BEGIN CERTIFICATE-----\n" + "A" * 100_000
     assert "larger than" in await transit.expect_error("update", "keys/p/csr", csr=big)
     assert "larger than" in await transit.expect_error("update", "keys/p/set-certificate", certificate_chain=big)
-    told = await transit.expect_error("update", "derive-key/x", base_key_name="p", peer_public_key=big)
-    assert "larger than" in told
+    error = await transit.expect_error("update", "derive-key/x", base_key_name="p", peer_public_key=big)
+    assert "larger than" in error
 
 
-async def test_curves_that_nobody_knows(transit):
-    """A key that is well-formed and names a curve that does not exist."""
+async def test_public_key_on_an_unknown_curve_is_rejected(transit):
+    """The key is well-formed, but its curve OID does not exist."""
     await transit.key("p", type="ecdsa-p256")
-    known = ec.generate_private_key(ec.SECP256R1()).public_key()
-    der = known.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    public_key = ec.generate_private_key(ec.SECP256R1()).public_key()
+    der = public_key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     body = b64(der.replace(bytes.fromhex("2a8648ce3d030107"), bytes.fromhex("2a8648ce3d03017f")))
     text = f"-----BEGIN PUBLIC KEY-----\n{body}\n-----END PUBLIC KEY-----\n"
-    told = await transit.expect_error("update", "keys/x/import", type="ecdsa-p256", public_key=text)
-    assert "not a public key in PEM" in told
-    told = await transit.expect_error("update", "derive-key/x", base_key_name="p", peer_public_key=text)
-    assert told == "failed to parse supplied peer public key PEM"
+    error = await transit.expect_error("update", "keys/x/import", type="ecdsa-p256", public_key=text)
+    assert "not a public key in PEM" in error
+    error = await transit.expect_error("update", "derive-key/x", base_key_name="p", peer_public_key=text)
+    assert error == "failed to parse supplied peer public key PEM"
 
 
 # --- names
@@ -206,8 +206,8 @@ async def test_curves_that_nobody_knows(transit):
         "a:b",
     ],
 )
-async def test_names_that_no_key_has(transit, name):
-    backup = await _backup(transit)
+async def test_invalid_key_name_is_rejected_on_every_path(transit, name):
+    backup = await _create_backup(transit)
     for path, fields in (
         (f"keys/{name}", {}),
         (f"encrypt/{name}", {"plaintext": "aGk="}),
@@ -223,43 +223,43 @@ async def test_names_that_no_key_has(transit, name):
     assert json_of(response)["keys"] == ["k"]
 
 
-async def test_names_inside_of_bodies_climb_nowhere(transit):
+async def test_base_key_name_cannot_traverse_paths(transit):
     await transit.key("p", type="ecdsa-p256")
     for name in ("../key/p", "x/../p", "", "p/", "/p", "version/1"):
-        told = await transit.expect_error("update", "derive-key/new", base_key_name=name, peer_public_key="x")
-        assert told == "specified base key not found"
+        error = await transit.expect_error("update", "derive-key/new", base_key_name=name, peer_public_key="x")
+        assert error == "specified base key not found"
 
 
-async def _backup(transit):
+async def _create_backup(transit):
     await transit.key(exportable=True, allow_plaintext_backup=True)
     return (await transit.get("backup/k"))["backup"]
 
 
-async def test_a_backup_cannot_name_another_place(transit):
-    document = json.loads(base64.b64decode(await _backup(transit)))
+async def test_backup_with_a_path_in_its_key_name_is_rejected(transit):
+    document = json.loads(base64.b64decode(await _create_backup(transit)))
     for name in ("../../config", "a/b", "", "..", None, 5):
         document["policy"].update(name=name, storage_prefix="../../sys/")
-        told = await transit.expect_error("update", "restore", backup=b64(json.dumps(document).encode()), force=True)
-        assert "no valid key name" in told
+        error = await transit.expect_error("update", "restore", backup=b64(json.dumps(document).encode()), force=True)
+        assert "no valid key name" in error
 
 
-# --- what is shown
+# --- secrets in reprs and errors
 
 
-async def test_nothing_prints_a_key(transit):
+async def test_reprs_omit_key_material(transit):
     await transit.key(exportable=True)
     secret = (await transit.get("export/encryption-key/k"))["keys"]["1"]
     version = transit.engine.get_version(transit.engine.get_key("k"), 1)
     raw = base64.b64decode(secret)
-    for shown in (repr(version), repr(version.stored), str(version.stored), repr(version._cipher), f"{version!s}"):
-        assert secret not in shown
-        assert repr(raw)[2:-1] not in shown
-        assert raw.hex() not in shown
+    for text in (repr(version), repr(version.stored), str(version.stored), repr(version._cipher), f"{version!s}"):
+        assert secret not in text
+        assert repr(raw)[2:-1] not in text
+        assert raw.hex() not in text
     assert "hidden" not in repr(EncryptItem(plaintext="hidden"))
     assert repr(VersionRecord(type="hmac", secret=b"hidden")) == "<Stored version of type hmac>"
 
 
-async def test_errors_hold_nothing_of_what_was_sent(transit):
+async def test_errors_do_not_echo_the_input(transit):
     await transit.key()
     await transit.key("e", type="ed25519")
     secret = "c2VjcmV0IHdvcmRz!"

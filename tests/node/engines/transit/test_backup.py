@@ -1,4 +1,7 @@
-"""Backups: there and back, and what is not one. Against another server: tests/compat/test_transit_peer.py."""
+"""Backup and restore, including invalid backups.
+
+`tests/compat/test_transit_peer.py` tests them against another server.
+"""
 
 import base64
 import copy
@@ -12,29 +15,29 @@ from support.harness.transit import b64
 from strongroom_node.engines.transit import exported, gojson, record, versions
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 
-OPEN = {"exportable": True, "allow_plaintext_backup": True}
+BACKUP_ALLOWED = {"exportable": True, "allow_plaintext_backup": True}
 
 
-async def backup_of(transit, name="k"):
+async def read_backup(transit, name="k"):
     return (await transit.get(f"backup/{name}"))["backup"]
 
 
-def document_of(backup):
+def decode_backup(backup):
     return json.loads(base64.b64decode(backup))
 
 
-def text_of(document):
+def encode_backup(document):
     return b64(json.dumps(document).encode())
 
 
 @pytest.mark.parametrize("kind", ["aes128-gcm96", "xchacha20-poly1305", "rsa-2048"])
-async def test_ciphertexts_of_all_versions_open_after_a_restore(transit, other, kind):
-    await transit.key(type=kind, **OPEN)
+async def test_ciphertexts_of_all_versions_decrypt_after_a_restore(transit, other, kind):
+    await transit.key(type=kind, **BACKUP_ALLOWED)
     texts = [await transit.encrypt(b"1")]
     await transit.post("keys/k/rotate")
     texts.append(await transit.encrypt(b"2"))
     await transit.post("keys/k/config", min_decryption_version=2)
-    backup = await backup_of(transit)
+    backup = await read_backup(transit)
     await other.request("update", "restore", {"backup": backup})
     assert await other.decrypt(texts[1]) == b"2"
     assert "too old" in await other.expect_error("update", "decrypt/k", ciphertext=texts[0])
@@ -46,61 +49,61 @@ async def test_ciphertexts_of_all_versions_open_after_a_restore(transit, other, 
 
 
 @pytest.mark.parametrize("kind", ["ed25519", "ecdsa-p256", "ecdsa-p521", "rsa-2048", "hmac"])
-async def test_signatures_and_hmacs_fit_after_a_restore(transit, other, kind):
-    await transit.key(type=kind, **OPEN, **({"key_size": 77} if kind == "hmac" else {}))
+async def test_signatures_and_hmacs_verify_after_a_restore(transit, other, kind):
+    await transit.key(type=kind, **BACKUP_ALLOWED, **({"key_size": 77} if kind == "hmac" else {}))
     path, field = ("hmac", "hmac") if kind == "hmac" else ("sign", "signature")
-    made = (await transit.post(f"{path}/k", input="aGk="))[field]
-    await other.request("update", "restore/copy", {"backup": await backup_of(transit)})
-    assert (await other.post("verify/copy", input="aGk=", **{field: made}))["valid"]
-    made = (await other.post(f"{path}/copy", input="aGk="))[field]
-    assert (await transit.post("verify/k", input="aGk=", **{field: made}))["valid"]
+    output = (await transit.post(f"{path}/k", input="aGk="))[field]
+    await other.request("update", "restore/copy", {"backup": await read_backup(transit)})
+    assert (await other.post("verify/copy", input="aGk=", **{field: output}))["valid"]
+    output = (await other.post(f"{path}/copy", input="aGk="))[field]
+    assert (await transit.post("verify/k", input="aGk=", **{field: output}))["valid"]
     mac = (await transit.post("hmac/k", input="aGk="))["hmac"]
     assert (await other.post("hmac/copy", input="aGk="))["hmac"] == mac
 
 
-async def test_settings_come_along(transit, other):
-    await transit.key(derived=True, convergent_encryption=True, auto_rotate_period="24h", **OPEN)
+async def test_restore_preserves_the_key_settings(transit, other):
+    await transit.key(derived=True, convergent_encryption=True, auto_rotate_period="24h", **BACKUP_ALLOWED)
     for _ in range(3):
         await transit.post("keys/k/rotate")
     await transit.post("keys/k/config", min_encryption_version=3, min_decryption_version=2, deletion_allowed=True)
     await transit.post("keys/k/trim", min_available_version=2)
     text = await transit.encrypt(b"hi", context="YQ==")
-    await other.request("update", "restore", {"backup": await backup_of(transit)})
+    await other.request("update", "restore", {"backup": await read_backup(transit)})
     before, after = await transit.get("keys/k"), await other.get("keys/k")
     del after["restore_info"]
     assert before == after
     assert text == await other.encrypt(b"hi", context="YQ==")
     await other.post("keys/k/rotate")
-    again = await backup_of(other)
-    await other.request("update", "restore/again", {"backup": again})
+    second_backup = await read_backup(other)
+    await other.request("update", "restore/again", {"backup": second_backup})
     assert await other.decrypt(text, "again", context="YQ==") == b"hi"
     assert len(other.view.walk("due")) == 2
 
 
-async def test_the_key_tells_of_its_backup(transit, clock):
-    await transit.key(**OPEN)
+async def test_key_read_includes_backup_info(transit, clock):
+    await transit.key(**BACKUP_ALLOWED)
     assert "backup_info" not in await transit.get("keys/k")
-    await backup_of(transit)
+    await read_backup(transit)
     assert (await transit.get("keys/k"))["backup_info"] == {"time": "2023-11-14T22:13:20Z", "version": 1}
 
 
 @pytest.mark.parametrize(
-    ("config", "told"),
+    ("config", "message"),
     [
         ({}, "exporting is disallowed on the policy"),
         ({"exportable": True}, "plaintext backup is disallowed on the policy"),
         ({"allow_plaintext_backup": True}, "exporting is disallowed on the policy"),
     ],
 )
-async def test_a_backup_needs_both_permissions(transit, config, told):
+async def test_backup_requires_exportable_and_allow_plaintext_backup(transit, config, message):
     await transit.key(**config)
-    assert await transit.expect_error("read", "backup/k") == told
+    assert await transit.expect_error("read", "backup/k") == message
     assert await transit.expect_error("read", "backup/none") == 'key "none" not found'
 
 
-async def test_an_existing_key_is_replaced_only_on_demand(transit):
-    await transit.key(**OPEN, auto_rotate_period=3600)
-    backup = await backup_of(transit)
+async def test_restore_overwrites_an_existing_key_only_with_force(transit):
+    await transit.key(**BACKUP_ALLOWED, auto_rotate_period=3600)
+    backup = await read_backup(transit)
     await transit.post("keys/k/rotate")
     text = await transit.encrypt(b"hi")
     assert await transit.expect_error("update", "restore", backup=backup) == 'key "k" already exists'
@@ -112,9 +115,9 @@ async def test_an_existing_key_is_replaced_only_on_demand(transit):
     assert len(transit.view.walk("due")) == 1
 
 
-async def test_the_name_may_be_chosen(transit):
-    await transit.key(**OPEN)
-    backup = await backup_of(transit)
+async def test_restore_takes_the_name_from_the_path_or_the_body(transit):
+    await transit.key(**BACKUP_ALLOWED)
+    backup = await read_backup(transit)
     await transit.request("update", "restore/url", {"backup": backup})
     await transit.request("update", "restore", {"backup": backup, "name": "body"})
     assert (await transit.body("list", "keys/"))["keys"] == ["body", "k", "url"]
@@ -122,10 +125,10 @@ async def test_the_name_may_be_chosen(transit):
 
 def set_in(*path, value):
     def change(document):
-        place = document
+        parent = document
         for name in path[:-1]:
-            place = place[name]
-        place[path[-1]] = value
+            parent = parent[name]
+        parent[path[-1]] = value
 
     return change
 
@@ -165,11 +168,11 @@ KEY1 = ("policy", "keys", "1")
         set_in(*KEY1, value=5),
     ],
 )
-async def test_a_changed_backup_is_refused(transit, change):
-    await transit.key(**OPEN)
-    document = document_of(await backup_of(transit))
+async def test_backup_with_an_invalid_field_is_rejected(transit, change):
+    await transit.key(**BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
     change(document)
-    assert await transit.expect_error("update", "restore/x", backup=text_of(document))
+    assert await transit.expect_error("update", "restore/x", backup=encode_backup(document))
     assert await transit.get("keys/x") is None
 
 
@@ -181,18 +184,18 @@ async def test_a_changed_backup_is_refused(transit, change):
         {"convergent_encryption": True},
     ],
 )
-async def test_a_derivation_that_is_not_known_is_refused(transit, change):
-    await transit.key(derived=True, **OPEN)
-    document = document_of(await backup_of(transit))
+async def test_backup_with_an_unsupported_kdf_is_rejected(transit, change):
+    await transit.key(derived=True, **BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
     document["policy"].update(change)
-    assert await transit.expect_error("update", "restore/x", backup=text_of(document))
+    assert await transit.expect_error("update", "restore/x", backup=encode_backup(document))
 
 
-async def test_a_derivation_too_short_for_convergent_nonces_is_refused(transit):
-    await transit.key(derived=True, convergent_encryption=True, **OPEN)
-    document = document_of(await backup_of(transit))
+async def test_backup_of_a_convergent_key_with_the_counter_kdf_is_rejected(transit):
+    await transit.key(derived=True, convergent_encryption=True, **BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
     document["policy"]["kdf"] = 0
-    assert "too short" in await transit.expect_error("update", "restore/x", backup=text_of(document))
+    assert "too short" in await transit.expect_error("update", "restore/x", backup=encode_backup(document))
 
 
 @pytest.mark.parametrize(
@@ -213,33 +216,33 @@ async def test_a_derivation_too_short_for_convergent_nonces_is_refused(transit):
         ("rsa-2048", "rsa_key", {"N": 8, "E": 3, "D": 3, "Primes": [2, 2, 2]}),
     ],
 )
-async def test_numbers_that_are_no_key(transit, kind, name, value):
-    await transit.key(type=kind, **OPEN)
-    document = document_of(await backup_of(transit))
+async def test_backup_with_invalid_key_numbers_is_rejected(transit, kind, name, value):
+    await transit.key(type=kind, **BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
     document["policy"]["keys"]["1"][name] = value
-    assert await transit.expect_error("update", "restore/x", backup=text_of(document))
+    assert await transit.expect_error("update", "restore/x", backup=encode_backup(document))
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("name", ["N", "E", "D"])
-async def test_rsa_numbers_that_do_not_belong_together(transit, name):
-    await transit.key(type="rsa-2048", **OPEN)
-    document = document_of(await backup_of(transit))
+async def test_backup_with_inconsistent_rsa_numbers_is_rejected(transit, name):
+    await transit.key(type="rsa-2048", **BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
     document["policy"]["keys"]["1"]["rsa_key"][name] += 2
-    told = await transit.expect_error("update", "restore/x", backup=text_of(document))
-    assert "do not belong together" in told or "cannot be read" in told
+    error = await transit.expect_error("update", "restore/x", backup=encode_backup(document))
+    assert "do not belong together" in error or "cannot be read" in error
 
 
 @pytest.mark.parametrize(
     "text", ["", "%", "AAAA", b64(b"[]"), b64(b"null"), b64(b"5"), b64(b"{}"), b64(b"[" * 100_000), b64(b"9" * 100_000)]
 )
-async def test_what_is_no_backup(transit, text):
+async def test_malformed_backup_is_rejected(transit, text):
     assert await transit.expect_error("update", "restore/x", backup=text)
 
 
 @pytest.fixture(scope="module")
 def documents():
-    """One backup of each family, as documents."""
+    """Return one decoded backup for each key family."""
     import asyncio
 
     from support.harness.mounted import Clock, a_mount, open_memory
@@ -247,19 +250,19 @@ def documents():
 
     from strongroom_node.engines.transit import ENGINE
 
-    async def make():
+    async def create_backups():
         clock = Clock()
         store = await open_memory(clock)
         transit = Transit(store, ENGINE, a_mount("transit"), clock)
-        found = []
+        backups = []
         for kind in ("aes256-gcm96", "ed25519", "ecdsa-p256", "rsa-2048", "hmac"):
-            await transit.key(kind, type=kind, **OPEN, **({"key_size": 32} if kind == "hmac" else {}))
+            await transit.key(kind, type=kind, **BACKUP_ALLOWED, **({"key_size": 32} if kind == "hmac" else {}))
             await transit.post(f"keys/{kind}/rotate")
-            found.append(document_of(await backup_of(transit, kind)))
+            backups.append(decode_backup(await read_backup(transit, kind)))
         await store.close()
-        return found
+        return backups
 
-    return asyncio.run(make())
+    return asyncio.run(create_backups())
 
 
 JUNK = st.one_of(
@@ -274,79 +277,79 @@ JUNK = st.one_of(
 )
 
 
-def places(value, path=()):
-    """Every place in a document."""
+def walk_paths(value, path=()):
+    """Yield the path of every value in a JSON document."""
     inner = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
-    for name, one in inner:
+    for name, child in inner:
         yield (*path, name)
-        yield from places(one, (*path, name))
+        yield from walk_paths(child, (*path, name))
 
 
 @pytest.mark.integration
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.data())
-def test_whatever_stands_in_a_backup_it_is_read_or_refused(documents, data):
+def test_mutated_backup_is_either_decoded_or_rejected(documents, data):
     document = copy.deepcopy(data.draw(st.sampled_from(documents)))
     for _ in range(data.draw(st.integers(1, 3))):
-        found = list(places(document))
-        if not found:
+        paths = list(walk_paths(document))
+        if not paths:
             break
-        *path, last = data.draw(st.sampled_from(found))
-        place = document
+        *path, last = data.draw(st.sampled_from(paths))
+        parent = document
         for name in path:
-            place = place[name]
+            parent = parent[name]
         if data.draw(st.booleans()):
-            place[last] = data.draw(JUNK)
-        elif isinstance(place, dict):
-            del place[last]
+            parent[last] = data.draw(JUNK)
+        elif isinstance(parent, dict):
+            del parent[last]
     try:
         _, key, stored = gojson.decode_backup(json.dumps(document).encode())
     except BadRequest:
         return
     assert len(stored) == len(key.created)
-    assert all(one.type == key.type for one in stored)
+    assert all(version.type == key.type for version in stored)
     assert record.decode_key(record.encode(key)) == key
-    assert [versions.decode(versions.encode(one)) for one in stored] == stored
+    assert [versions.decode(versions.encode(version)) for version in stored] == stored
 
 
 @pytest.mark.parametrize("number", [10, 11], ids=["openbao", "vault"])
 @pytest.mark.parametrize("size", [32, 48])
 async def test_hmac_key_is_restored_from_either_type_number(transit, number, size):
-    await transit.key(type="hmac", key_size=size, **OPEN)
-    document = document_of(await backup_of(transit))
+    await transit.key(type="hmac", key_size=size, **BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
     del document["policy"]["Type"]
     document["policy"]["type"] = number
-    await transit.request("update", "restore/copy", {"backup": text_of(document)})
+    await transit.request("update", "restore/copy", {"backup": encode_backup(document)})
     assert (await transit.get("keys/copy"))["type"] == "hmac"
     assert await transit.post("hmac/copy", input="aGk=") == await transit.post("hmac/k", input="aGk=")
 
 
 async def test_managed_key_of_vault_is_rejected(transit):
-    await transit.key(**OPEN)
-    document = document_of(await backup_of(transit))
+    await transit.key(**BACKUP_ALLOWED)
+    document = decode_backup(await read_backup(transit))
     document["policy"]["type"] = 10
-    assert "unsupported key type" in await transit.expect_error("update", "restore/x", backup=text_of(document))
+    assert "unsupported key type" in await transit.expect_error("update", "restore/x", backup=encode_backup(document))
 
 
 @pytest.mark.parametrize(
     ("fields", "numbers", "warning"),
     [({}, [("type", 10), ("Type", 11)], "for_openbao=true"), ({"for_openbao": True}, [("type", 10)], "")],
 )
-async def test_hmac_backup_ends_with_the_type_number_of_its_reader(transit, fields, numbers, warning):
-    await transit.key(type="hmac", key_size=32, **OPEN)
+async def test_hmac_backup_has_the_type_number_of_its_target_server(transit, fields, numbers, warning):
+    await transit.key(type="hmac", key_size=32, **BACKUP_ALLOWED)
     response = await transit.request("read", "backup/k", fields)
-    policy = document_of(response.data["backup"])["policy"]
+    policy = decode_backup(response.data["backup"])["policy"]
     assert [(name, value) for name, value in policy.items() if name.lower() == "type"] == numbers
     assert [warning in text for text in response.warnings or ()] == ([True] if warning else [])
 
 
 async def test_forbidden_backup_and_existing_key_have_the_status_of_vault(transit):
     await transit.key("closed")
-    await transit.key(**OPEN)
+    await transit.key(**BACKUP_ALLOWED)
     with pytest.raises(BadRequestAs500):
         await transit.request("read", "backup/closed", {})
     with pytest.raises(BadRequestAs500):
-        await transit.request("update", "restore", {"backup": await backup_of(transit)})
+        await transit.request("update", "restore", {"backup": await read_backup(transit)})
 
 
 @pytest.mark.parametrize(("kind", "size"), [("hmac", 48), ("xchacha20-poly1305", 32), ("aes256-gcm96", 32)])

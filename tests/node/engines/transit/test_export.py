@@ -1,4 +1,4 @@
-"""Keys in the clear, where they may be."""
+"""Export of key material."""
 
 import base64
 
@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 
-async def test_what_is_exported_opens_what_was_encrypted(transit):
+async def test_exported_key_decrypts_the_ciphertext(transit):
     await transit.key(exportable=True)
     blob = base64.b64decode((await transit.encrypt(b"hi")).split(":")[2])
     exported = await transit.get("export/encryption-key/k")
@@ -17,7 +17,7 @@ async def test_what_is_exported_opens_what_was_encrypted(transit):
 
 
 @pytest.mark.integration
-async def test_forms(transit):
+async def test_signing_keys_are_exported_in_the_formats_of_vault(transit):
     for kind in ("ed25519", "ecdsa-p256", "rsa-2048"):
         await transit.key(kind, type=kind, exportable=True)
     seed_and_public = base64.b64decode((await transit.get("export/signing-key/ed25519"))["keys"]["1"])
@@ -37,7 +37,7 @@ async def test_forms(transit):
     serialization.load_pem_public_key(text.encode()).verify(raw, b"hi", ec.ECDSA(hashes.SHA256()))
 
 
-async def test_versions(transit):
+async def test_export_selects_versions_from_min_decryption_version_up(transit):
     await transit.key(exportable=True)
     for _ in range(2):
         await transit.post("keys/k/rotate")
@@ -47,7 +47,7 @@ async def test_versions(transit):
     assert (await transit.get(f"{path}/latest"))["keys"].keys() == {"3"}
     for version in ("2", "v2"):
         assert (await transit.get(f"{path}/{version}"))["keys"].keys() == {"2"}
-    for version, told in (
+    for version, message in (
         ("1", "version for export is below minimum decryption version"),
         ("0", "version for export is below minimum decryption version"),
         ("-1", "version for export is below minimum decryption version"),
@@ -55,11 +55,11 @@ async def test_versions(transit):
         ("x", "invalid key version"),
         ("--1", "invalid key version"),
     ):
-        assert await transit.expect_error("read", f"{path}/{version}") == told
+        assert await transit.expect_error("read", f"{path}/{version}") == message
 
 
 @pytest.mark.parametrize(
-    ("path", "told"),
+    ("path", "message"),
     [
         ("encryption-key/no", "private key material is not exportable"),
         ("hmac-key/no", "private key material is not exportable"),
@@ -70,14 +70,14 @@ async def test_versions(transit):
         ("other/a", "invalid export type: other"),
     ],
 )
-async def test_what_is_not_exported(transit, path, told):
+async def test_disallowed_export_is_rejected(transit, path, message):
     await transit.key("a", exportable=True)
     await transit.key("p", type="ecdsa-p256", exportable=True)
     await transit.key("no")
-    assert await transit.expect_error("read", f"export/{path}") == told
+    assert await transit.expect_error("read", f"export/{path}") == message
 
 
-async def test_public_halves_need_no_permission(transit):
+async def test_public_key_export_does_not_require_exportable(transit):
     await transit.key(type="ecdsa-p256")
     assert (await transit.get("export/public-key/k"))["keys"]["1"].startswith("-----BEGIN PUBLIC KEY-----")
     assert await transit.get("export/public-key/none") is None

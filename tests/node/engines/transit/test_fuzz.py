@@ -1,4 +1,4 @@
-"""Whatever stands in the fields of a request, it is answered or refused; nothing else comes out."""
+"""Fuzzing: any request either succeeds or raises a request error."""
 
 import asyncio
 import base64
@@ -61,11 +61,11 @@ OPERATIONS = ("read", "update", "delete", "list")
 
 
 @cache
-def wrapping_key():
+def generate_wrapping_key():
     return versions.encode(versions.generate_material(KEY_TYPES["rsa-2048"], 0))
 
 
-async def keys_of(transit):
+async def create_keys(transit):
     for name in KEYS:
         await transit.key(
             name,
@@ -76,12 +76,12 @@ async def keys_of(transit):
             **({"key_size": 32} if name == "hmac" else {}),
         )
     with transit.view.transaction() as tx:
-        tx.put(wrapping.WRAPPING_KEY, wrapping_key())
+        tx.put(wrapping.WRAPPING_KEY, generate_wrapping_key())
     await tx.commit()
 
 
-def of(path):
-    """Requests to one declared path: its captures filled, and any of its fields."""
+def requests_for(path):
+    """Return a strategy for requests to one path, with its captures filled and any of its fields."""
     names = [name for name in path.all_fields if name not in path.captures and name != "type"]
     return st.tuples(
         st.just(path.pattern),
@@ -91,17 +91,17 @@ def of(path):
     )
 
 
-REQUESTS = st.lists(st.one_of(*(of(path) for path in ENGINE.paths)), min_size=1, max_size=12)
+REQUESTS = st.lists(st.one_of(*(requests_for(path) for path in ENGINE.paths)), min_size=1, max_size=12)
 
 
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(REQUESTS)
-def test_any_requests(requests):
+def test_arbitrary_requests_raise_only_request_errors(requests):
     async def test():
         clock = Clock()
         store = await open_memory(clock)
         transit = Transit(store, ENGINE, a_mount("transit"), clock)
-        await keys_of(transit)
+        await create_keys(transit)
         for pattern, operation, captured, fields in requests:
             with suppress(RequestError, InputRefused):
                 await transit.body(operation, pattern.format(**captured), fields)
@@ -124,47 +124,47 @@ SHAPES = {
 CHANGES = (None, True, False, 0, 1, 2, -1, 6, 1 << 70, 0.5, "", "1", "AAAA", "%", [], ["AAAA"], {}, {"1": {}}, "gone")
 
 
-def places(document, before=()):
-    """Where values stand in a document."""
+def walk_paths(document, before=()):
+    """Yield the path of every value in a JSON document."""
     entries = document.items() if isinstance(document, dict) else enumerate(document)
     for name, value in entries:
         yield (*before, name)
         if isinstance(value, (dict, list)):
-            yield from places(value, (*before, name))
+            yield from walk_paths(value, (*before, name))
 
 
-def changed(document, place, value):
-    """The document with another value at a place."""
+def replace_value(document, path, value):
+    """Return a copy of the document with the value at `path` replaced or deleted."""
     document = json.loads(json.dumps(document))
     parent = document
-    for name in place[:-1]:
+    for name in path[:-1]:
         parent = parent[name]
     if value == "gone":
-        del parent[place[-1]]
+        del parent[path[-1]]
     else:
-        parent[place[-1]] = value
+        parent[path[-1]] = value
     return document
 
 
 @cache
-def backups():
-    """A backup of each shape of key, two versions each."""
+def create_backups():
+    """Return a backup with two versions for each key shape."""
 
-    async def made():
+    async def create():
         clock = Clock()
         store = await open_memory(clock)
         transit = Transit(store, ENGINE, a_mount("transit"), clock)
-        found = {}
+        by_type = {}
         for kind, shape in SHAPES.items():
             await transit.key("k", type=kind, exportable=True, allow_plaintext_backup=True, **shape)
             await transit.post("keys/k/rotate")
             await transit.post("keys/k/config", deletion_allowed=True)
-            found[kind] = json.loads(base64.b64decode((await transit.get("backup/k"))["backup"]))
+            by_type[kind] = json.loads(base64.b64decode((await transit.get("backup/k"))["backup"]))
             await transit.request("delete", "keys/k")
         await store.close()
-        return found
+        return by_type
 
-    return asyncio.run(made())
+    return asyncio.run(create())
 
 
 USES = (
@@ -186,7 +186,7 @@ USES = (
 
 
 async def restore_and_use(document):
-    """Restore a backup, and use the key if there is one then."""
+    """Restore a backup and, if that succeeds, use the key in every way."""
     clock = Clock()
     store = await open_memory(clock)
     transit = Transit(store, ENGINE, a_mount("transit"), clock)
@@ -202,9 +202,9 @@ async def restore_and_use(document):
 
 @settings(max_examples=100, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.data())
-def test_any_changes_to_a_backup(data):
-    document = backups()[data.draw(st.sampled_from(sorted(SHAPES)))]
+def test_mutated_backup_raises_only_request_errors(data):
+    document = create_backups()[data.draw(st.sampled_from(sorted(SHAPES)))]
     for _ in range(data.draw(st.integers(1, 3))):
-        if around := list(places(document)):
-            document = changed(document, data.draw(st.sampled_from(around)), data.draw(st.sampled_from(CHANGES)))
+        if paths := list(walk_paths(document)):
+            document = replace_value(document, data.draw(st.sampled_from(paths)), data.draw(st.sampled_from(CHANGES)))
     asyncio.run(restore_and_use(document))

@@ -1,4 +1,4 @@
-"""Keys: made, read, listed, configured, rotated, trimmed, put aside, deleted."""
+"""Key lifecycle: create, read, list, configure, rotate, trim, soft-delete and delete."""
 
 import asyncio
 
@@ -31,13 +31,13 @@ DEFAULTS = {
 }
 
 
-async def test_a_new_key_is_described(transit):
+async def test_new_key_has_the_default_settings(transit):
     assert await transit.key() == DEFAULTS
     assert await transit.get("keys/k") == DEFAULTS
     assert await transit.get("keys/none") is None
 
 
-async def test_an_existing_key_is_left_alone(transit):
+async def test_creating_an_existing_key_changes_nothing_and_warns(transit):
     await transit.key()
     response = await transit.request("update", "keys/k", {"type": "rsa-2048", "exportable": True})
     assert json_of(response) == DEFAULTS
@@ -47,31 +47,31 @@ async def test_an_existing_key_is_left_alone(transit):
 @pytest.mark.parametrize(
     "kind", [kind for kind in KEY_TYPES.values() if kind.family is not KeyFamily.RSA], ids=lambda k: k.name
 )
-async def test_every_type(transit, kind):
-    made = await transit.key(type=kind.name, **({"key_size": 64} if kind.name == "hmac" else {}))
-    assert made["type"] == kind.name
-    assert made["supports_signing"] == kind.signs
+async def test_every_key_type_can_be_created(transit, kind):
+    data = await transit.key(type=kind.name, **({"key_size": 64} if kind.name == "hmac" else {}))
+    assert data["type"] == kind.name
+    assert data["supports_signing"] == kind.signs
     if kind.signs:
-        assert made["keys"]["1"]["name"] == kind.label
-        assert made["keys"]["1"]["creation_time"] == "2023-11-14T22:13:20Z"
-        assert made["keys"]["1"]["certificate_chain"] == ""
+        assert data["keys"]["1"]["name"] == kind.label
+        assert data["keys"]["1"]["creation_time"] == "2023-11-14T22:13:20Z"
+        assert data["keys"]["1"]["certificate_chain"] == ""
     if kind.name == "hmac":
-        assert made["key_size"] == 64
-        assert "keys" not in made
+        assert data["key_size"] == 64
+        assert "keys" not in data
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("bits", [2048, 3072])
-async def test_rsa_keys_are_made_off_the_event_loop(transit, bits):
-    made = await transit.key(type=f"rsa-{bits}")
-    assert made["keys"]["1"]["public_key"].startswith("-----BEGIN PUBLIC KEY-----\n")
+async def test_rsa_keys_are_generated_off_the_event_loop(transit, bits):
+    data = await transit.key(type=f"rsa-{bits}")
+    assert data["keys"]["1"]["public_key"].startswith("-----BEGIN PUBLIC KEY-----\n")
     assert transit.system.blocking_calls == 1
     await transit.post("keys/k/rotate")
     assert transit.system.blocking_calls == 2
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"),
+    ("fields", "message"),
     [
         ({"type": "des"}, "unknown key type des"),
         ({"type": ""}, "unknown key type "),
@@ -88,8 +88,8 @@ async def test_rsa_keys_are_made_off_the_event_loop(transit, bits):
         ({"context": "%"}, "failed to base64-decode context"),
     ],
 )
-async def test_options_that_do_not_fit(transit, fields, told):
-    assert told in await transit.expect_error("update", "keys/k", **fields)
+async def test_invalid_key_options_are_rejected(transit, fields, message):
+    assert message in await transit.expect_error("update", "keys/k", **fields)
     assert await transit.get("keys/k") is None
 
 
@@ -100,18 +100,18 @@ async def test_names_are_listed_in_pages(transit):
     assert (await transit.body("list", "keys/", {"after": "a", "limit": 1}))["keys"] == ["b"]
 
 
-async def test_of_many_that_make_a_key_at_once_one_wins(transit):
-    made = await asyncio.gather(*(transit.key(type="ed25519") for _ in range(10)))
-    assert len({one["keys"]["1"]["public_key"] for one in made}) == 1
+async def test_concurrent_creations_yield_one_key(transit):
+    keys = await asyncio.gather(*(transit.key(type="ed25519") for _ in range(10)))
+    assert len({key["keys"]["1"]["public_key"] for key in keys}) == 1
 
 
 # --- configuration
 
 
-async def test_what_is_given_is_set(transit):
+async def test_key_config_write_sets_the_provided_fields(transit):
     await transit.key()
     await transit.post("keys/k/rotate")
-    given = {
+    fields = {
         "min_decryption_version": 2,
         "min_encryption_version": 2,
         "deletion_allowed": True,
@@ -119,12 +119,12 @@ async def test_what_is_given_is_set(transit):
         "allow_plaintext_backup": True,
         "auto_rotate_period": 7200,
     }
-    assert (await transit.post("keys/k/config", **given)).items() >= given.items()
-    assert (await transit.post("keys/k/config")).items() >= given.items()
+    assert (await transit.post("keys/k/config", **fields)).items() >= fields.items()
+    assert (await transit.post("keys/k/config")).items() >= fields.items()
     assert (await transit.get("keys/k"))["keys"].keys() == {"2"}
 
 
-async def test_two_permissions_are_never_taken_back(transit):
+async def test_exportable_and_allow_plaintext_backup_cannot_be_turned_off(transit):
     await transit.key()
     await transit.post("keys/k/config", exportable=True, allow_plaintext_backup=True, deletion_allowed=True)
     after = await transit.post("keys/k/config", exportable=False, allow_plaintext_backup=False, deletion_allowed=False)
@@ -132,7 +132,7 @@ async def test_two_permissions_are_never_taken_back(transit):
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"),
+    ("fields", "message"),
     [
         ({"min_decryption_version": 4}, "cannot set min decryption version of 4, latest key version is 3"),
         ({"min_decryption_version": -1}, "min decryption version cannot be negative"),
@@ -142,37 +142,37 @@ async def test_two_permissions_are_never_taken_back(transit):
         ({"auto_rotate_period": 10}, "auto rotate period must be 0 to disable or at least an hour"),
     ],
 )
-async def test_minimums_that_do_not_fit(transit, fields, told):
-    before = await _three_versions(transit)
-    assert told in await transit.expect_error("update", "keys/k/config", **fields)
+async def test_invalid_key_config_is_rejected(transit, fields, message):
+    before = await _create_three_versions(transit)
+    assert message in await transit.expect_error("update", "keys/k/config", **fields)
     assert await transit.get("keys/k") == before
 
 
-async def test_a_minimum_of_zero_becomes_one(transit):
+async def test_min_decryption_version_of_zero_becomes_one(transit):
     await transit.key()
     response = await transit.request("update", "keys/k/config", {"min_decryption_version": 0})
     assert json_of(response)["min_decryption_version"] == 1
     assert len(response.warnings) == 1
 
 
-async def test_unknown_keys_are_told_as_vault_tells_them(transit):
-    for operation, path, fields, told in (
+async def test_missing_key_errors_match_vault(transit):
+    for operation, path, fields, message in (
         ("update", "keys/none/config", {}, "no existing key named none could be found"),
         ("update", "keys/none/rotate", {}, "key not found"),
         ("update", "keys/none/trim", {"min_available_version": 1}, "invalid key name"),
         ("delete", "keys/none", {}, "error deleting policy none: could not delete key; not found"),
     ):
-        assert await transit.expect_error(operation, path, **fields) == told
+        assert await transit.expect_error(operation, path, **fields) == message
 
 
-async def _three_versions(transit):
+async def _create_three_versions(transit):
     await transit.key()
     await transit.post("keys/k/rotate")
     return await transit.post("keys/k/rotate")
 
 
-async def test_trimming(transit, store):
-    await _three_versions(transit)
+async def test_trim_deletes_versions_below_min_available_version(transit, store):
+    await _create_three_versions(transit)
     trim = "keys/k/trim"
     assert "not set" in await transit.expect_error("update", trim, min_available_version=2)
     await transit.post("keys/k/config", min_encryption_version=2, min_decryption_version=2)
@@ -181,52 +181,52 @@ async def test_trimming(transit, store):
     assert (await transit.post(trim, min_available_version=2))["min_available_version"] == 2
     assert (await transit.post(trim, min_available_version=2))["keys"].keys() == {"2", "3"}
     assert "cannot be decremented" in await transit.expect_error("update", trim, min_available_version=1)
-    told = await transit.expect_error("update", "keys/k/config", min_decryption_version=1)
-    assert told == "min decryption version should not be less then min available version"
+    error = await transit.expect_error("update", "keys/k/config", min_decryption_version=1)
+    assert error == "min decryption version should not be less then min available version"
     assert len(transit.view.walk("version")) == 2
     await transit.post("keys/k/rotate")
     assert await transit.decrypt(await transit.encrypt(b"hi")) == b"hi"
     assert (await transit.get("keys/k"))["keys"].keys() == {"2", "3", "4"}
 
 
-async def test_a_minimum_that_would_leave_nothing_is_refused(transit):
-    await _three_versions(transit)
+async def test_trim_above_min_decryption_version_is_rejected(transit):
+    await _create_three_versions(transit)
     await transit.post("keys/k/config", min_encryption_version=3)
-    told = await transit.expect_error("update", "keys/k/trim", min_available_version=2)
-    assert told == "minimum available version cannot be greater than minimum decryption version"
+    error = await transit.expect_error("update", "keys/k/trim", min_available_version=2)
+    assert error == "minimum available version cannot be greater than minimum decryption version"
     assert "must be positive" in await transit.expect_error("update", "keys/k/trim", min_available_version=0)
 
 
-async def test_deleting_needs_permission_and_leaves_nothing(transit):
+async def test_delete_requires_deletion_allowed_and_removes_all_records(transit):
     await transit.key(auto_rotate_period=3600)
     await transit.post("keys/k/rotate")
-    told = await transit.expect_error("delete", "keys/k")
-    assert told == "error deleting policy k: deletion is not allowed for this key"
+    error = await transit.expect_error("delete", "keys/k")
+    assert error == "error deleting policy k: deletion is not allowed for this key"
     await transit.post("keys/k/config", deletion_allowed=True)
     assert await transit.request("delete", "keys/k") is None
     assert transit.view.walk() == []
 
 
-async def test_a_key_has_a_largest_number_of_versions(transit, monkeypatch):
+async def test_rotation_fails_at_the_version_limit_until_the_key_is_trimmed(transit, monkeypatch):
     monkeypatch.setattr(record, "VERSIONS_MAX", 3)
-    await _three_versions(transit)
+    await _create_three_versions(transit)
     assert await transit.expect_error("update", "keys/k/rotate") == "the key has 3 versions; trim it first"
     await transit.post("keys/k/config", min_encryption_version=2, min_decryption_version=2)
     await transit.post("keys/k/trim", min_available_version=2)
     assert (await transit.post("keys/k/rotate"))["latest_version"] == 4
 
 
-async def test_rotations_at_once_add_a_version_each(transit):
+async def test_concurrent_rotations_each_add_a_version(transit):
     await transit.key(type="ed25519")
     await asyncio.gather(*(transit.post("keys/k/rotate") for _ in range(8)))
     versions = (await transit.get("keys/k"))["keys"]
-    assert len({one["public_key"] for one in versions.values()}) == 9
+    assert len({version["public_key"] for version in versions.values()}) == 9
 
 
 # --- soft deletion
 
 
-async def test_a_soft_deleted_key_is_of_no_use_until_it_is_restored(transit):
+async def test_soft_deleted_key_is_unusable_until_it_is_restored(transit):
     await transit.key(exportable=True, allow_plaintext_backup=True)
     text = await transit.encrypt(b"hi")
     await transit.key("e", type="ed25519")
@@ -256,7 +256,7 @@ async def test_a_soft_deleted_key_is_of_no_use_until_it_is_restored(transit):
     assert await transit.decrypt(text) == b"hi"
 
 
-async def test_soft_deleting_what_is_not_there(transit):
+async def test_soft_delete_of_a_missing_key_is_a_no_op(transit):
     assert await transit.request("delete", "keys/none/soft-delete") is None
     assert await transit.request("update", "keys/none/soft-delete-restore") is None
 
@@ -264,7 +264,7 @@ async def test_soft_deleting_what_is_not_there(transit):
 # --- the mount
 
 
-async def test_configuration_of_the_mount(transit):
+async def test_mount_and_cache_config_are_read_back(transit):
     assert await transit.get("config/keys") == {"disable_upsert": False}
     assert await transit.post("config/keys", disable_upsert=True) == {"disable_upsert": True}
     assert await transit.post("config/keys") == {"disable_upsert": True}
@@ -276,7 +276,7 @@ async def test_configuration_of_the_mount(transit):
         assert "size must be 0 or" in await transit.expect_error("update", "cache-config", size=size)
 
 
-async def test_random_bytes_and_hashes(transit):
+async def test_random_and_hash_endpoints_return_their_output(transit):
     assert len((await transit.post("random/8", format="hex"))["random_bytes"]) == 16
     assert (await transit.post("hash/sha2-256", input="aGk="))["sum"].startswith("8f434346648f6b96")
     with pytest.raises(BadRequest):

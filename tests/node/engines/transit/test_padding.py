@@ -48,5 +48,5 @@ async def test_every_path_honours_its_padding_scheme(transit, private):
     assert [result["plaintext"] for result in results] == [b64(b"one"), b64(b"two")]
 
 
-async def test_ciphertexts_from_when_the_scheme_was_ignored_still_decrypt(transit, private):
+async def test_oaep_ciphertext_of_an_earlier_release_decrypts_with_any_scheme(transit, private):
     assert await transit.decrypt("vault:v1:" + b64(private.public_key().encrypt(b"old", OAEP)), **PKCS1) == b"old"

@@ -27,7 +27,7 @@ async def public_key(transit):
 
 
 @pytest.mark.parametrize("kind", ["ed25519", *CURVES, "rsa-2048"])
-async def test_there_and_back(transit, kind):
+async def test_sign_and_verify_round_trip_across_versions(transit, kind):
     await transit.key(type=kind)
     signature = await sign(transit)
     assert await is_valid(transit, signature)
@@ -38,20 +38,20 @@ async def test_there_and_back(transit, kind):
     assert await is_valid(transit, signature)
     assert not await is_valid(transit, signature.replace(":v1:", ":v2:"))
     await transit.post("keys/k/config", min_decryption_version=2)
-    told = await transit.expect_error("update", "verify/k", input=INPUT, signature=signature)
-    assert "too old" in told
+    error = await transit.expect_error("update", "verify/k", input=INPUT, signature=signature)
+    assert "too old" in error
 
 
 @pytest.mark.parametrize("kind", CURVES)
 @pytest.mark.parametrize("name", HASHES)
-async def test_others_verify_what_ecdsa_keys_sign(transit, kind, name):
+async def test_ecdsa_signature_verifies_with_cryptography(transit, kind, name):
     await transit.key(type=kind)
     raw = base64.b64decode((await sign(transit, hash_algorithm=name)).split(":")[2])
     (await public_key(transit)).verify(raw, b"hello", ec.ECDSA(HASHES[name]))
 
 
 @pytest.mark.parametrize("kind", CURVES)
-async def test_jws_is_r_and_s_in_a_row(transit, kind):
+async def test_jws_marshaling_concatenates_r_and_s(transit, kind):
     await transit.key(type=kind)
     text = (await sign(transit, marshaling_algorithm="jws")).split(":")[2]
     size = CURVES[kind][1]
@@ -68,7 +68,7 @@ async def test_jws_is_r_and_s_in_a_row(transit, kind):
 @pytest.mark.integration
 @pytest.mark.parametrize("scheme", ["pss", "pkcs1v15"])
 @pytest.mark.parametrize("name", HASHES)
-async def test_others_verify_what_rsa_keys_sign(transit, scheme, name):
+async def test_rsa_signature_verifies_with_cryptography(transit, scheme, name):
     await transit.key(type="rsa-2048")
     raw = base64.b64decode((await sign(transit, hash_algorithm=name, signature_algorithm=scheme)).split(":")[2])
     algorithm = HASHES[name]
@@ -80,12 +80,12 @@ async def test_others_verify_what_rsa_keys_sign(transit, scheme, name):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("given", "length"),
+    ("salt_length", "length"),
     [("auto", 222), ("AUTO", 222), ("0", 222), ("hash", 32), ("-1", 32), ("20", 20), (5, 5), ("222", 222)],
 )
-async def test_salt_lengths(transit, given, length):
+async def test_pss_uses_the_requested_salt_length(transit, salt_length, length):
     await transit.key(type="rsa-2048")
-    signature = await sign(transit, salt_length=given)
+    signature = await sign(transit, salt_length=salt_length)
     raw = base64.b64decode(signature.split(":")[2])
     pad = padding.PSS(padding.MGF1(hashes.SHA256()), length)
     (await public_key(transit)).verify(raw, b"hello", pad, hashes.SHA256())
@@ -96,7 +96,7 @@ async def test_salt_lengths(transit, given, length):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("fields", "told"),
+    ("fields", "message"),
     [
         ({"salt_length": "223"}, "requested salt length 223 is invalid"),
         ({"salt_length": "9" * 100}, "salt length neither"),
@@ -116,25 +116,25 @@ async def test_salt_lengths(transit, given, length):
         ({"context": "%"}, "failed to base64-decode context"),
     ],
 )
-async def test_what_rsa_keys_do_not_sign(transit, fields, told):
+async def test_invalid_rsa_sign_request_is_rejected(transit, fields, message):
     await transit.key(type="rsa-2048")
-    assert told in await transit.expect_error("update", "sign/k", **{"input": INPUT, **fields})
+    assert message in await transit.expect_error("update", "sign/k", **{"input": INPUT, **fields})
 
 
 @pytest.mark.integration
-async def test_rsa_without_a_digest_info(transit):
+async def test_hash_algorithm_none_signs_without_digest_info(transit):
     await transit.key(type="rsa-2048")
     fields = {"hash_algorithm": "none", "prehashed": True, "signature_algorithm": "pkcs1v15"}
     signature = await sign(transit, **fields)
     assert await is_valid(transit, signature, **fields)
     assert not await is_valid(transit, signature, signature_algorithm="pkcs1v15")
-    told = await transit.expect_error("update", "sign/k", input=b64(bytes(300)), **fields)
-    assert told == "message too long for RSA key size"
+    error = await transit.expect_error("update", "sign/k", input=b64(bytes(300)), **fields)
+    assert error == "message too long for RSA key size"
 
 
 @pytest.mark.parametrize("kind", CURVES)
 @pytest.mark.parametrize("length", [0, 1, 20, 31, 32, 33, 48, 63, 64])
-async def test_a_prehashed_input_of_any_length(transit, kind, length):
+async def test_ecdsa_accepts_prehashed_input_of_any_length(transit, kind, length):
     await transit.key(type=kind)
     digest = b64(bytes(range(1, length + 1)))
     signature = await sign(transit, input=digest, prehashed=True)
@@ -142,30 +142,30 @@ async def test_a_prehashed_input_of_any_length(transit, kind, length):
     assert not await is_valid(transit, signature, input=b64(bytes(range(2, length + 2)) or b"x"), prehashed=True)
 
 
-async def test_the_urls_algorithm_wins(transit):
+async def test_hash_algorithm_in_the_url_takes_precedence(transit):
     await transit.key(type="ecdsa-p256")
-    answer = await transit.post("sign/k/sha2-512", input=INPUT, hash_algorithm="sha1", algorithm="sha2-224")
-    assert await is_valid(transit, answer["signature"], hash_algorithm="sha2-512")
+    data = await transit.post("sign/k/sha2-512", input=INPUT, hash_algorithm="sha1", algorithm="sha2-224")
+    assert await is_valid(transit, data["signature"], hash_algorithm="sha2-512")
     signature = await sign(transit, hash_algorithm="sha2-384", algorithm="sha1")
     assert await is_valid(transit, signature, algorithm="sha2-384")
     assert not await is_valid(transit, signature)
 
 
-async def test_derived_ed25519(transit):
+async def test_derived_ed25519_key_depends_on_the_context(transit):
     await transit.key(type="ed25519", derived=True)
-    made = await transit.post("sign/k", input=INPUT, context="YQ==")
-    assert await is_valid(transit, made["signature"], context="YQ==")
-    assert not await is_valid(transit, made["signature"], context="Yg==")
-    assert (await transit.get("keys/k", context="YQ=="))["keys"]["1"]["public_key"] == made["public_key"]
+    data = await transit.post("sign/k", input=INPUT, context="YQ==")
+    assert await is_valid(transit, data["signature"], context="YQ==")
+    assert not await is_valid(transit, data["signature"], context="Yg==")
+    assert (await transit.get("keys/k", context="YQ=="))["keys"]["1"]["public_key"] == data["public_key"]
     assert (await transit.get("keys/k"))["keys"]["1"]["public_key"] == ""
-    for path, fields in (("sign/k", {}), ("verify/k", {"signature": made["signature"]})):
+    for path, fields in (("sign/k", {}), ("verify/k", {"signature": data["signature"]})):
         assert "missing 'context'" in await transit.expect_error("update", path, input=INPUT, **fields)
     _, results = await transit.batch("sign/k", [{"input": INPUT, "context": "YQ=="}, {"input": INPUT}])
-    assert results[0]["publickey"] == made["public_key"]
+    assert results[0]["publickey"] == data["public_key"]
     assert "missing 'context'" in results[1]["error"]
 
 
-async def test_slow_keys_leave_the_event_loop(transit):
+async def test_slow_key_types_sign_off_the_event_loop(transit):
     for kind, calls in (("ed25519", 0), ("ecdsa-p256", 0), ("ecdsa-p384", 1), ("rsa-2048", 1)):
         await transit.key(kind, type=kind)
         before = transit.system.blocking_calls
@@ -173,11 +173,11 @@ async def test_slow_keys_leave_the_event_loop(transit):
         assert transit.system.blocking_calls == before + calls
 
 
-# --- what is not valid, and what is no signature
+# --- invalid and malformed signatures
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"),
+    ("fields", "message"),
     [
         ({}, "neither a 'signature' nor an 'hmac' were given to verify"),
         ({"signature": ""}, "invalid signature: no prefix"),
@@ -195,34 +195,34 @@ async def test_slow_keys_leave_the_event_loop(transit):
         ({"hmac": "vault:v1:%"}, "unable to decode verification HMAC as base64"),
     ],
 )
-async def test_what_is_no_signature(transit, fields, told):
+async def test_malformed_signature_or_hmac_is_rejected(transit, fields, message):
     await transit.key(type="ecdsa-p256")
-    assert told in await transit.expect_error("update", "verify/k", input=INPUT, **fields)
+    assert message in await transit.expect_error("update", "verify/k", input=INPUT, **fields)
 
 
 ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 
 @pytest.mark.parametrize(("r", "s"), [(0, 0), (0, 1), (1, 0), (1, 1), (ORDER, ORDER), (1, ORDER + 1), (1 << 300, 1)])
-async def test_numbers_that_sign_nothing(transit, r, s):
-    """What a verifier that checks no ranges takes for valid."""
+async def test_degenerate_ecdsa_signature_is_invalid(transit, r, s):
+    """A verifier without range checks would accept these values."""
     await transit.key(type="ecdsa-p256")
     assert not await is_valid(transit, f"vault:v1:{b64(utils.encode_dss_signature(r, s))}")
 
 
-async def test_keys_that_do_not_sign(transit):
+async def test_signing_rejects_missing_and_non_signing_keys(transit):
     await transit.key()
     assert (
         await transit.expect_error("update", "sign/k", input=INPUT) == "key type aes256-gcm96 does not support signing"
     )
-    told = await transit.expect_error("update", "verify/k", input=INPUT, signature="vault:v1:AAAA")
-    assert told == "key type aes256-gcm96 does not support verification"
+    error = await transit.expect_error("update", "verify/k", input=INPUT, signature="vault:v1:AAAA")
+    assert error == "key type aes256-gcm96 does not support verification"
     assert await transit.expect_error("update", "sign/none", input=INPUT) == "signing key not found"
-    told = await transit.expect_error("update", "verify/none", input=INPUT, signature="vault:v1:AAAA")
-    assert told == "signature verification key not found"
+    error = await transit.expect_error("update", "verify/none", input=INPUT, signature="vault:v1:AAAA")
+    assert error == "signature verification key not found"
 
 
-async def test_batches(transit):
+async def test_sign_and_verify_batches_report_results_per_item(transit):
     await transit.key(type="ed25519")
     response, signed = await transit.batch(
         "sign/k", [{"input": "b25l", "reference": "r"}, {"input": "%"}, {}, {"input": "dHdv"}]
@@ -231,15 +231,15 @@ async def test_batches(transit):
     assert signed[0]["reference"] == "r"
     assert signed[1]["error"].startswith("unable to decode input as base64")
     assert signed[2] == {"key_version": 0, "error": "missing input", "reference": ""}
-    one, two = signed[0]["signature"], signed[3]["signature"]
+    first, second = signed[0]["signature"], signed[3]["signature"]
     _, verified = await transit.batch(
         "verify/k",
         [
-            {"input": "b25l", "signature": one, "reference": "x"},
-            {"input": "dHdv", "signature": one},
-            {"input": "dHdv", "signature": two},
+            {"input": "b25l", "signature": first, "reference": "x"},
+            {"input": "dHdv", "signature": first},
+            {"input": "dHdv", "signature": second},
             {"input": "dHdv", "signature": "bad"},
-            {"signature": two},
+            {"signature": second},
         ],
     )
     assert verified == [
@@ -252,7 +252,7 @@ async def test_batches(transit):
 
 
 @pytest.mark.parametrize(
-    ("items", "told"),
+    ("items", "message"),
     [
         ([{"input": "aGk="}], "no batch_input elements have 'signature' or 'hmac'"),
         ([{"signature": "x"}, {"input": "aGk="}], "some elements of batch_input are missing 'signature'"),
@@ -260,9 +260,9 @@ async def test_batches(transit):
         ([{"hmac": "x"}, {"signature": "x"}], "elements of batch_input must all provide 'signature' or all provide"),
     ],
 )
-async def test_mixed_batches(transit, items, told):
+async def test_verify_batch_must_not_mix_signatures_and_hmacs(transit, items, message):
     await transit.key(type="ed25519")
-    assert told in await transit.expect_error("update", "verify/k", batch_input=items)
+    assert message in await transit.expect_error("update", "verify/k", batch_input=items)
 
 
 # --- HMAC
@@ -270,17 +270,17 @@ async def test_mixed_batches(transit, items, told):
 
 @pytest.mark.parametrize("kind", ["aes256-gcm96", "ed25519", "hmac"])
 @pytest.mark.parametrize("name", HASHES)
-async def test_hmac(transit, kind, name):
+async def test_hmac_verifies_with_every_hash_algorithm(transit, kind, name):
     await transit.key(type=kind, **({"key_size": 100} if kind == "hmac" else {}))
-    made = (await transit.post(f"hmac/k/{name}", input=INPUT))["hmac"]
-    assert made == (await transit.post("hmac/k", input=INPUT, algorithm=name))["hmac"]
-    assert (await transit.post(f"verify/k/{name}", input=INPUT, hmac=made))["valid"]
-    assert (await transit.post("verify/k", input=INPUT, hmac=made, hash_algorithm=name))["valid"]
-    assert not (await transit.post(f"verify/k/{name}", input=b64(b"other"), hmac=made))["valid"]
+    mac = (await transit.post(f"hmac/k/{name}", input=INPUT))["hmac"]
+    assert mac == (await transit.post("hmac/k", input=INPUT, algorithm=name))["hmac"]
+    assert (await transit.post(f"verify/k/{name}", input=INPUT, hmac=mac))["valid"]
+    assert (await transit.post("verify/k", input=INPUT, hmac=mac, hash_algorithm=name))["valid"]
+    assert not (await transit.post(f"verify/k/{name}", input=b64(b"other"), hmac=mac))["valid"]
     assert not (await transit.post(f"verify/k/{name}", input=INPUT, hmac=f"vault:v1:{b64(bytes(20))}"))["valid"]
 
 
-async def test_versions_of_hmacs(transit):
+async def test_hmac_respects_the_minimum_key_versions(transit):
     await transit.key()
     first = (await transit.post("hmac/k", input=INPUT))["hmac"]
     await transit.post("keys/k/rotate")
@@ -288,19 +288,19 @@ async def test_versions_of_hmacs(transit):
     assert (await transit.post("hmac/k", input=INPUT, key_version=1))["hmac"] == first
     assert (await transit.post("verify/k", input=INPUT, hmac=first))["valid"]
     await transit.post("keys/k/config", min_encryption_version=2)
-    told = await transit.expect_error("update", "hmac/k", input=INPUT, key_version=1)
-    assert told == "cannot generate HMAC: version is too old (disallowed by policy)"
+    error = await transit.expect_error("update", "hmac/k", input=INPUT, key_version=1)
+    assert error == "cannot generate HMAC: version is too old (disallowed by policy)"
     await transit.post("keys/k/config", min_decryption_version=2)
-    told = await transit.expect_error("update", "verify/k", input=INPUT, hmac=first)
-    assert told == "cannot verify HMAC: version is too old (disallowed by policy)"
+    error = await transit.expect_error("update", "verify/k", input=INPUT, hmac=first)
+    assert error == "cannot verify HMAC: version is too old (disallowed by policy)"
 
 
-async def test_hmac_batches(transit):
+async def test_hmac_batches_report_results_per_item(transit):
     await transit.key()
-    _, made = await transit.batch("hmac/k", [{"input": INPUT, "reference": "x"}, {"input": "%"}, {}])
-    assert made[0]["reference"] == "x"
-    assert made[2] == {"error": "missing input for HMAC", "reference": ""}
-    text = made[0]["hmac"]
+    _, results = await transit.batch("hmac/k", [{"input": INPUT, "reference": "x"}, {"input": "%"}, {}])
+    assert results[0]["reference"] == "x"
+    assert results[2] == {"error": "missing input for HMAC", "reference": ""}
+    text = results[0]["hmac"]
     _, verified = await transit.batch(
         "verify/k", [{"input": INPUT, "hmac": text}, {"input": "aGk=", "hmac": text}, {"input": INPUT, "hmac": "bad"}]
     )
@@ -312,7 +312,7 @@ async def test_hmac_batches(transit):
 
 
 @pytest.mark.parametrize(
-    ("path", "fields", "told"),
+    ("path", "fields", "message"),
     [
         ("hmac/k", {}, "missing input for HMAC"),
         ("hmac/k", {"input": "%"}, "unable to decode input as base64"),
@@ -324,12 +324,12 @@ async def test_hmac_batches(transit):
         ("verify/k/none", {"input": INPUT, "hmac": "vault:v1:AAAA"}, 'unsupported algorithm "none"'),
     ],
 )
-async def test_hmacs_that_cannot_be(transit, path, fields, told):
+async def test_invalid_hmac_request_is_rejected(transit, path, fields, message):
     await transit.key()
-    assert told in await transit.expect_error("update", path, **fields)
+    assert message in await transit.expect_error("update", path, **fields)
 
 
-async def test_a_signature_context_is_never_dropped(transit):
+async def test_signature_context_is_rejected_instead_of_ignored(transit):
     await transit.key(type="ed25519")
     item = {"input": "AA==", "signature_context": "AA=="}
     assert "signature_context" in await transit.expect_error("update", "sign/k", **item)

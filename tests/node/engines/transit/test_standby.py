@@ -1,4 +1,4 @@
-"""On a node that may not write, everything that writes nothing is answered, and the rest ends before it begins."""
+"""A standby serves requests that write nothing, and rejects the others before doing any work."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from strongroom_storage.errors import NotActive
 
 @pytest.fixture
 async def standby(transit, store, monkeypatch):
-    """A mount with keys, on a node that has become a standby."""
+    """Create keys, then turn the node into a standby."""
     await transit.key(exportable=True, allow_plaintext_backup=True)
     await transit.key("d", derived=True, convergent_encryption=True)
     await transit.key("e", type="ed25519")
@@ -30,7 +30,7 @@ async def standby(transit, store, monkeypatch):
 
 
 @pytest.mark.integration
-async def test_what_writes_nothing_is_answered(standby):
+async def test_standby_serves_requests_that_write_nothing(standby):
     for path, fields in (
         ("encrypt/k", {"plaintext": "aGk="}),
         ("encrypt/k", {"batch_input": [{"plaintext": "aGk="}, {"plaintext": "%"}]}),
@@ -80,24 +80,24 @@ ANYWHERE = {
 }
 
 
-def test_every_use_of_a_key_is_answered_where_it_lands():
+def test_key_operations_are_declared_to_run_on_any_node():
     assert {path.pattern for path in ENGINE.paths if path.where is Where.ANY} == ANYWHERE
     assert {path.pattern for path in ENGINE.paths if path.where is Where.ACTIVE} == {"backup/{name}", "wrapping_key"}
     assert {path.where for path in ENGINE.paths} == {Where.ANY, Where.USUAL, Where.ACTIVE}
 
 
 @pytest.mark.integration
-async def test_what_writes_after_all_ends_before_anything_is_made(standby, monkeypatch):
-    made = []
-    monkeypatch.setattr(versions, "generate_material", lambda *given: made.append(given))
+async def test_standby_rejects_a_write_before_generating_keys(standby, monkeypatch):
+    calls = []
+    monkeypatch.setattr(versions, "generate_material", lambda *arguments: calls.append(arguments))
     for operation, path, fields in (("update", "encrypt/new", {"plaintext": "aGk="}), ("read", "backup/k", {})):
         with pytest.raises(NotActive):
             await standby.request(operation, path, fields)
-    assert made == []
+    assert calls == []
     assert standby.system.blocking_calls == 0
 
 
-async def test_a_standby_makes_no_wrapping_key(transit, store, monkeypatch):
+async def test_standby_generates_no_wrapping_key(transit, store, monkeypatch):
     def admit(_prefix):
         raise NotActive("this node is a standby")
 
@@ -107,8 +107,8 @@ async def test_a_standby_makes_no_wrapping_key(transit, store, monkeypatch):
     assert transit.system.blocking_calls == 0
 
 
-async def test_keys_and_ciphers_are_kept_between_requests(transit, monkeypatch):
-    """Nothing is decrypted or decoded again while nothing changes; a change is seen at once."""
+async def test_keys_and_ciphers_are_cached_between_requests(transit, monkeypatch):
+    """An unchanged key is not decrypted or decoded again, but a change is visible immediately."""
     await transit.key()
     await transit.encrypt(b"hi")
     version = transit.engine.get_version(transit.engine.get_key("k"), 1)

@@ -1,4 +1,4 @@
-"""Every primitive gives what its specification says (tests/vectors/transit.json)."""
+"""Test vectors of each primitive's specification (tests/vectors/transit.json)."""
 
 import json
 from pathlib import Path
@@ -25,17 +25,17 @@ VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "transit.json").re
 KEY = TransitKey(id="", type="aes256-gcm96", created=(0,))
 
 
-def of(group):
+def parametrize_vectors(group):
     return pytest.mark.parametrize("vector", VECTORS[group], ids=lambda vector: vector["source"])
 
 
-def raw(vector, *names):
+def decode_hex_fields(vector, *names):
     return [bytes.fromhex(vector[name]) for name in names]
 
 
-@of("aead")
-def test_aead(vector):
-    secret, nonce, associated, plaintext, body, tag = raw(
+@parametrize_vectors("aead")
+def test_aead_matches_the_vector(vector):
+    secret, nonce, associated, plaintext, body, tag = decode_hex_fields(
         vector, "key", "nonce", "associated", "plaintext", "ciphertext", "tag"
     )
     kind = KEY_TYPES[vector["type"]]
@@ -45,96 +45,96 @@ def test_aead(vector):
     assert version.decrypt(KEY, nonce + body + tag, b"", associated) == plaintext
 
 
-@of("hchacha20")
-def test_hchacha20(vector):
-    key, nonce, subkey = raw(vector, "key", "nonce", "subkey")
+@parametrize_vectors("hchacha20")
+def test_hchacha20_matches_the_vector(vector):
+    key, nonce, subkey = decode_hex_fields(vector, "key", "nonce", "subkey")
     assert hchacha20(key, nonce) == subkey
 
 
-@of("hkdf")
-def test_hkdf(vector):
-    secret, context, output = raw(vector, "secret", "context", "output")
+@parametrize_vectors("hkdf")
+def test_hkdf_matches_the_vector(vector):
+    secret, context, output = decode_hex_fields(vector, "secret", "context", "output")
     assert derive_key_bytes(HKDF, secret, context, len(output)) == output
 
 
-@of("hmac")
-def test_hmac(vector):
-    key, data, mac = raw(vector, "key", "data", "mac")
+@parametrize_vectors("hmac")
+def test_hmac_matches_the_vector(vector):
+    key, data, mac = decode_hex_fields(vector, "key", "data", "mac")
     assert KeyVersion(VersionRecord(type="hmac", mac=key)).compute_hmac(vector["hash"], data) == mac
     if vector["hash"] == "sha2-256":
         assert compute_hmac_sha256(key, data) == mac
 
 
-@of("ed25519")
-def test_ed25519(vector):
-    secret, public, message, signature = raw(vector, "secret", "public", "message", "signature")
+@parametrize_vectors("ed25519")
+def test_ed25519_matches_the_vector(vector):
+    secret, public, message, signature = decode_hex_fields(vector, "secret", "public", "message", "signature")
     stored = versions.build_record_from_ed25519(ed25519.Ed25519PrivateKey.from_private_bytes(secret))
     assert stored.secret == secret + public
     version = Ed25519Version(stored)
-    how = SignatureOptions(HASHES["sha2-256"])
-    assert version.sign(message, how) == signature
-    assert version.verify(message, signature, how)
-    assert not version.verify(message + b"x", signature, how)
+    options = SignatureOptions(HASHES["sha2-256"])
+    assert version.sign(message, options) == signature
+    assert version.verify(message, signature, options)
+    assert not version.verify(message + b"x", signature, options)
 
 
-@of("ecdsa")
-def test_ecdsa(vector):
+@parametrize_vectors("ecdsa")
+def test_ecdsa_verifies_the_vector(vector):
     kind = KEY_TYPES[vector["type"]]
     x, y, r, s = (int(vector[name], 16) for name in "xyrs")
     public = ec.EllipticCurvePublicNumbers(x, y, kind.curve).public_key()
     version = ECDSAVersion(versions.build_public_key_record(kind, encode_public_der(public)))
     message = bytes.fromhex(vector["message"])
-    how = SignatureOptions(HASHES[vector["hash"]])
-    assert version.verify(message, utils.encode_dss_signature(r, s), how)
+    options = SignatureOptions(HASHES[vector["hash"]])
+    assert version.verify(message, utils.encode_dss_signature(r, s), options)
     size = (kind.curve.key_size + 7) // 8
-    in_a_row = r.to_bytes(size, "big") + s.to_bytes(size, "big")
-    assert version.verify(message, in_a_row, SignatureOptions(how.hash, is_jws=True))
-    digest = how.compute_digest(message)
-    assert version.verify(digest, utils.encode_dss_signature(r, s), SignatureOptions(how.hash, prehashed=True))
-    assert not version.verify(message + b"x", utils.encode_dss_signature(r, s), how)
+    concatenated = r.to_bytes(size, "big") + s.to_bytes(size, "big")
+    assert version.verify(message, concatenated, SignatureOptions(options.hash, is_jws=True))
+    digest = options.compute_digest(message)
+    assert version.verify(digest, utils.encode_dss_signature(r, s), SignatureOptions(options.hash, prehashed=True))
+    assert not version.verify(message + b"x", utils.encode_dss_signature(r, s), options)
 
 
-@of("ecdh")
-def test_ecdh(vector):
+@parametrize_vectors("ecdh")
+def test_ecdh_matches_the_vector(vector):
     ours, theirs = (ec.derive_private_key(int(vector[name], 16), ec.SECP256R1()) for name in ("ours", "theirs"))
     version = ECDSAVersion(versions.build_private_key_record(KEY_TYPES["ecdsa-p256"], ours))
     assert version.compute_shared_secret(theirs.public_key()) == bytes.fromhex(vector["shared"])
 
 
-@of("rsa")
-def test_rsa_signatures(vector):
+@parametrize_vectors("rsa")
+def test_rsa_verifies_the_vector(vector):
     numbers = rsa.RSAPublicNumbers(int(vector["e"], 16), int(vector["n"], 16))
     version = RSAVersion(
         versions.build_public_key_record(KEY_TYPES["rsa-2048"], encode_public_der(numbers.public_key()))
     )
-    message, signature = raw(vector, "message", "signature")
-    how = SignatureOptions(HASHES["sha2-256"], scheme=vector["scheme"])
-    assert version.verify(message, signature, how)
-    assert not version.verify(message + b"x", signature, how)
-    assert not version.verify(message, signature[:-1] + bytes([signature[-1] ^ 1]), how)
+    message, signature = decode_hex_fields(vector, "message", "signature")
+    options = SignatureOptions(HASHES["sha2-256"], scheme=vector["scheme"])
+    assert version.verify(message, signature, options)
+    assert not version.verify(message + b"x", signature, options)
+    assert not version.verify(message, signature[:-1] + bytes([signature[-1] ^ 1]), options)
 
 
-def test_rsa_oaep():
+def test_rsa_oaep_decrypts_the_vectors():
     vector = VECTORS["oaep"]
     p, q, e = (int(vector[name], 16) for name in "pqe")
     d = pow(e, -1, (p - 1) * (q - 1))
     numbers = rsa.RSAPrivateNumbers(p, q, d, d % (p - 1), d % (q - 1), pow(q, -1, p), rsa.RSAPublicNumbers(e, p * q))
     version = RSAVersion(versions.build_private_key_record(KEY_TYPES["rsa-2048"], numbers.private_key()))
     for test in vector["tests"]:
-        plaintext, ciphertext = raw(test, "plaintext", "ciphertext")
+        plaintext, ciphertext = decode_hex_fields(test, "plaintext", "ciphertext")
         assert version.decrypt(KEY, ciphertext, b"", b"") == plaintext
 
 
-@of("keywrap")
-def test_key_wrapping(vector):
-    wrapping, secret, wrapped = raw(vector, "wrapping", "secret", "wrapped")
+@parametrize_vectors("keywrap")
+def test_key_wrapping_matches_the_vector(vector):
+    wrapping, secret, wrapped = decode_hex_fields(vector, "wrapping", "secret", "wrapped")
     assert keywrap.aes_key_wrap_with_padding(wrapping, secret) == wrapped
     assert keywrap.aes_key_unwrap_with_padding(wrapping, wrapped) == secret
 
 
-def test_every_hash_is_the_one_it_is_called():
-    """SHA-2 and SHA-3 of "abc" (FIPS 180-4 and FIPS 202, example values), by their first bytes."""
-    begins = {
+def test_each_hash_name_maps_to_its_algorithm():
+    """Compares the first bytes of the digests of "abc" in FIPS 180-4 and FIPS 202."""
+    prefixes = {
         "sha1": "a9993e36",
         "sha2-224": "23097d22",
         "sha2-256": "ba7816bf",
@@ -145,7 +145,7 @@ def test_every_hash_is_the_one_it_is_called():
         "sha3-384": "ec01498288516fc9",
         "sha3-512": "b751850b",
     }
-    assert begins.keys() == HASHES.keys()
-    for name, start in begins.items():
-        assert SignatureOptions(HASHES[name]).compute_digest(b"abc").hex().startswith(start)
+    assert prefixes.keys() == HASHES.keys()
+    for name, prefix in prefixes.items():
+        assert SignatureOptions(HASHES[name]).compute_digest(b"abc").hex().startswith(prefix)
         assert isinstance(HASHES[name], hashes.HashAlgorithm)

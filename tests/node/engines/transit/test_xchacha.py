@@ -13,7 +13,7 @@ NONCE = bytes(range(24))
 
 @pytest.mark.integration
 @given(st.binary(max_size=300), st.binary(max_size=50), st.binary(min_size=24, max_size=24))
-def test_there_and_back(data, associated, nonce):
+def test_encrypt_and_decrypt_round_trip(data, associated, nonce):
     cipher = XChaCha20Poly1305(KEY)
     sealed = cipher.encrypt(nonce, data, associated)
     assert len(sealed) == len(data) + 16
@@ -21,7 +21,7 @@ def test_there_and_back(data, associated, nonce):
 
 
 @pytest.mark.parametrize("at", range(24))
-def test_every_byte_of_the_nonce_counts(at):
+def test_changing_any_nonce_byte_fails_decryption(at):
     cipher = XChaCha20Poly1305(KEY)
     sealed = cipher.encrypt(NONCE, b"data", b"")
     changed = NONCE[:at] + bytes([NONCE[at] ^ 1]) + NONCE[at + 1 :]
@@ -29,7 +29,7 @@ def test_every_byte_of_the_nonce_counts(at):
         cipher.decrypt(changed, sealed, b"")
 
 
-def test_sizes_are_checked_and_the_key_is_not_shown():
+def test_sizes_are_validated_and_repr_omits_the_key():
     with pytest.raises(ValueError, match="32 bytes"):
         XChaCha20Poly1305(bytes(16))
     for nonce in (bytes(12), bytes(23), bytes(25)):

@@ -1,4 +1,4 @@
-"""A store of second factors with one TOTP method, and somebody who has its secret."""
+"""An MFA store with one TOTP method, and a user who has its secret."""
 
 import pytest
 from support.fakes.authenticator import Authenticator
@@ -17,13 +17,13 @@ def mfa(identity):
 
 
 @pytest.fixture
-def person():
+def user():
     return LoginUser(IdentityContext(id=ANN, name="ann"), "203.0.113.9")
 
 
 @pytest.fixture
 async def phone(mfa, clock):
-    """Id of the method, and the app."""
+    """Return the method's ID and the user's authenticator app."""
     method = await mfa.put_method("", "phone", TOTPSettings(issuer="i"))
     secret = TOTP(secret=b"s" * 20)
     assert await mfa.add_secret(method, ANN, secret)

@@ -1,4 +1,4 @@
-"""Tries become rare."""
+"""Backoff after failed MFA attempts."""
 
 import pytest
 from hypothesis import given
@@ -10,24 +10,24 @@ from strongroom_node.identity.mfa.records import MFAAttempts
 DAY = 86400.0
 
 
-def test_pauses_double():
-    left = [
+def test_backoff_doubles_up_to_its_maximum():
+    delays = [
         compute_remaining_backoff(MFAAttempts(failures=failures, last=100.0), 5, 30.0, 100.0) for failures in range(12)
     ]
-    assert left == [0, 0, 0, 0, 0, 30, 60, 120, 240, 480, 900, 900]
+    assert delays == [0, 0, 0, 0, 0, 30, 60, 120, 240, 480, 900, 900]
 
 
 @pytest.mark.integration
 @given(st.integers(0, 2**40), st.floats(0, 1e10))
-def test_nobody_waits_for_ever(failures, later):
-    tries = MFAAttempts(failures=failures, last=1000.0)
-    assert 0 <= compute_remaining_backoff(tries, 5, 30.0, 1000.0 + later) <= BACKOFF_SECONDS_MAX
-    assert compute_remaining_backoff(tries, 5, 30.0, 1000.0 + BACKOFF_SECONDS_MAX) == 0
+def test_backoff_never_exceeds_its_maximum(failures, later):
+    attempts = MFAAttempts(failures=failures, last=1000.0)
+    assert 0 <= compute_remaining_backoff(attempts, 5, 30.0, 1000.0 + later) <= BACKOFF_SECONDS_MAX
+    assert compute_remaining_backoff(attempts, 5, 30.0, 1000.0 + BACKOFF_SECONDS_MAX) == 0
 
 
-def test_how_many_tries_a_day_has():
-    tries, now, count = MFAAttempts(), 0.0, 0
+def test_backoff_allows_fewer_than_110_attempts_a_day():
+    attempts, now, count = MFAAttempts(), 0.0, 0
     while now < DAY:
-        now += compute_remaining_backoff(tries, 5, 30.0, now)
-        tries, count = MFAAttempts(failures=tries.failures + 1, last=now), count + 1
+        now += compute_remaining_backoff(attempts, 5, 30.0, now)
+        attempts, count = MFAAttempts(failures=attempts.failures + 1, last=now), count + 1
     assert count < 110

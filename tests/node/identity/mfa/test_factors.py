@@ -1,4 +1,4 @@
-"""Headers and payloads."""
+"""Parsing of MFA credentials from headers and payloads."""
 
 import pytest
 
@@ -20,18 +20,18 @@ from strongroom_node.sdk.errors import BadRequest
         ([":123456"], {}),
     ],
 )
-def test_headers(headers, factors):
+def test_mfa_headers_are_parsed_by_method(headers, factors):
     assert parse_headers(headers) == factors
 
 
-def test_payloads():
+def test_mfa_payload_must_map_methods_to_lists_of_strings():
     assert parse_payload({"a": ["123456"], "b": [""], "c": []}) == {"a": ("123456",), "b": (), "c": ()}
     for payload in ({"a": "123456"}, {"a": [1]}, {"a": None}):
         with pytest.raises(BadRequest, match="invalid mfa payload"):
             parse_payload(payload)
 
 
-def test_one_passcode_a_request():
+def test_multiple_passcodes_are_rejected():
     assert get_passcode(()) == ""
     assert get_passcode(("passcode=1",)) == get_passcode(("1",)) == "1"
     with pytest.raises(FactorRejected, match="multiple passcodes"):

@@ -1,4 +1,4 @@
-"""Who needs a second factor, and what counts as one."""
+"""Which logins require MFA, and how their factors are validated."""
 
 import asyncio
 
@@ -14,8 +14,8 @@ from strongroom_node.sdk.errors import PermissionDenied
 LDAP = a_mount("ldap", is_auth=True)
 
 
-def enforcing(*methods, name="all", **whom):
-    return Enforcement(id="e", name=name, mfa_method_ids=methods, **whom)
+def build_enforcement(*methods, name="all", **targets):
+    return Enforcement(id="e", name=name, mfa_method_ids=methods, **targets)
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def duo(clock):
 
 
 @pytest.fixture
-def gate(mfa, clock, duo):
+def validator(mfa, clock, duo):
     return MFAValidator(mfa, ServiceEnvironment(now=clock, ask=duo.request))
 
 
@@ -35,7 +35,7 @@ async def push(mfa):
 
 
 @pytest.mark.parametrize(
-    ("whom", "is_demanded"),
+    ("targets", "is_required"),
     [
         ({"auth_method_accessors": (LDAP.accessor,)}, True),
         ({"auth_method_types": ("ldap",)}, True),
@@ -45,38 +45,38 @@ async def push(mfa):
         ({"auth_method_types": ("userpass",), "identity_group_ids": ("other",)}, False),
     ],
 )
-def test_whose_logins(whom, is_demanded):
-    found = match_enforcements([enforcing("m", **whom)], LDAP, ("ann", "merged", "group"))
-    assert bool(found) is is_demanded
+def test_enforcement_matches_by_mount_type_entity_or_group(targets, is_required):
+    matched = match_enforcements([build_enforcement("m", **targets)], LDAP, ("ann", "merged", "group"))
+    assert bool(matched) is is_required
 
 
-async def test_a_passcode_is_good_once(gate, person, phone, clock):
+async def test_passcode_is_single_use(validator, user, phone, clock):
     method, app = phone
 
     async def enter(passcode):
-        await gate.validate([enforcing(method)], person, {method: (passcode,)})
+        await validator.validate([build_enforcement(method)], user, {method: (passcode,)})
 
-    before, present = app.passcode(steps=-1), app.passcode()
-    await enter(present)
-    for passcode in (present, before):
+    before, current = app.passcode(steps=-1), app.passcode()
+    await enter(current)
+    for passcode in (current, before):
         with pytest.raises(PermissionDenied, match="code already used"):
             await enter(passcode)
     clock.advance(app.period)
     await enter(app.passcode())
 
 
-async def test_of_many_at_once_one_gets_through(gate, person, phone):
+async def test_exactly_one_concurrent_use_of_a_passcode_succeeds(validator, user, phone):
     method, app = phone
-    tries = [gate.validate([enforcing(method)], person, {method: (app.passcode(),)}) for _ in range(5)]
-    results = await asyncio.gather(*tries, return_exceptions=True)
+    attempts = [validator.validate([build_enforcement(method)], user, {method: (app.passcode(),)}) for _ in range(5)]
+    results = await asyncio.gather(*attempts, return_exceptions=True)
     assert results.count(None) == 1
 
 
-async def test_guessing_is_slowed_down(gate, person, phone, clock):
+async def test_failed_passcodes_trigger_a_growing_backoff(validator, user, phone, clock):
     method, app = phone
 
     async def enter(passcode):
-        await gate.validate([enforcing(method)], person, {"phone": (passcode,)})
+        await validator.validate([build_enforcement(method)], user, {"phone": (passcode,)})
 
     for _ in range(5):
         with pytest.raises(PermissionDenied, match="not supplied or incorrect"):
@@ -96,46 +96,46 @@ async def test_guessing_is_slowed_down(gate, person, phone, clock):
         await enter("000000")
 
 
-async def test_each_enforcement_is_satisfied_by_one_method(gate, person, phone, push, duo):
+async def test_each_enforcement_is_satisfied_by_one_method(validator, user, phone, push, duo):
     method, app = phone
-    both, other = enforcing(method, push, name="both"), enforcing(method, name="other")
+    both, other = build_enforcement(method, push, name="both"), build_enforcement(method, name="other")
     with pytest.raises(PermissionDenied, match="enforcement other"):
-        await gate.validate([both, other], person, {push: ()})
-    await gate.validate([both, other], person, {method: (app.passcode(),)})
+        await validator.validate([both, other], user, {push: ()})
+    await validator.validate([both, other], user, {method: (app.passcode(),)})
     assert len(duo.asked) == 2
     with pytest.raises(PermissionDenied, match="failed to find MFA credentials"):
-        await gate.validate([both], person, {})
+        await validator.validate([both], user, {})
 
 
-async def test_a_device_is_not_asked_over_and_over(gate, person, push, duo):
+async def test_rejected_pushes_trigger_a_backoff(validator, user, push, duo):
     duo.people["ann"] = "no"
     for _ in range(SERVICE_ATTEMPTS_MAX):
         with pytest.raises(PermissionDenied, match="not confirmed"):
-            await gate.validate([enforcing(push)], person, {push: ()})
-    asked = len(duo.asked)
+            await validator.validate([build_enforcement(push)], user, {push: ()})
+    request_count = len(duo.asked)
     with pytest.raises(PermissionDenied, match="try again"):
-        await gate.validate([enforcing(push)], person, {push: ()})
-    assert len(duo.asked) == asked
+        await validator.validate([build_enforcement(push)], user, {push: ()})
+    assert len(duo.asked) == request_count
 
 
-async def test_a_service_that_is_away_is_nobodys_fault(gate, person, push, duo):
+async def test_service_outage_does_not_count_as_a_failed_attempt(validator, user, push, duo):
     duo.is_away = True
     for _ in range(2 * SERVICE_ATTEMPTS_MAX):
         with pytest.raises(PermissionDenied, match="MFA service failed: cannot connect"):
-            await gate.validate([enforcing(push)], person, {push: ()})
+            await validator.validate([build_enforcement(push)], user, {push: ()})
     duo.is_away = False
-    await gate.validate([enforcing(push)], person, {push: ()})
+    await validator.validate([build_enforcement(push)], user, {push: ()})
 
 
-async def test_names_at_the_service(gate, mfa, person, duo):
-    for template, who in (("{{identity.entity.name}}@x", "ann@x"), ("{{identity.entity.metadata.none}}", "")):
+async def test_username_format_selects_the_user_at_the_service(validator, mfa, user, duo):
+    for template, username in (("{{identity.entity.name}}@x", "ann@x"), ("{{identity.entity.metadata.none}}", "")):
         settings = DuoSettings(
             secret_key=FakeDuo.skey, integration_key=FakeDuo.ikey, api_hostname=FakeDuo.host, username_format=template
         )
         method = await mfa.put_method("", "", settings)
-        duo.people = {who: "yes"}
-        if who:
-            await gate.validate([enforcing(method)], person, {method: ()})
+        duo.people = {username: "yes"}
+        if username:
+            await validator.validate([build_enforcement(method)], user, {method: ()})
         else:
             with pytest.raises(PermissionDenied, match="no value"):
-                await gate.validate([enforcing(method)], person, {method: ()})
+                await validator.validate([build_enforcement(method)], user, {method: ()})

@@ -1,4 +1,4 @@
-"""Logins that wait."""
+"""Pending logins, which wait for their second factor."""
 
 import asyncio
 
@@ -19,12 +19,12 @@ RECORDED = bytes.fromhex(
     "655f6475726174696f6e00af6d66615f726571756972656d656e74c0a470617468b3617574682f6c6461702f6c6f67696e2f616e6ea86163"
     "636573736f72a178a761646472657373a831302e302e302e31a4656e6473cb41cdcd6500000000"
 )
-"""A login that waits, as commit 3d9ad31 stored it."""
+"""A pending login as commit 3d9ad31 stored it."""
 
-WHERE = {"path": "auth/ldap/login/ann", "accessor": "a", "address": "10.0.0.1", "changes": {"config": 7}}
+CONTEXT = {"path": "auth/ldap/login/ann", "accessor": "a", "address": "10.0.0.1", "changes": {"config": 7}}
 
 
-async def test_one_is_taken_once(mfa):
+async def test_pending_login_can_be_taken_only_once(mfa):
     logins = PendingLogins(mfa)
     login = Login(
         records=("config",),
@@ -33,46 +33,46 @@ async def test_one_is_taken_once(mfa):
         internal={"a": [1]},
         token=TokenParams(policies=("p",), ttl=9),
     )
-    made = await logins.store(login, "e", **WHERE)
-    kept = PendingLogins(mfa).get(made)
-    assert (kept.login, kept.entity_id, kept.changes) == (login, "e", {"config": 7})
-    taken = await asyncio.gather(*(logins.take(made) for _ in range(3)))
-    assert sorted(one is not None for one in taken) == [False, False, True]
-    assert logins.get(made) is None
+    request_id = await logins.store(login, "e", **CONTEXT)
+    pending = PendingLogins(mfa).get(request_id)
+    assert (pending.login, pending.entity_id, pending.changes) == (login, "e", {"config": 7})
+    results = await asyncio.gather(*(logins.take(request_id) for _ in range(3)))
+    assert sorted(result is not None for result in results) == [False, False, True]
+    assert logins.get(request_id) is None
     assert mfa.view.walk() == []
 
 
-async def test_the_first_release_and_this_one_read_the_same_record(mfa, clock):
-    """One node may ask for the second factor and another one get it, while a cluster is upgraded."""
+async def test_stored_record_is_compatible_with_the_first_release(mfa, clock):
+    """During an upgrade, one node can start a login and a node of the other release complete it."""
     logins = PendingLogins(mfa)
     token = TokenParams(policies=("a", "b"), ttl=60, num_uses=5, bound_cidrs=("10.0.0.0/8",), type="batch")
     login = Login(
         records=(), display_name="ldap-ann", metadata={"username": "ann"}, internal={"password": "p"}, token=token
     )
-    made = await logins.store(login, "e", **WHERE)
+    request_id = await logins.store(login, "e", **CONTEXT)
     recorded = msgspec.msgpack.decode(RECORDED)
-    stored = msgspec.msgpack.decode(mfa.view.get(f"login/{made}"))
+    stored = msgspec.msgpack.decode(mfa.view.get(f"login/{request_id}"))
     used = recorded["auth"].keys() & stored["auth"].keys()
     assert {name: stored["auth"][name] for name in used} == {name: recorded["auth"][name] for name in used}
     assert {"policies", "ttl", "token_type", "entity_id", "internal", "strictly_bind_ip"} < used
     with mfa.view.transaction() as tx:
-        tx.put(f"login/{made}", msgspec.msgpack.encode({**recorded, "ends": clock() + 1}))
+        tx.put(f"login/{request_id}", msgspec.msgpack.encode({**recorded, "ends": clock() + 1}))
     await tx.commit()
-    kept = logins.get(made)
-    assert (kept.entity_id, kept.login) == ("e", login)
+    pending = logins.get(request_id)
+    assert (pending.entity_id, pending.login) == ("e", login)
 
 
-async def test_they_end_and_are_cleared_away(mfa, clock):
+async def test_pending_logins_expire_and_are_deleted(mfa, clock):
     logins = PendingLogins(mfa)
-    old = [await logins.store(Login(records=()), "", **WHERE) for _ in range(3)]
+    old = [await logins.store(Login(records=()), "", **CONTEXT) for _ in range(3)]
     clock.advance(PENDING_TTL_SECONDS)
     assert logins.get(old[0]) is None
     assert await logins.take(old[0]) is None
-    new = await logins.store(Login(records=()), "", **WHERE)
+    new = await logins.store(Login(records=()), "", **CONTEXT)
     assert mfa.view.list_page("login") == [new]
 
 
-def test_ids_that_are_none(mfa):
+def test_invalid_request_id_finds_no_login(mfa):
     logins = PendingLogins(mfa)
     assert logins.get("") is None
     assert logins.get("../enforcement/all") is None

@@ -1,11 +1,11 @@
-"""Work beside its owner."""
+"""Named background tasks."""
 
 import asyncio
 
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 
 
-async def test_a_name_is_there_until_all_of_its_work_has_ended():
+async def test_name_is_present_until_all_of_its_tasks_finish():
     running, gates = BackgroundTasks(), [asyncio.Event(), asyncio.Event()]
     for gate in gates:
         running.begin("one", gate.wait())

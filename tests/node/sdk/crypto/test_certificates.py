@@ -1,4 +1,4 @@
-"""Certificates as users give them: with comments in any language, damaged, newer than we are, or none at all."""
+"""Certificates from user input: with non-ASCII comments, corrupt, with unknown features, or absent."""
 
 import ssl
 
@@ -33,7 +33,7 @@ def trusted_by(request):
     return request.param
 
 
-def test_comments_have_any_characters(trusted_by):
+def test_pem_with_non_ascii_comments_is_accepted(trusted_by):
     context = trusted_by(f"# Behörde \N{SNOWMAN}\n{trustme.CA().cert_pem.bytes().decode()}")
     assert isinstance(context, ssl.SSLContext)
     assert len(context.get_ca_certs()) == 1
@@ -42,7 +42,7 @@ def test_comments_have_any_characters(trusted_by):
 @pytest.mark.parametrize(
     "text", ["nonsense", "\x1fñ½\x85", "-----BEGIN CERTIFICATE-----\nñ\n-----END CERTIFICATE-----"]
 )
-def test_no_certificate(trusted_by, text):
+def test_text_without_a_certificate_is_rejected(trusted_by, text):
     with pytest.raises((ValueError, BadRequest)):
         trusted_by(text)
 
@@ -54,38 +54,38 @@ WRONG_POINT = (b"\x03\x42\x00\x04", b"\x03\x42\x00\x05")
 EXTENSION_TWICE = (b"\x55\x1d\x63", b"\x55\x1d\x0e")
 
 
-def damaged(damage):
-    """A certificate whose fault the library reports with an exception of its own."""
-    whole = Authority().issue(extensions=[unknown("2.5.29.99", "x")]).der
-    assert whole.count(damage[0]) == 1
-    return encode_pem("CERTIFICATE", whole.replace(*damage))
+def build_corrupt_certificate(corruption):
+    """Return a certificate with a defect for which the library raises a specific exception."""
+    der = Authority().issue(extensions=[unknown("2.5.29.99", "x")]).der
+    assert der.count(corruption[0]) == 1
+    return encode_pem("CERTIFICATE", der.replace(*corruption))
 
 
-@pytest.mark.parametrize("read", [load_pem_key, load_public_key])
-@pytest.mark.parametrize("damage", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
-def test_a_key_that_cannot_be_read_is_refused(read, damage):
+@pytest.mark.parametrize("load", [load_pem_key, load_public_key])
+@pytest.mark.parametrize("corruption", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
+def test_unparsable_key_is_rejected(load, corruption):
     with pytest.raises(ValueError, match="no key"):
-        read(damaged(damage))
+        load(build_corrupt_certificate(corruption))
 
 
-@pytest.mark.parametrize("damage", [VERSION, EXTENSION_TWICE])
-def test_a_certificate_that_cannot_be_read_is_refused(damage):
+@pytest.mark.parametrize("corruption", [VERSION, EXTENSION_TWICE])
+def test_unparsable_certificate_is_rejected(corruption):
     with pytest.raises(ValueError, match="no certificate"):
-        read_certificates(damaged(damage))
+        read_certificates(build_corrupt_certificate(corruption))
 
 
-def test_a_certificate_with_an_unknown_tls_feature_is_refused():
+def test_certificate_with_an_unknown_tls_feature_is_rejected():
     feature = x509.UnrecognizedExtension(x509.TLSFeature.oid, bytes.fromhex("3003020101"))
     with pytest.raises(ValueError, match="no certificate"):
         read_certificates(Authority().issue(extensions=[(feature, False)]).pem)
 
 
-@pytest.mark.parametrize("damage", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
-async def test_a_certificate_of_aws_that_cannot_be_read_is_refused(damage):
+@pytest.mark.parametrize("corruption", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
+async def test_unparsable_aws_certificate_is_rejected(corruption):
     clock = Clock()
     store = await open_memory(clock)
     mount = Mounted(store, AWS, a_mount("aws", is_auth=True), clock)
-    given = encode_base64(damaged(damage).encode())
+    encoded = encode_base64(build_corrupt_certificate(corruption).encode())
     with pytest.raises(BadRequest, match="must be a PEM certificate, optionally base64-encoded"):
-        await mount.request("update", "config/certificate/a", {"aws_public_cert": given})
+        await mount.request("update", "config/certificate/a", {"aws_public_cert": encoded})
     await store.close()

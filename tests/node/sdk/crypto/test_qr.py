@@ -14,14 +14,14 @@ VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "qr.json").read_te
 
 
 @pytest.mark.parametrize("case", VECTORS, ids=lambda case: str(len(case["text"])))
-def test_codes_are_those_of_another_encoder(case):
-    """Whichever mask was chosen: encoders rate them differently, and readers take all."""
-    found = hashlib.sha256(b"".join(qr.encode(case["text"]))).hexdigest()[:16]
-    assert found in case["masks"]
+def test_qr_code_matches_a_reference_encoder(case):
+    """Any mask is valid: encoders score masks differently, and readers accept all of them."""
+    digest = hashlib.sha256(b"".join(qr.encode(case["text"]))).hexdigest()[:16]
+    assert digest in case["masks"]
 
 
-def pixels(png):
-    """Rows of a picture of ours, 1 for dark."""
+def decode_pixels(png):
+    """Return the rows of one of our PNG images, with 1 for a dark pixel."""
     width, height, depth, palette = struct.unpack(">IIBB", png[16:26])
     assert (depth, palette) == (1, 3)
     body = png[png.index(b"IDAT") + 4 :]
@@ -31,21 +31,21 @@ def pixels(png):
     return [f"{int.from_bytes(row[1:], 'big'):0{8 * size - 8}b}"[:width] for row in rows]
 
 
-def test_a_picture_has_the_size_asked_for_and_the_code_in_the_middle():
+def test_png_has_the_requested_size_and_a_centered_code():
     code = qr.encode("otpauth://")
-    rows = pixels(qr.png("otpauth://", 100))
+    rows = decode_pixels(qr.png("otpauth://", 100))
     assert {len(rows), *map(len, rows)} == {100}
-    scale, before = 3, 18  # (100 - 21 * 3) // 2
-    assert [[int(rows[before + y * scale][before + x * scale]) for x in range(21)] for y in range(21)] == [
+    scale, margin = 3, 18  # (100 - 21 * 3) // 2
+    assert [[int(rows[margin + y * scale][margin + x * scale]) for x in range(21)] for y in range(21)] == [
         list(row) for row in code
     ]
-    assert not any("1" in row for row in (*rows[:before], *rows[before + 63 :]))
+    assert not any("1" in row for row in (*rows[:margin], *rows[margin + 63 :]))
 
 
-def test_bounds():
+def test_text_length_and_image_size_are_limited():
     with pytest.raises(qr.QRImpossible, match="holds 666 bytes"):
         qr.encode("x" * 667)
     for size in (-1, 1, 28, qr.PIXELS_MAX + 1):
         with pytest.raises(qr.QRImpossible, match="between 29 and 2048"):
             qr.png("x", size)
-    assert len(pixels(qr.png("x", 29))) == 29
+    assert len(decode_pixels(qr.png("x", 29))) == 29

@@ -1,4 +1,4 @@
-"""Random bytes and hashes, as `sys/tools` answers them."""
+"""The random and hash endpoints of `sys/tools`."""
 
 import asyncio
 import base64
@@ -17,7 +17,7 @@ HELLO = "aGVsbG8="
 
 
 class Engine:
-    """As much of an engine as the tools use."""
+    """The part of an engine that the tools use."""
 
     def __init__(self):
         self.system = self
@@ -48,7 +48,7 @@ async def call(path, engine=None, **data):
         ("tools/random", {"bytes": 131072}, 131072),
     ],
 )
-async def test_random_bytes(path, data, count):
+async def test_random_returns_the_requested_number_of_bytes(path, data, count):
     first, second = [(await call(path, **data))["random_bytes"] for _ in range(2)]
     assert len(base64.b64decode(first, validate=True)) == count
     assert first != second
@@ -56,7 +56,7 @@ async def test_random_bytes(path, data, count):
 
 
 @pytest.mark.parametrize(
-    ("path", "data", "told"),
+    ("path", "data", "message"),
     [
         ("tools/random/0", {}, "'bytes' cannot be less than 1"),
         ("tools/random", {"bytes": -1}, "'bytes' cannot be less than 1"),
@@ -67,28 +67,28 @@ async def test_random_bytes(path, data, count):
         ("tools/random", {"format": "octal"}, 'unsupported encoding format "octal"; must be "hex" or "base64"'),
     ],
 )
-async def test_random_errors(path, data, told):
-    with pytest.raises(BadRequest, match=told):
+async def test_invalid_random_request_is_rejected(path, data, message):
+    with pytest.raises(BadRequest, match=message):
         await call(path, **data)
 
 
 @pytest.mark.parametrize("size", [224, 256, 384, 512])
 @pytest.mark.parametrize("family", ["sha2", "sha3"])
-async def test_hashes(family, size):
+async def test_hash_matches_hashlib(family, size):
     name = f"sha{size}" if family == "sha2" else f"sha3_{size}"
     expected = hashlib.new(name, b"hello").hexdigest()
     assert await call(f"tools/hash/{family}-{size}", input=HELLO) == {"sum": expected}
     assert await call("tools/hash", input=HELLO, algorithm=f"{family}-{size}") == {"sum": expected}
 
 
-async def test_the_url_names_the_algorithm_and_base64_is_given_on_request():
+async def test_url_algorithm_takes_precedence_and_base64_output_is_supported():
     expected = "WeF0h3dEjGnea4ANejO7+5/xtGPkQ1TDVTvNucZm+pASWjx5+QOXvfX2oT3oKGhP"
-    given = {"input": HELLO, "algorithm": "sha2-512", "format": "base64"}
-    assert await call("tools/hash/sha2-384", **given) == {"sum": expected}
+    fields = {"input": HELLO, "algorithm": "sha2-512", "format": "base64"}
+    assert await call("tools/hash/sha2-384", **fields) == {"sum": expected}
 
 
 @pytest.mark.parametrize(
-    ("path", "data", "told"),
+    ("path", "data", "message"),
     [
         ("tools/hash/md5", {"input": HELLO}, "unsupported algorithm md5"),
         ("tools/hash", {"input": "%%"}, "unable to decode input as base64: illegal base64 data at input byte 0"),
@@ -97,19 +97,19 @@ async def test_the_url_names_the_algorithm_and_base64_is_given_on_request():
         ("tools/hash", {"input": HELLO, "format": "octal"}, 'unsupported encoding format octal; must be "hex"'),
     ],
 )
-async def test_hash_errors(path, data, told):
-    with pytest.raises(BadRequest, match=told):
+async def test_invalid_hash_request_is_rejected(path, data, message):
+    with pytest.raises(BadRequest, match=message):
         await call(path, **data)
 
 
 async def test_large_input_is_hashed_off_the_event_loop():
     engine = Engine()
     data = b"x" * (tools.INLINE_BYTES_MAX + 1)
-    found = await call("tools/hash", engine, input=base64.b64encode(data).decode())
-    assert found == {"sum": hashlib.sha256(data).hexdigest()}
+    result = await call("tools/hash", engine, input=base64.b64encode(data).decode())
+    assert result == {"sum": hashlib.sha256(data).hexdigest()}
     assert engine.blocking_calls == 1
 
 
-async def test_there_is_nothing_to_read():
+async def test_random_has_no_read_handler():
     declaration, _ = TABLE.match("tools/random", Operation.READ)
     assert declaration.handler(Operation.READ) is None

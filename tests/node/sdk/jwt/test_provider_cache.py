@@ -1,4 +1,4 @@
-"""A provider is asked seldom, whatever is asked of us."""
+"""The provider cache limits requests to a provider, however many logins arrive."""
 
 import asyncio
 
@@ -33,25 +33,25 @@ def provider():
     return Provider()
 
 
-async def test_a_crowd_asks_once(provider):
+async def test_concurrent_misses_share_one_fetch(provider):
     assert await asyncio.gather(*(provider.known.get(lambda _: False) for _ in range(50))) == [1] * 50
     provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
     assert await asyncio.gather(*(provider.known.get(lambda _: False) for _ in range(50))) == [2] * 50
 
 
-async def test_an_answer_is_good_for_a_while(provider):
+async def test_value_is_cached_for_its_ttl(provider):
     for seconds, expected in ((0, 1), (CACHE_TTL_SECONDS - 1, 1), (1, 2)):
         provider.clock.advance(seconds)
         assert await provider.known.get() == expected
 
 
-async def test_a_crowd_after_a_long_silence_waits_for_the_answer(provider):
+async def test_concurrent_callers_wait_for_one_fetch_of_a_stale_value(provider):
     await provider.known.get()
     provider.clock.advance(STALE_SECONDS_MAX)
     assert await asyncio.gather(*(provider.known.get() for _ in range(50))) == [2] * 50
 
 
-async def test_a_provider_that_is_away(provider):
+async def test_stale_value_is_served_for_a_limited_time_during_an_outage(provider):
     await provider.known.get()
     provider.is_away = True
     provider.clock.advance(STALE_SECONDS_MAX - 1)

@@ -8,7 +8,7 @@ LABELS = {"app": "shop", "tier": "web"}
 
 
 @pytest.mark.parametrize(
-    ("text", "fits"),
+    ("text", "expected"),
     [
         ("{}", True),
         ("matchLabels: {app: shop}", True),
@@ -22,8 +22,8 @@ LABELS = {"app": "shop", "tier": "web"}
         ("matchExpressions: [{key: tier, operator: DoesNotExist}]", False),
     ],
 )
-def test_fits(text, fits):
-    assert parse_selector(text).matches(LABELS) is fits
+def test_selector_matches_the_labels(text, expected):
+    assert parse_selector(text).matches(LABELS) is expected
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def test_untidy_labels_are_read_as_kubernetes_reads_them(text, labels):
         "app=shop",
         "",
         "[]",
-        "matchLabel: {app: shop}",  # a slip must not select everything
+        "matchLabel: {app: shop}",  # a typo must not select everything
         "matchLabels: {app: [a]}",
         "matchExpressions: [{key: app, operator: In}]",
         "matchExpressions: [{key: app, operator: Exists, values: [shop]}]",
@@ -66,6 +66,6 @@ def test_untidy_labels_are_read_as_kubernetes_reads_them(text, labels):
         "a" * (SELECTOR_CHARACTERS_MAX + 1),
     ],
 )
-def test_what_is_refused(text):
+def test_invalid_selector_is_rejected(text):
     with pytest.raises(ValueError):
         parse_selector(text)

@@ -1,4 +1,4 @@
-"""What speaks LDAP badly."""
+"""Helpers for LDAP protocol tests, including a scripted server."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -9,18 +9,18 @@ from support.servers.loopback import LoopbackServer
 from strongroom_node.sdk.ldap.ber import SEQUENCE, element, integer
 
 
-def message(number, *parts):
-    """An answer to the request with a number."""
-    return element(SEQUENCE, integer(number), *parts)
+def message(number, *elements):
+    """Encode a response to the request with this message ID."""
+    return element(SEQUENCE, integer(number), *elements)
 
 
 def success(tag):
-    """A result that says yes."""
+    """Encode a successful result."""
     return element(tag, b"\x0a\x01\x00", b"\x04\x00", b"\x04\x00")
 
 
-async def end(*connections):
-    """Close connections, and wait until the other side has heard it: TLS says goodbye both ways."""
+async def close_and_wait(*connections):
+    """Close connections, and wait until the TLS shutdown has completed in both directions."""
     for connection in connections:
         connection.close()
     async with asyncio.timeout(60):
@@ -30,15 +30,15 @@ async def end(*connections):
 
 @pytest.fixture
 def scripted():
-    """A server that sends prepared bytes, the next ones after each thing it hears; it hangs up after the last."""
+    """Return a function that runs a server, which sends one prepared response per request and then disconnects."""
 
     @asynccontextmanager
-    async def run(*answers, waits=False):
+    async def run(*responses, waits=False):
         async def serve(reader, writer):
-            for answer in answers:
+            for response in responses:
                 if not await reader.read(4096):
                     return
-                writer.write(answer)
+                writer.write(response)
             if waits:
                 await reader.read()
 

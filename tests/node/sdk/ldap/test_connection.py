@@ -1,4 +1,4 @@
-"""Conversations with a real directory, and with servers that misbehave."""
+"""LDAP connections to a real directory, and to servers that violate the protocol."""
 
 import ssl
 from urllib.parse import urlsplit
@@ -18,99 +18,99 @@ from strongroom_node.sdk.ldap.connection import (
 )
 from strongroom_node.sdk.ldap.filters import encode
 
-from .conftest import end, message, success
+from .conftest import close_and_wait, message, success
 
 ANN = f"cn=ann,{PEOPLE}"
 
 
 @pytest.fixture
 async def connection(slapd):
-    made = await Connection.open("127.0.0.1", urlsplit(slapd.url).port, None, 10)
-    yield made
-    await end(made)
+    connection = await Connection.open("127.0.0.1", urlsplit(slapd.url).port, None, 10)
+    yield connection
+    await close_and_wait(connection)
 
 
-def look_for(text, *attributes, **more):
-    return Search(**{"base": BASE, "filter": encode(text), "attributes": attributes or ["cn"], **more})
+def build_search(text, *attributes, **overrides):
+    return Search(**{"base": BASE, "filter": encode(text), "attributes": attributes or ["cn"], **overrides})
 
 
-async def test_binds_and_searches(connection):
+async def test_bind_and_search_return_entries_or_result_codes(connection):
     await connection.bind(ANN, "ann-pw")
-    (found,) = await connection.search(look_for("(uid=ann.uid)", "CN", "mail"))
-    assert found.dn == ANN
-    assert (found.texts("cn"), found.texts("MAIL"), found.texts("sn")) == (["ann"], ["ann@example.org"], [])
-    assert not await connection.search(look_for("(cn=nobody)"))
-    (base,) = await connection.search(look_for("(objectClass=*)", scope=Scope.BASE))
+    (user,) = await connection.search(build_search("(uid=ann.uid)", "CN", "mail"))
+    assert user.dn == ANN
+    assert (user.texts("cn"), user.texts("MAIL"), user.texts("sn")) == (["ann"], ["ann@example.org"], [])
+    assert not await connection.search(build_search("(cn=nobody)"))
+    (base,) = await connection.search(build_search("(objectClass=*)", scope=Scope.BASE))
     assert base.dn == BASE
     with pytest.raises(DirectoryErrorResult) as raised:
         await connection.bind(ANN, "wrong")
     assert raised.value.code == 49
     with pytest.raises(DirectoryErrorResult):
-        await connection.search(look_for("(cn=a)", base="dc=elsewhere"))
+        await connection.search(build_search("(cn=a)", base="dc=elsewhere"))
     await connection.bind_anonymously()
-    assert await connection.search(look_for("(cn=ann)"))
+    assert await connection.search(build_search("(cn=ann)"))
 
 
 async def test_an_empty_password_is_never_sent(connection):
-    """The directory would say yes, and mean nobody."""
+    """The directory would accept the bind, and treat it as anonymous."""
     for name, password in ((ANN, ""), ("", "x"), ("", "")):
         with pytest.raises(ValueError, match="name and a password"):
             await connection.bind(name, password)
 
 
-async def test_pages(connection, monkeypatch):
-    wanted = look_for("(member=*)", page_size=7, base=f"ou=more,{BASE}")
-    assert len({found.dn for found in await connection.search(wanted)}) == 30
-    assert len(await connection.search(look_for("(member=*)", base=f"ou=more,{BASE}"))) == 30
+async def test_paged_search_returns_all_entries_within_the_limits(connection, monkeypatch):
+    search = build_search("(member=*)", page_size=7, base=f"ou=more,{BASE}")
+    assert len({group.dn for group in await connection.search(search)}) == 30
+    assert len(await connection.search(build_search("(member=*)", base=f"ou=more,{BASE}"))) == 30
     with pytest.raises(DirectoryErrorResult) as raised:
-        await connection.search(look_for("(member=*)", entries_max=2))
+        await connection.search(build_search("(member=*)", entries_max=2))
     assert raised.value.code == 4
     monkeypatch.setattr(module, "ENTRIES_MAX", 8)
     with pytest.raises(DirectoryFailed, match="more than 8"):
-        await connection.search(wanted)
+        await connection.search(search)
 
 
-def entry(number, **attributes):
-    """An answer to a search, as Active Directory makes it: all in one datagram, success included."""
+def encode_entry(number, **attributes):
+    """Encode a search response as Active Directory sends it: the entry and the result in one segment."""
     listed = (
         element(SEQUENCE, element(OCTETS, name.encode()), element(SET, *(element(OCTETS, b"%d" % v) for v in values)))
         for name, values in attributes.items()
     )
-    found = message(number, element(0x64, element(OCTETS, b"CN=Ann"), element(SEQUENCE, *listed)))
-    return found + message(number, success(0x65))
+    encoded = message(number, element(0x64, element(OCTETS, b"CN=Ann"), element(SEQUENCE, *listed)))
+    return encoded + message(number, success(0x65))
 
 
 @pytest.mark.integration
-async def test_long_lists_of_values_are_read_to_their_end(scripted, monkeypatch):
+async def test_ranged_attribute_is_read_completely(scripted, monkeypatch):
     """Active Directory returns 1500 at a time, as `memberOf;range=0-1499`."""
-    parts = [
-        entry(1, **{"memberOf": [], "memberOf;range=0-1499": range(1500), "cn": [7]}),
-        entry(2, **{"memberOf;range=1500-2999": range(1500, 3000)}),
-        entry(3, **{"memberOf;range=3000-*": range(3000, 3001)}),
+    responses = [
+        encode_entry(1, **{"memberOf": [], "memberOf;range=0-1499": range(1500), "cn": [7]}),
+        encode_entry(2, **{"memberOf;range=1500-2999": range(1500, 3000)}),
+        encode_entry(3, **{"memberOf;range=3000-*": range(3000, 3001)}),
     ]
-    async with scripted(*parts) as port:
-        made = await Connection.open("127.0.0.1", port, None, 10)
-        (found,) = await made.search(look_for("(cn=ann)", "memberOf", "cn"))
-        await end(made)
-    assert found.texts("memberOf") == [str(number) for number in range(3001)]
-    assert found.texts("cn") == ["7"]
+    async with scripted(*responses) as port:
+        client = await Connection.open("127.0.0.1", port, None, 10)
+        (user,) = await client.search(build_search("(cn=ann)", "memberOf", "cn"))
+        await close_and_wait(client)
+    assert user.texts("memberOf") == [str(number) for number in range(3001)]
+    assert user.texts("cn") == ["7"]
     monkeypatch.setattr(module, "ENTRIES_MAX", 2000)
-    async with scripted(*parts) as port:
-        made = await Connection.open("127.0.0.1", port, None, 10)
+    async with scripted(*responses) as port:
+        client = await Connection.open("127.0.0.1", port, None, 10)
         with pytest.raises(DirectoryFailed, match="more than 2000 values"):
-            await made.search(look_for("(cn=ann)", "memberOf"))
-        await end(made)
+            await client.search(build_search("(cn=ann)", "memberOf"))
+        await close_and_wait(client)
 
 
 async def test_references_to_other_servers_are_not_followed(connection):
-    found = await connection.search(look_for("(|(ou=away)(ou=more))", "ou"))
-    assert [entry.texts("ou") for entry in found] == [["more"]]
+    entries = await connection.search(build_search("(|(ou=away)(ou=more))", "ou"))
+    assert [entry.texts("ou") for entry in entries] == [["more"]]
     with pytest.raises(DirectoryErrorResult) as raised:
-        await connection.search(look_for("(cn=*)", base=f"ou=away,ou=more,{BASE}"))
+        await connection.search(build_search("(cn=*)", base=f"ou=away,ou=more,{BASE}"))
     assert raised.value.code == 10
 
 
-async def test_passwords_are_changed(slapd, connection):
+async def test_password_can_be_changed_by_extended_operation_or_replace(slapd, connection):
     account = f"cn=svc2,ou=svc,{BASE}"
     await connection.bind(account, "svc2-pw")
     await connection.set_password(account, "another ß")
@@ -123,31 +123,31 @@ async def test_passwords_are_changed(slapd, connection):
 
 
 @pytest.mark.parametrize("starts_tls", [True, False])
-async def test_tls(slapd, starts_tls):
+async def test_tls_requires_a_trusted_certificate(slapd, starts_tls):
     port = urlsplit(slapd.url if starts_tls else slapd.tls_url).port
     for context, works in (
         (ssl.create_default_context(cadata=slapd.ca), True),
         (ssl.create_default_context(), False),
     ):
         if works:
-            made = await Connection.open("127.0.0.1", port, context, 10, starts_tls=starts_tls)
-            await made.bind(ANN, "ann-pw")
-            assert await made.search(look_for("(cn=ann)"))
-            await end(made)
+            client = await Connection.open("127.0.0.1", port, context, 10, starts_tls=starts_tls)
+            await client.bind(ANN, "ann-pw")
+            assert await client.search(build_search("(cn=ann)"))
+            await close_and_wait(client)
         else:
             with pytest.raises(ssl.SSLCertVerificationError):
                 await Connection.open("127.0.0.1", port, context, 10, starts_tls=starts_tls)
 
 
-async def test_what_comes_before_tls_is_not_taken_for_protected(scripted):
-    """Else whoever stands in between could answer the first bind in advance."""
+async def test_plaintext_after_the_starttls_response_is_rejected(scripted):
+    """Otherwise an on-path attacker could inject the response to the first bind."""
     async with scripted(message(1, success(0x78)) + message(2, success(0x61)), waits=True) as port:
         with pytest.raises(DirectoryFailed, match="more than its consent"):
             await Connection.open("127.0.0.1", port, ssl.create_default_context(), 5, starts_tls=True)
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [
         b"HTTP/1.1 400 Bad Request\r\n\r\n",
         b"\x30\x80",
@@ -162,31 +162,31 @@ async def test_what_comes_before_tls_is_not_taken_for_protected(scripted):
         b"",
     ],
 )
-async def test_answers_that_are_none(scripted, answer):
-    async with scripted(answer) as port:
-        made = await Connection.open("127.0.0.1", port, None, 5)
+async def test_malformed_response_fails_the_bind(scripted, response):
+    async with scripted(response) as port:
+        client = await Connection.open("127.0.0.1", port, None, 5)
         with pytest.raises(DirectoryFailed):
-            await made.bind("cn=a", "b")
-        await end(made)
+            await client.bind("cn=a", "b")
+        await close_and_wait(client)
 
 
-async def test_silence_ends(scripted):
+async def test_unresponsive_server_times_out(scripted):
     async with scripted(waits=True) as port:
-        made = await Connection.open("127.0.0.1", port, None, 0.05)
+        client = await Connection.open("127.0.0.1", port, None, 0.05)
         with pytest.raises(DirectoryFailed, match="timed out"):
-            await made.bind("cn=a", "b")
-        await end(made)
+            await client.bind("cn=a", "b")
+        await close_and_wait(client)
 
 
-async def test_a_closed_connection_is_gone(scripted):
+async def test_closed_connection_raises_disconnected(scripted):
     async with scripted(message(1, success(0x61))) as port:
-        made = await Connection.open("127.0.0.1", port, None, 5)
-        await made.bind("cn=a", "b")
+        client = await Connection.open("127.0.0.1", port, None, 5)
+        await client.bind("cn=a", "b")
         with pytest.raises(DirectoryDisconnected):
-            await made.bind("cn=a", "b")
-        assert not made.is_open
-        await end(made)
+            await client.bind("cn=a", "b")
+        assert not client.is_open
+        await close_and_wait(client)
 
 
-def test_numbers():
+def test_integer_with_the_high_bit_set_gets_a_leading_zero():
     assert integer(128) == b"\x02\x02\x00\x80"

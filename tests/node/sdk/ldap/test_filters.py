@@ -1,4 +1,4 @@
-"""Filters beside those of another library, and what callers put into them."""
+"""LDAP filter encoding, compared with another library, and the escaping of user input."""
 
 import pytest
 from hypothesis import given
@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from strongroom_node.sdk.ldap.filters import FilterInvalid, encode, escape, fill
 
-# Made with ldap3 2.9.1, which also writes `dnAttributes` where it is false, its default: 840100.
+# Generated with ldap3 2.9.1, which also encodes `dnAttributes` when it has its default of false: 840100.
 VECTORS = {
     "(cn=ann)": "a3090402636e0403616e6e",
     "(cn=*)": "8702636e",
@@ -29,7 +29,7 @@ VECTORS = {
 
 
 @pytest.mark.parametrize("text", VECTORS)
-def test_as_another_library_writes_them(text):
+def test_filter_encoding_matches_ldap3(text):
     assert encode(text) == bytes.fromhex(VECTORS[text])
 
 
@@ -56,23 +56,25 @@ def test_as_another_library_writes_them(text):
         "(cn=" + "a" * 9000 + ")",
     ],
 )
-def test_what_is_no_filter(text):
+def test_malformed_filter_is_rejected(text):
     with pytest.raises(FilterInvalid):
         encode(text)
 
 
 @pytest.mark.integration
 @given(st.text(max_size=20))
-def test_no_name_says_anything_but_itself(name):
-    """Injection: whatever a caller types is one value."""
-    made = encode(fill("(&(objectClass=person)({{.UserAttr}}={{ .Username }}))", {"UserAttr": "cn", "Username": name}))
+def test_username_cannot_inject_filter_syntax(name):
+    """Any input must be encoded as exactly one value."""
+    encoded = encode(
+        fill("(&(objectClass=person)({{.UserAttr}}={{ .Username }}))", {"UserAttr": "cn", "Username": name})
+    )
     value = name.encode("utf-8", "replace")
-    assert made == encode("(&(objectClass=person)(cn=X))")[:-1].replace(b"X", b"") + value or value in made
-    assert made.count(b"\xa3") - value.count(b"\xa3") == 2
+    assert encoded == encode("(&(objectClass=person)(cn=X))")[:-1].replace(b"X", b"") + value or value in encoded
+    assert encoded.count(b"\xa3") - value.count(b"\xa3") == 2
     assert not set(escape(name)) & set('()*,+"<>;=# ')
 
 
-def test_templates():
+def test_template_escapes_its_values_and_rejects_unknown_fields():
     values = {"UserDN": "cn=a,dc=b", "Username": "a*)(cn=*"}
     assert fill("({{.UserDN}}|{{- .Username -}})", values) == "(cn\\3da\\2cdc\\3db|a\\2a\\29\\28cn\\3d\\2a)"
     for wrong in ("({{.Password}})", "({{if .Username}}x)", "({{upper .Username}})", "{{range 100000}}{{end}}"):
@@ -90,6 +92,6 @@ def test_filters_that_go_rejects_still_work_if_a_release_accepted_them():
 
 
 @pytest.mark.parametrize("text", ["{{" + " " * 100_000, "{{a" * 100_000])
-def test_a_template_without_an_end_is_read_once(text):
-    """Else a short one would hold up the node for minutes."""
+def test_unterminated_template_is_scanned_in_linear_time(text):
+    """A quadratic scan of even a short template would block the node for minutes."""
     assert fill(text, {}) == text

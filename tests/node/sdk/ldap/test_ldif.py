@@ -85,6 +85,6 @@ def test_any_value_survives_base64_and_folding(values, width):
 
 
 @given(st.lists(st.sampled_from(["dn", ":", "::", " ", "\n", "-", "changetype: modify\n", "add", "/w==", "é", "#"])))
-def test_no_text_raises_another_error(parts):
+def test_arbitrary_text_raises_only_ldif_invalid(tokens):
     with suppress(LDIFInvalid):
-        assert all(record.dn for record in parse_ldif("dn: a\n" + "".join(parts)))
+        assert all(record.dn for record in parse_ldif("dn: a\n" + "".join(tokens)))

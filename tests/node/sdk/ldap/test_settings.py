@@ -16,16 +16,16 @@ def parse(before=None, **data):
     return parse_settings(request, before or Settings())
 
 
-def test_every_field_has_its_place():
+def test_request_fields_match_the_settings_struct():
     assert set(FIELDS) == set(Settings.__struct_fields__)
 
 
-def test_what_is_given_changes_and_the_rest_stays():
+def test_update_keeps_omitted_settings():
     first = parse(
         url="ldaps://a, ldap://b:390 ", bindpass="s3cret", request_timeout="5s", userfilter="(uid={{.Username}})"
     )
     second = parse(first, userfilter="", max_page_size="100")
-    assert [(each.host, each.port, each.has_tls) for each in second.addresses()] == [
+    assert [(address.host, address.port, address.has_tls) for address in second.addresses()] == [
         ("a", 636, True),
         ("b", 390, False),
     ]
@@ -57,13 +57,13 @@ def test_what_is_given_changes_and_the_rest_stays():
         {"request_timeout": -1},
     ],
 )
-def test_what_is_refused(data):
+def test_invalid_settings_are_rejected(data):
     with pytest.raises(BadRequest):
         parse(**data)
 
 
 @pytest.mark.integration
-def test_tls():
+def test_tls_context_follows_the_settings():
     authority = trustme.CA()
     issued = authority.issue_cert("client.example")
     certificate, key = issued.cert_chain_pems[0].bytes().decode(), issued.private_key_pem.bytes().decode()

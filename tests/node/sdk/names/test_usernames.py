@@ -57,15 +57,15 @@ def fill(text, **values):
         ('a\f{{- /* why */ -}}\u00a0{{ "\\/\\ud83d\\ude00" }}{{ ne 1 2 1 }}{{ and }}', "a/\U0001f600truefalse"),
     ],
 )  # fmt: skip
-def test_filled(text, name):
+def test_template_renders_the_expected_name(text, name):
     assert fill(text) == name
 
 
-def test_random_parts():
+def test_uuid_and_random_are_unique_and_well_formed():
     template = UsernameTemplate("{{ uuid }} {{ random 20 }}", ())
-    made = {template.fill({}, NOW) for _ in range(20)}
-    assert len(made) == 20
-    uuid, letters = made.pop().split()
+    names = {template.fill({}, NOW) for _ in range(20)}
+    assert len(names) == 20
+    uuid, letters = names.pop().split()
     assert [len(part) for part in uuid.split("-")] == [8, 4, 4, 4, 12]
     assert set(letters) <= set(string.ascii_letters + string.digits)
 
@@ -108,7 +108,7 @@ def test_random_parts():
         ("x" * 4097, "too long"),
     ],
 )
-def test_refused(text, reason):
+def test_invalid_template_is_rejected(text, reason):
     with pytest.raises(TemplateInvalid, match=reason):
         fill(text)
 
@@ -119,13 +119,13 @@ WORDS = ["{{", "}}", "{{-", "-}}", " ", "if", "else", "end", "eq", "printf", "tr
 
 @pytest.mark.integration
 @given(st.lists(st.sampled_from(WORDS), max_size=30).map("".join))
-def test_any_text_is_filled_or_refused(text):
+def test_arbitrary_template_renders_or_raises_template_invalid(text):
     with suppress(TemplateInvalid):
         assert isinstance(fill(text), str)
 
 
 @given(st.text(max_size=80), st.integers(1, 80))
-def test_what_is_cut_fits_and_stays_text(name, length):
-    made = fill(f"{{{{ .RoleName | truncate {length} }}}}", RoleName=name)
-    assert len(made.encode()) <= length
-    assert name.startswith(made)
+def test_truncate_keeps_valid_utf8_within_the_limit(name, length):
+    truncated = fill(f"{{{{ .RoleName | truncate {length} }}}}", RoleName=name)
+    assert len(truncated.encode()) <= length
+    assert name.startswith(truncated)

@@ -5,23 +5,23 @@ from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, is_plain, 
 
 
 @pytest.mark.parametrize("name", ["a", "_", "team-a.1", "A", "a" * NAME_CHARACTERS_MAX])
-def test_names(name):
+def test_valid_name_is_accepted(name):
     assert validate_name(name) == name
 
 
 @pytest.mark.parametrize(
     "name", ["", "-a", "a.", "..", "a/b", "a+b", "a*", "a b", "a\n", "ä", "a\0", "a" * (NAME_CHARACTERS_MAX + 1)]
 )
-def test_what_could_climb_or_stand_for_others_is_none(name):
+def test_name_with_traversal_or_glob_characters_is_rejected(name):
     with pytest.raises(UnsupportedPath):
         validate_name(name)
 
 
 @pytest.mark.parametrize("name", ["ann", "Ann Lee", "jos\u00e9", "\u5c71\u7530"])
-def test_people_have_names(name):
+def test_ordinary_personal_name_is_plain(name):
     assert is_plain(name)
 
 
 @pytest.mark.parametrize("character", ["\u034f", "\u1806", "\u180b", "\u200b", "\ufe0f", "\ufffc", " ", "\0"])
-def test_what_a_directory_passes_over_makes_nobody_else(character):
+def test_name_with_a_character_that_directories_ignore_is_not_plain(character):
     assert not is_plain(f"ann{character}")

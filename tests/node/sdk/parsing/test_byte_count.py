@@ -1,4 +1,4 @@
-"""Counting ends where it is enough."""
+"""Counting stops at a limit."""
 
 import pytest
 from hypothesis import given
@@ -9,5 +9,5 @@ from strongroom_node.sdk.parsing.byte_count import count
 
 @pytest.mark.integration
 @given(st.text("a,{", max_size=30), st.integers(0, 10))
-def test_counts_up_to_what_is_enough(text: str, enough: int) -> None:
-    assert count(text.encode(), b",", enough) == min(text.count(","), enough)
+def test_count_stops_at_the_limit(text: str, limit: int) -> None:
+    assert count(text.encode(), b",", limit) == min(text.count(","), limit)

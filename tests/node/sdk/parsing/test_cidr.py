@@ -30,19 +30,19 @@ from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed, is_w
         ("010.1.2.9", ["10.1.2.0/24"], False),
     ],
 )
-def test_address_in(address, cidrs, allowed):
+def test_address_is_allowed_only_within_the_cidrs(address, cidrs, allowed):
     assert is_address_allowed(address, cidrs) is allowed
 
 
-def test_cidrs_have_one_spelling():
-    given = ["127.0.0.1/32", "10.0.0.0/8", "192.0.2.1", "::1/128", "2001:DB8::/32", " 10.0.0.0/8 "]
-    assert parse_cidrs(given) == ("127.0.0.1", "10.0.0.0/8", "192.0.2.1", "::1", "2001:db8::/32", "10.0.0.0/8")
+def test_cidrs_are_normalized():
+    cidrs = ["127.0.0.1/32", "10.0.0.0/8", "192.0.2.1", "::1/128", "2001:DB8::/32", " 10.0.0.0/8 "]
+    assert parse_cidrs(cidrs) == ("127.0.0.1", "10.0.0.0/8", "192.0.2.1", "::1", "2001:db8::/32", "10.0.0.0/8")
 
 
 @pytest.mark.parametrize(
     "text", ["", "x", "1.2.3", "1.2.3.4/33", "1.2.3.4/-1", "::/129", "/", "10.0.0.0/8/8", "0x7f.1"]
 )
-def test_nonsense_is_no_address(text):
+def test_malformed_cidr_is_rejected(text):
     with pytest.raises(BadRequest, match="error parsing address"):
         parse_cidrs([text])
 
@@ -57,15 +57,15 @@ def test_an_address_is_within_its_own_block(address, bits):
     assert is_address_allowed(str(other), blocks) == (bits == 0)
 
 
-def test_a_mapped_address_is_the_address():
+def test_ipv4_mapped_address_matches_as_ipv4():
     assert is_address_allowed("::ffff:10.1.2.3", ("10.0.0.0/8",))
     assert not is_address_allowed("::ffff:11.1.2.3", ("10.0.0.0/8",))
     assert parse_cidrs(["::ffff:10.0.0.0/104", "::ffff:10.1.2.3"]) == ("10.0.0.0/8", "10.1.2.3")
-    for nothing in ("", "@", "/run/socket", "10.1.2.3:80"):
-        assert not is_address_allowed(nothing, ("0.0.0.0/0", "::/0"))
+    for invalid_address in ("", "@", "/run/socket", "10.1.2.3:80"):
+        assert not is_address_allowed(invalid_address, ("0.0.0.0/0", "::/0"))
 
 
-def test_a_zone_is_dropped_as_it_is_for_callers():
+def test_ipv6_zone_is_ignored():
     assert parse_cidrs(["fe80::1%eth0", "fe80::1%eth0/64"]) == ("fe80::1", "fe80::1/64")
     assert is_address_allowed("fe80::1%eth1", parse_cidrs(["fe80::1%eth0"]))
 
@@ -88,11 +88,11 @@ def test_the_number_of_blocks_is_bounded():
         ("::1", ["::/0"], True),
     ],
 )
-def test_a_block_lies_within_another(cidr, outer, within):
+def test_is_within_requires_one_containing_block(cidr, outer, within):
     assert is_within(cidr, outer) is within
 
 
-def test_one_address_is_a_block_too():
+def test_single_address_parses_as_a_block():
     assert parse_blocks(["10.0.0.1", "10.0.0.0/8", "::1", "::ffff:10.0.0.2"]) == (
         "10.0.0.1/32",
         "10.0.0.0/8",

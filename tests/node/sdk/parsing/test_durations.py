@@ -24,20 +24,20 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, format_durati
         ("٣s", 3),
     ],
 )
-def test_parse(text, seconds):
+def test_valid_duration_is_parsed(text, seconds):
     assert parse_duration(text) == pytest.approx(seconds)
 
 
 @pytest.mark.parametrize("text", ["banana", "1x", "h", "1h-", "--1s", "1 h", ".s", "9" * 80, True, "1e400"])
-def test_refused(text):
+def test_invalid_duration_is_rejected(text):
     with pytest.raises(DurationInvalid):
         parse_duration(text)
 
 
 @given(st.integers(0, 10**8))
-def test_what_is_written_reads_back(seconds):
+def test_formatted_duration_round_trips(seconds):
     assert parse_duration(format_duration(seconds)) == seconds
 
 
-def test_written_as_go_does():
+def test_duration_is_formatted_as_in_go():
     assert [format_duration(s) for s in (0, 30, 90, 3600, 2764800)] == ["0s", "30s", "1m30s", "1h0m0s", "768h0m0s"]

@@ -1,4 +1,4 @@
-"""Base64 in bodies: everything that Go takes, nothing that it refuses."""
+"""Base64 in request bodies: exactly the input that Go accepts."""
 
 import base64
 import contextlib
@@ -17,14 +17,14 @@ from strongroom_node.sdk.parsing.encoding import (
 
 
 @given(st.binary(max_size=200))
-def test_there_and_back(raw):
+def test_base64_round_trips(raw):
     assert encode_base64(raw) == base64.b64encode(raw).decode()
     assert decode_base64(encode_base64(raw)) == raw
     assert decode_base64url(encode_base64url(raw)) == raw
     assert encode_base64url(raw) == base64.urlsafe_b64encode(raw).rstrip(b"=").decode()
 
 
-def test_line_breaks_are_passed_over():
+def test_line_breaks_are_ignored():
     raw = bytes(range(256))
     lines = base64.encodebytes(raw).decode()
     assert "\n" in lines.strip()
@@ -53,21 +53,21 @@ def test_line_breaks_are_passed_over():
         ("\ud800\n", 0),
     ],
 )
-def test_what_is_wrong_is_told_without_a_word_of_it(text, at):
+def test_error_reports_the_offset_without_the_input(text, at):
     with pytest.raises(Base64Invalid) as caught:
         decode_base64(text)
     assert str(caught.value) == f"illegal base64 data at input byte {at}"
 
 
 @pytest.mark.parametrize("text", ["+w", "/w", "_w==", "a", "%"])
-def test_base64url_has_letters_of_its_own_and_no_padding(text):
+def test_base64url_rejects_standard_characters_and_padding(text):
     with pytest.raises(Base64Invalid):
         decode_base64url(text)
 
 
 @pytest.mark.integration
 @given(st.text(max_size=40))
-def test_any_text_is_read_or_refused(text):
+def test_arbitrary_text_decodes_or_raises_base64_invalid(text):
     for decode in (decode_base64, decode_base64url):
         with contextlib.suppress(Base64Invalid):
             assert isinstance(decode(text), bytes)

@@ -1,4 +1,4 @@
-"""Points in time."""
+"""Formatting of timestamps."""
 
 from datetime import UTC, datetime
 
@@ -19,15 +19,15 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
         (-1, "1969-12-31T23:59:59.999999Z"),
     ],
 )
-def test_only_the_digits_that_are_needed(value, text):
+def test_trailing_zeros_of_the_fraction_are_omitted(value, text):
     assert format_micros(value) == text
 
 
 @given(st.integers(0, 4_000_000_000_000_000))
-def test_others_read_it_back(value):
-    read = datetime.fromisoformat(format_micros(value))
-    assert read.tzinfo == UTC
-    assert (read - datetime(1970, 1, 1, tzinfo=UTC)) // datetime.resolution == value
+def test_timestamp_round_trips_through_datetime(value):
+    parsed = datetime.fromisoformat(format_micros(value))
+    assert parsed.tzinfo == UTC
+    assert (parsed - datetime(1970, 1, 1, tzinfo=UTC)) // datetime.resolution == value
 
 
 def test_seconds_become_microseconds():

@@ -25,7 +25,7 @@ WEEK = 7 * 86400
         ("0 0 29 2 *", SATURDAY, datetime(2028, 2, 29, tzinfo=UTC).timestamp()),
     ],
 )
-def test_the_next_time(line, after, due):
+def test_next_time_follows_the_cron_expression(line, after, due):
     assert read_schedule(line, 0, after).next_time(after) == due
 
 
@@ -42,7 +42,7 @@ def test_the_next_time(line, after, due):
         (f"{'1,' * 200}1 * * * *", 0, "five fields"),
     ],
 )
-def test_refused(line, window, reason):
+def test_invalid_schedule_is_rejected(line, window, reason):
     with pytest.raises(ScheduleInvalid, match=reason):
         read_schedule(line, window, SATURDAY)
 
@@ -63,6 +63,6 @@ def test_a_window_opens_at_its_time_and_closes(fields, now):
 
 
 @given(st.text("0123456789*/,-#LW? \tSATJN²", max_size=40))
-def test_any_text_is_read_or_refused(line):
+def test_arbitrary_text_parses_or_raises_schedule_invalid(line):
     with suppress(ScheduleInvalid):
         assert read_schedule(line, 0, SATURDAY).next_time(SATURDAY) > SATURDAY

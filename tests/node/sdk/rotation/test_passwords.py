@@ -1,4 +1,4 @@
-"""Rotations of passwords, with stops, outages and refusals at every step."""
+"""Password rotation, with crashes, outages and rejections at every step."""
 
 import pytest
 from hypothesis import given
@@ -9,11 +9,11 @@ from strongroom_node.sdk.rotation.passwords import Account, PasswordRefused, Pas
 
 
 class Stopped(Exception):
-    """The node ended here, or the other system did not answer."""
+    """Simulates a crash of the node, or an unresponsive external system."""
 
 
 class Users:
-    """Another system with its users, and a node that stops when the script says so."""
+    """An external system with users, and a node that crashes according to a script."""
 
     def __init__(self, passwords, script=()):
         self.stored, self.there, self.made, self._script = passwords, {}, 0, iter(script)
@@ -32,13 +32,13 @@ class Users:
         self.stored = after
 
     async def set_password(self, username, password):
-        happens = self._happens()
-        if happens == "stop":
+        event = self._happens()
+        if event == "stop":
             raise Stopped
-        if happens == "refuse":
+        if event == "refuse":
             raise PasswordRefused
         self.there[username] = password
-        if happens == "stop after":
+        if event == "stop after":
             raise Stopped
 
     async def log_in(self, username, password):
@@ -47,8 +47,8 @@ class Users:
         if self.there.get(username) != password:
             raise PasswordRefused
 
-    def lets_in(self, account, *more):
-        return self.there.get(account.username) in (account.password, *more)
+    def lets_in(self, account, *other_passwords):
+        return self.there.get(account.username) in (account.password, *other_passwords)
 
 
 async def run(users, times):
@@ -82,7 +82,7 @@ async def test_the_password_of_one_user_is_never_lost(script):
 
 @pytest.mark.integration
 @given(SCRIPT)
-async def test_of_two_users_the_one_that_was_read_works_until_the_rotation_after_the_next(script):
+async def test_alternating_user_stays_valid_until_the_second_rotation(script):
     users = Users(TWO, script)
     read = [users.stored.given]
     for _ in range(12):
@@ -103,7 +103,7 @@ async def test_a_rejected_password_is_discarded():
     assert (await rotate(users.stored, users, lambda: 0.0)).given.password == "p2"
 
 
-def test_no_password_is_shown():
+def test_repr_omits_the_passwords():
     passwords = Passwords(given=Account(username="app", password="secret-1"), next="secret-2")
     assert "secret" not in f"{passwords!r} {passwords.given!r} {passwords}"
 

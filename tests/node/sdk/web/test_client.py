@@ -1,4 +1,4 @@
-"""Questions to servers that answer well, badly, for ever or not at all."""
+"""The outbound HTTP client, against servers that work, misbehave or never respond."""
 
 import asyncio
 import contextlib
@@ -21,22 +21,22 @@ def server():
         yield fake
 
 
-async def test_status_headers_and_body(server):
+async def test_response_has_status_headers_and_body(server):
     server.answer("POST", "x", {"a": [1]}, 202, Odd="yes")
-    answer = await web.send_request(
+    response = await web.send_request(
         "POST", f"{server.address}/v1/x", body=b'{"q": 1}', headers={"Authorization": "secret"}
     )
-    assert (answer.status, answer.headers["odd"], answer.json()) == (202, "yes", {"a": [1]})
-    assert "a" not in repr(answer).partition("body")[2]
+    assert (response.status, response.headers["odd"], response.json()) == (202, "yes", {"a": [1]})
+    assert "a" not in repr(response).partition("body")[2]
 
 
-async def test_a_redirect_is_an_answer(server):
+async def test_redirect_is_returned_and_not_followed(server):
     server.answer("GET", "x", None, 307, Location="http://elsewhere.test/")
     assert (await web.send_request("GET", f"{server.address}/v1/x")).status == 307
     assert len(server.asked) == 1
 
 
-async def test_what_is_too_long_or_no_json(server):
+async def test_oversized_or_non_json_response_is_rejected(server):
     server.answer("GET", "x", b"[" * 10_000)
     with pytest.raises(web.WebFailed, match="too large"):
         await web.send_request("GET", f"{server.address}/v1/x", bytes_max=9_999)
@@ -45,7 +45,7 @@ async def test_what_is_too_long_or_no_json(server):
             web.WebResponse(200, {}, body).json()
 
 
-async def test_silence_ends():
+async def test_unresponsive_server_times_out():
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
@@ -53,11 +53,11 @@ async def test_silence_ends():
             await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
 
 
-async def test_a_flood_ends_here(server, monkeypatch):
+async def test_concurrent_requests_per_server_are_limited(server, monkeypatch):
     monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 2)
-    asked = (web.send_request("GET", f"{server.address}/v1/x") for _ in range(3))
-    answers = await asyncio.gather(*asked, return_exceptions=True)
-    assert [type(answer) for answer in answers] == [web.WebResponse, web.WebResponse, web.WebFailed]
+    requests = (web.send_request("GET", f"{server.address}/v1/x") for _ in range(3))
+    responses = await asyncio.gather(*requests, return_exceptions=True)
+    assert [type(response) for response in responses] == [web.WebResponse, web.WebResponse, web.WebFailed]
     assert not web._in_flight_by_server
 
 
@@ -68,7 +68,7 @@ async def test_errors_do_not_name_the_address(url):
     assert not any(word in str(failed.value) for word in ("127.0.0.1", "secret", "passwd"))
 
 
-def test_only_certificates_are_trusted():
+def test_tls_context_accepts_only_pem_certificates():
     authority = trustme.CA().cert_pem.bytes().decode()
     assert len(web.create_tls_context(authority).get_ca_certs()) == 1
     assert web.create_tls_context("").get_ca_certs() is not None
@@ -77,16 +77,16 @@ def test_only_certificates_are_trusted():
 
 
 @pytest.mark.parametrize(
-    "named",
+    "url",
     [
-        "http://127.0.0.1:1/latest/meta-data",  # the same machine, another door
+        "http://127.0.0.1:1/latest/meta-data",  # the same host on another port
         "https://127.0.0.1/",
         "https://169.254.169.254/latest/meta-data",
         "https://10.0.0.1/",
         "https://[::1]/",
         "https://[::ffff:10.0.0.1]/",
         "https://[64:ff9b::a00:1]/",
-        "https://localhost/",  # resolved, then refused
+        "https://localhost/",  # resolved, then rejected
         "https://127.1/",
         "https://2130706433/",
         "http://192.0.2.1/",
@@ -95,15 +95,15 @@ def test_only_certificates_are_trusted():
         "",
     ],
 )
-async def test_no_document_sends_us_inside(server, named, monkeypatch):
+async def test_url_from_a_document_cannot_reach_internal_addresses(server, url, monkeypatch):
     reach_only(monkeypatch)
     with pytest.raises(web.WebFailed) as failed:
-        await web.send_request("GET", named, named_by=f"{server.address}/v1/x")
+        await web.send_request("GET", url, named_by=f"{server.address}/v1/x")
     assert "connect" not in str(failed.value), "nobody was asked"
     assert server.asked == []
 
 
-async def test_the_way_out_may_be_a_proxy(server, monkeypatch):
+async def test_requests_use_the_proxy_from_the_environment(server, monkeypatch):
     server.answer("GET", "http://github.example/user", {"login": "ann"})
     monkeypatch.setenv("HTTP_PROXY", server.address)
     monkeypatch.setenv("HTTPS_PROXY", server.address)
@@ -115,15 +115,15 @@ async def test_the_way_out_may_be_a_proxy(server, monkeypatch):
         await web.send_request("GET", "http://github.example/user")
 
 
-@pytest.mark.parametrize("named", ["https://10.0.0.1/", "https://localhost/", "http://issuer.example/"])
-async def test_no_document_sends_the_proxy_inside(server, monkeypatch, named):
+@pytest.mark.parametrize("url", ["https://10.0.0.1/", "https://localhost/", "http://issuer.example/"])
+async def test_url_from_a_document_cannot_reach_internal_addresses_through_a_proxy(server, monkeypatch, url):
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     with pytest.raises(web.WebFailed, match=web.INSIDE):
-        await web.send_request("GET", named, named_by="https://issuer.example/x")
+        await web.send_request("GET", url, named_by="https://issuer.example/x")
     assert server.asked == []
 
 
-def test_old_authorities_are_trusted_on_every_python():
+def test_strict_x509_verification_is_off_on_every_python_version():
     assert not web.create_tls_context("").verify_flags & ssl.VERIFY_X509_STRICT
 
 
@@ -133,14 +133,14 @@ async def test_a_document_may_name_its_own_origin(server):
 
 
 @pytest.mark.parametrize("address", ["8.8.8.8", "2606:4700::1111", "::ffff:8.8.8.8"])
-def test_public_addresses(address):
+def test_public_address_is_recognized(address):
     assert is_public(address)
 
 
 @pytest.mark.parametrize(
     "address", ["100.64.0.1", "224.0.0.1", "0.0.0.0", "fd00::1", "fe80::1%lo", "2002:a00:1::", "192.168.1.1"]
 )
-def test_addresses_that_lead_inside(address):
+def test_internal_address_is_not_public(address):
     assert not is_public(address)
 
 

@@ -4,7 +4,7 @@ from strongroom_node.sdk.web.redirects import is_redirect
 
 
 @pytest.mark.parametrize(
-    ("registered", "asked", "is_same"),
+    ("registered", "requested", "is_same"),
     [
         ("https://a/cb", "https://a/cb", True),
         ("https://a/cb", "https://a:8443/cb", False),
@@ -21,8 +21,8 @@ from strongroom_node.sdk.web.redirects import is_redirect
         ("http://127.0.0.1.evil.example/cb", "http://127.0.0.1.evil.example:1/cb", False),
     ],
 )
-def test_where_users_are_sent(registered, asked, is_same):
-    assert is_redirect(registered, asked) is is_same
+def test_redirect_uri_must_match_except_for_a_loopback_port(registered, requested, is_same):
+    assert is_redirect(registered, requested) is is_same
 
 
 def test_a_backslash_cannot_hide_another_host():

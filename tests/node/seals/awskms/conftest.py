@@ -4,7 +4,7 @@ from support.servers.moto import REGION
 
 @pytest.fixture(autouse=True)
 def _no_aws(monkeypatch, tmp_path):
-    """No credentials of the machine that runs the tests, and no questions to a metadata service."""
+    """Hide the machine's AWS credentials, and disable the metadata service."""
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_PROFILE", "AWS_REGION"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
@@ -13,8 +13,8 @@ def _no_aws(monkeypatch, tmp_path):
 
 
 @pytest.fixture
-def given(moto):
-    """A stanza for a new key."""
+def settings(moto):
+    """Return the settings of a seal stanza for a new key."""
     return {
         "region": REGION,
         "endpoint": moto.address,

@@ -1,4 +1,4 @@
-"""Roles: taken on with keys or with a web identity, kept for their time, taken on again before it ends."""
+"""Assumed roles: with keys or a web identity, cached, and refreshed before they expire."""
 
 import datetime as dt
 
@@ -21,30 +21,30 @@ CONNECTION = {"region_name": REGION, "config": AioConfig()}
 
 
 @pytest.fixture
-def role(moto, given, monkeypatch):
-    """A stanza with a role; STS is moto's too."""
+def role(moto, settings, monkeypatch):
+    """Return settings with a role, and point STS at moto."""
     monkeypatch.setenv("AWS_ENDPOINT_URL_STS", moto.address)
-    return {**given, "role_arn": ROLE}
+    return {**settings, "role_arn": ROLE}
 
 
-def credentials(given, now):
-    return KMSCredentialProvider(AioSession(), read_settings(SealStanza("awskms", given)), now)
+def create_provider(settings, now):
+    return KMSCredentialProvider(AioSession(), read_settings(SealStanza("awskms", settings)), now)
 
 
-async def test_a_role_is_taken_on_once_and_again_before_its_end(role):
+async def test_assumed_role_is_cached_and_refreshed_before_expiry(role):
     time = dt.datetime.now(dt.UTC).timestamp()
-    taken = credentials(role, lambda: time)
-    first = await taken.get_client_arguments(CONNECTION)
+    provider = create_provider(role, lambda: time)
+    first = await provider.get_client_arguments(CONNECTION)
     assert set(first) == {"aws_access_key_id", "aws_secret_access_key", "aws_session_token"}
     assert first["aws_access_key_id"] != role["access_key"]
-    assert await taken.get_client_arguments(CONNECTION) is first
-    time = dt.datetime.now(dt.UTC).timestamp() + 3600 - 299  # the role ends an hour after it was given, or earlier
-    assert await taken.get_client_arguments(CONNECTION) != first
-    assert first["aws_secret_access_key"] not in repr(taken)
-    assert first["aws_secret_access_key"] not in repr(vars(taken))
+    assert await provider.get_client_arguments(CONNECTION) is first
+    time = dt.datetime.now(dt.UTC).timestamp() + 3600 - 299  # the session expires at most an hour after it was issued
+    assert await provider.get_client_arguments(CONNECTION) != first
+    assert first["aws_secret_access_key"] not in repr(provider)
+    assert first["aws_secret_access_key"] not in repr(vars(provider))
 
 
-async def test_a_role_signs(role):
+async def test_assumed_role_can_encrypt_and_decrypt(role):
     service = AWSKeyService(read_settings(SealStanza("awskms", role)))
     assert await service.decrypt(await service.encrypt(KEY)) == KEY
 
@@ -53,20 +53,20 @@ async def test_a_web_identity_needs_no_keys(role, tmp_path):
     file = tmp_path / "token"
     file.write_text("eyJ.web.identity\n")
     without = {name: value for name, value in role.items() if name not in ("access_key", "secret_key")}
-    given = {**without, "web_identity_token_file": str(file)}
-    service = AWSKeyService(read_settings(SealStanza("awskms", given)))
+    settings = {**without, "web_identity_token_file": str(file)}
+    service = AWSKeyService(read_settings(SealStanza("awskms", settings)))
     assert await service.decrypt(await service.encrypt(KEY)) == KEY
     file.unlink()
     with pytest.raises(SealRefused, match="web_identity_token_file cannot be read"):
-        await AWSKeyService(read_settings(SealStanza("awskms", given))).encrypt(KEY)
+        await AWSKeyService(read_settings(SealStanza("awskms", settings))).encrypt(KEY)
 
 
-async def test_without_a_role_the_stanzas_keys_sign_or_the_sdk_decides(given):
-    own = credentials({**given, "session_token": "t"}, None)
+async def test_without_a_role_the_stanza_keys_or_sdk_defaults_are_used(settings):
+    own = create_provider({**settings, "session_token": "t"}, None)
     assert await own.get_client_arguments(CONNECTION) == {
-        "aws_access_key_id": given["access_key"],
-        "aws_secret_access_key": given["secret_key"],
+        "aws_access_key_id": settings["access_key"],
+        "aws_secret_access_key": settings["secret_key"],
         "aws_session_token": "t",
     }
-    without = {name: value for name, value in given.items() if name not in ("access_key", "secret_key")}
-    assert await credentials(without, None).get_client_arguments(CONNECTION) == {}
+    without = {name: value for name, value in settings.items() if name not in ("access_key", "secret_key")}
+    assert await create_provider(without, None).get_client_arguments(CONNECTION) == {}

@@ -1,4 +1,4 @@
-"""What AWS answers, sorted: wait, have somebody look, or the blob is not ours. No message of AWS is repeated."""
+"""Classification of KMS errors as unavailable, rejected or unwrap failure. AWS's messages are never repeated."""
 
 import pytest
 from botocore import exceptions
@@ -27,8 +27,8 @@ def server(monkeypatch):
 
 @pytest.fixture
 def service(server):
-    given = {"region": "eu-west-1", "endpoint": server.address, "access_key": "AK", "secret_key": "SK"}
-    return AWSKeyService(read_settings(SealStanza("awskms", {**given, "kms_key_id": ARN})))
+    fields = {"region": "eu-west-1", "endpoint": server.address, "access_key": "AK", "secret_key": "SK"}
+    return AWSKeyService(read_settings(SealStanza("awskms", {**fields, "kms_key_id": ARN})))
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def service(server):
         ("IncorrectKeyException", 400, UnwrapFailed),
     ],
 )
-async def test_answers_by_code(server, service, code, status, kind):
+async def test_kms_error_code_maps_to_a_seal_error_without_its_message(server, service, code, status, kind):
     server.answer("POST", "/", {"__type": code, "message": SECRET}, status)
     with pytest.raises(kind) as failed:
         await service.decrypt(WrappedKey(ARN, b"x"))
@@ -60,7 +60,7 @@ async def test_answers_by_code(server, service, code, status, kind):
 
 
 @pytest.mark.parametrize("body", [{}, {"KeyId": 5}, {"Plaintext": None}, b"<html>", b""])
-async def test_what_is_no_answer_of_kms_is_unavailable(server, service, body):
+async def test_malformed_kms_response_counts_as_unavailable(server, service, body):
     server.answer("POST", "/", body)
     with pytest.raises(SealUnavailable):
         await service.decrypt(WrappedKey(ARN, b"x"))
@@ -84,7 +84,7 @@ async def test_what_is_no_answer_of_kms_is_unavailable(server, service, body):
         (ValueError("Invalid endpoint: secret.internal"), SealUnavailable),
     ],
 )
-def test_failures_on_the_way(error, kind):
-    made = classify_error("Encrypt", error)
-    assert type(made) is kind
-    assert "secret.internal" not in str(made)
+def test_botocore_exception_maps_to_a_seal_error_without_its_details(error, kind):
+    classified = classify_error("Encrypt", error)
+    assert type(classified) is kind
+    assert "secret.internal" not in str(classified)

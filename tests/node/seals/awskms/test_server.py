@@ -1,4 +1,4 @@
-"""A whole server process with an awskms seal, beside moto's server."""
+"""A server process with an awskms seal, against moto's server."""
 
 import re
 
@@ -18,14 +18,14 @@ seal "awskms" {{
 """
 
 
-def stanza(moto, key):
+def format_stanza(moto, key):
     return STANZA.format(region=REGION, address=moto.address, key=key)
 
 
 @pytest.mark.integration
-def test_a_server_opens_by_itself_after_every_start(tmp_path, moto):
+def test_server_auto_unseals_after_a_restart_and_a_key_rotation(tmp_path, moto):
     moto.make_key("alias/server")
-    seal = stanza(moto, "alias/server")
+    seal = format_stanza(moto, "alias/server")
     with running_production(tmp_path, seal) as server:
         operator = Operator(server)
         output = operator.run("operator", "init", "-key-shares=5", "-key-threshold=3")
@@ -38,7 +38,7 @@ def test_a_server_opens_by_itself_after_every_start(tmp_path, moto):
         operator.run("kv", "put", "-mount=kept", "a", "x=1")
         assert operator.table("status")["Seal Type"] == "awskms"
 
-    moto.make_key("alias/server")  # the alias is led to another key
+    moto.make_key("alias/server")  # point the alias at another key
     with running_production(tmp_path, seal) as server:
         operator = Operator(server, operator.token)
         operator.wait_until_open()

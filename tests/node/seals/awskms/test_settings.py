@@ -1,4 +1,4 @@
-"""What an awskms stanza may say, and what happens without the SDK."""
+"""Validation of the awskms stanza, and the error when the AWS SDK is missing."""
 
 import importlib.util
 import subprocess
@@ -16,7 +16,7 @@ def read(**settings):
     return read_settings(SealStanza("awskms", {"kms_key_id": "alias/unseal", **settings}))
 
 
-def test_a_whole_stanza_prints_without_secrets():
+def test_settings_repr_omits_the_credentials():
     settings = read(access_key="hunter1", secret_key="hunter2", session_token="hunter3", region="eu-west-1")
     assert (settings.secret_key, settings.role_session_name) == ("hunter2", "strongroom-seal")
     assert "hunter" not in repr(settings)
@@ -35,10 +35,10 @@ def test_a_whole_stanza_prints_without_secrets():
         ({"region": 5}, "region must be a string"),
     ],
 )
-def test_what_cannot_work_is_refused(settings, reason):
-    with pytest.raises(SealConfigInvalid, match=reason) as refused:
+def test_invalid_stanza_is_rejected(settings, reason):
+    with pytest.raises(SealConfigInvalid, match=reason) as raised:
         read(**settings)
-    assert "hunter" not in str(refused.value)
+    assert "hunter" not in str(raised.value)
 
 
 @pytest.mark.parametrize(
@@ -52,11 +52,11 @@ def test_what_cannot_work_is_refused(settings, reason):
         ("arn:aws:kms", ""),
     ],
 )
-def test_the_account_of_a_key(key, account):
+def test_account_is_parsed_from_a_key_arn(key, account):
     assert parse_arn_account(key) == account
 
 
-def test_without_the_sdk_the_message_says_how_to_get_it(monkeypatch):
+def test_missing_sdk_error_says_how_to_install_it(monkeypatch):
     monkeypatch.setattr(awskms, "find_spec", lambda _name: None)
     with pytest.raises(
         SealConfigInvalid, match=r"the AWS SDK is missing: install it with pip install 'strongroom\[awskms\]'"
@@ -66,7 +66,7 @@ def test_without_the_sdk_the_message_says_how_to_get_it(monkeypatch):
 
 
 @pytest.mark.integration
-def test_the_sdk_loads_on_use_only():
+def test_sdk_is_imported_only_on_use():
     program = (
         "import sys; from strongroom_node.seals.registry import create_seal, find_seal; find_seal('awskms');"
         " create_seal('shamir'); sys.exit('botocore' in sys.modules or 'aiohttp' in sys.modules)"

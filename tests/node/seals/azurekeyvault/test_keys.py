@@ -66,7 +66,7 @@ class TestAzureKeyVault(SealSuite):
         return rotate
 
 
-async def test_a_managed_hsm_with_the_identity_of_the_virtual_machine(azure):
+async def test_managed_hsm_works_with_the_identity_of_the_virtual_machine(azure):
     hsm = azure.key_vaults.add_vault("hsm", "managedhsm.azure.net")
     hsm.rotate_key("root")
     hsm.allow(azure.run_on_vm(), *PERMISSIONS)
@@ -81,7 +81,7 @@ async def test_credentials_may_be_references(settings, tmp_path, monkeypatch):
     assert (await create_seal(KIND, settings | references | {"tenant_id": f"string://{TENANT}"}).health()).is_healthy
 
 
-async def test_throttling_is_retried_and_named_if_it_lasts(azure, seal):
+async def test_throttling_is_retried_and_reported_if_it_lasts(azure, seal):
     azure.throttle_every = 3
     assert (await seal.health()).is_healthy
     azure.throttle_every = 1
@@ -89,7 +89,7 @@ async def test_throttling_is_retried_and_named_if_it_lasts(azure, seal):
         await seal.wrap(KEY)
 
 
-async def test_what_an_operator_can_repair_is_not_taken_for_a_foreign_key(vault, application, seal, settings):
+async def test_repairable_error_is_not_reported_as_a_wrong_key(vault, application, seal, settings):
     blob, versions = await seal.wrap(KEY), vault.keys.pop("root")
     with pytest.raises(SealRefused, match="KeyNotFound"):
         await seal.unwrap(blob)
@@ -123,7 +123,7 @@ async def test_a_stored_key_cannot_name_another_key(azure, seal, key_id):
         ({"client_secret": "secret"}, "client_secret needs tenant_id and client_id"),
     ],
 )
-def test_an_invalid_stanza_names_the_setting(change, message):
+def test_invalid_stanza_is_rejected_with_the_setting_name(change, message):
     with pytest.raises(SealConfigInvalid, match=message):
         create_seal(KIND, {"vault_name": "unseal", "key_name": "root"} | change)
 

@@ -1,4 +1,4 @@
-"""What the client makes of servers that are broken, slow, hostile, or behind TLS."""
+"""The transit seal's client against broken, slow, hostile and TLS servers."""
 
 import socket
 import ssl
@@ -19,9 +19,9 @@ TOKEN = "hvs.abcdefghijklmnopqrstuvwx"
 NAME = "vault.test"
 
 
-def client(address, **more):
-    given = {"address": address, "mount_path": "transit", "key_name": "k", "token": TOKEN, **more}
-    return TransitClient(read_settings(SealStanza("transit", given)))
+def create_client(address, **overrides):
+    fields = {"address": address, "mount_path": "transit", "key_name": "k", "token": TOKEN, **overrides}
+    return TransitClient(read_settings(SealStanza("transit", fields)))
 
 
 @pytest.fixture
@@ -30,9 +30,9 @@ def server():
         yield fake
 
 
-async def failure(server, kind, **more):
+async def expect_failure(server, kind, **overrides):
     with pytest.raises(kind) as failed:
-        await client(server.address, **more).post("x", {"a": 1})
+        await create_client(server.address, **overrides).post("x", {"a": 1})
     assert type(failed.value) is kind
     assert TOKEN not in str(failed.value)
     assert "127.0.0.1" not in str(failed.value)
@@ -40,14 +40,14 @@ async def failure(server, kind, **more):
     return str(failed.value)
 
 
-async def test_a_good_answer_and_what_was_asked(server):
+async def test_post_sends_the_token_and_namespace_and_returns_the_data(server):
     server.answer("POST", "x", {"data": {"ciphertext": "c"}, "lease_id": "", "more": [1]})
-    answer = await client(server.address, namespace="team", tls_server_name="not.used").post("x", {"a": 1})
-    assert answer.data == {"ciphertext": "c"}
-    (asked,) = server.asked
-    assert asked.json == {"a": 1}
-    assert (asked.headers["X-Vault-Token"], asked.headers["X-Vault-Namespace"]) == (TOKEN, "team")
-    assert asked.headers["X-Vault-Request"] == "true"
+    response = await create_client(server.address, namespace="team", tls_server_name="not.used").post("x", {"a": 1})
+    assert response.data == {"ciphertext": "c"}
+    (request,) = server.asked
+    assert request.json == {"a": 1}
+    assert (request.headers["X-Vault-Token"], request.headers["X-Vault-Namespace"]) == (TOKEN, "team")
+    assert request.headers["X-Vault-Request"] == "true"
 
 
 @pytest.mark.parametrize(
@@ -68,78 +68,78 @@ async def test_a_good_answer_and_what_was_asked(server):
         (307, SealUnavailable),
     ],
 )
-async def test_statuses(server, status, kind):
+async def test_http_status_maps_to_a_seal_error(server, status, kind):
     server.answer("POST", "x", {"errors": ["no"]}, status)
-    await failure(server, kind)
+    await expect_failure(server, kind)
 
 
-async def test_the_servers_words_are_shown_but_not_all_it_could_say(server):
+async def test_server_error_is_sanitized_and_truncated(server):
     hostile = f"a\n\x1b[31mb {TOKEN} " + "x" * 5000
     server.answer("POST", "x", {"errors": [hostile, "second"]}, 503)
-    told = await failure(server, SealUnavailable)
-    assert told.startswith("the server returned 503: a [31mb <token> xxx")
-    assert len(told) < 250
-    assert told.isprintable()
+    message = await expect_failure(server, SealUnavailable)
+    assert message.startswith("the server returned 503: a [31mb <token> xxx")
+    assert len(message) < 250
+    assert message.isprintable()
 
 
 @pytest.mark.parametrize(
     "body", [b"", b"<html>", b"[]", b'{"data": 5}', b'{"errors": {}}', b"[" * 50_000, b"\xff\xfe", b"1" * 100]
 )
-async def test_what_is_no_answer_of_an_api(server, body):
+async def test_malformed_response_counts_as_unavailable(server, body):
     server.answer("POST", "x", body)
-    assert await failure(server, SealUnavailable) == "the response is not a valid transit response"
+    assert await expect_failure(server, SealUnavailable) == "the response is not a valid transit response"
 
 
-async def test_an_endless_answer_is_not_read_to_its_end(server):
+async def test_oversized_response_is_rejected(server):
     server.answer("POST", "x", b" " * (RESPONSE_BYTES_MAX + 1))
-    assert "too large" in await failure(server, SealUnavailable)
+    assert "too large" in await expect_failure(server, SealUnavailable)
 
 
-async def test_a_redirect_is_followed_once_and_not_to_another_scheme(server):
+async def test_redirect_is_followed_once_and_only_with_the_same_scheme(server):
     server.answer("POST", "x", None, 307, Location=f"{server.address}/v1/y")
     server.answer("POST", "y", {"data": {}})
-    assert (await client(server.address).post("x", {"a": 1})).data == {}
+    assert (await create_client(server.address).post("x", {"a": 1})).data == {}
     assert server.asked[-1].json == {"a": 1}
     server.answer("POST", "loop", None, 307, Location=f"{server.address}/v1/loop")
     with pytest.raises(SealRefused, match="307"):
-        await client(server.address).post("loop", {})
+        await create_client(server.address).post("loop", {})
     for target in ("https://127.0.0.1/v1/y", "/v1/y", "file:///etc/passwd", "http://[", "http://"):
         server.answers.pop(("POST", "away"), None)
         server.answer("POST", "away", None, 307, Location=target)
         with pytest.raises(SealUnavailable):
-            await client(server.address).post("away", {})
+            await create_client(server.address).post("away", {})
 
 
 @pytest.mark.parametrize(
     ("address", "reason"),
     [("http://127.0.0.1:{port}", "cannot connect: connection refused"), ("http://no-such-host.invalid", "resolved")],
 )
-async def test_nobody_there(address, reason):
+async def test_unreachable_server_is_reported_without_its_address(address, reason):
     with pytest.raises(SealUnavailable, match=reason) as failed:
-        await client(address.format(port=free_port())).post("x", {})
+        await create_client(address.format(port=free_port())).post("x", {})
     assert "127.0.0.1" not in str(failed.value)
 
 
-async def test_one_that_accepts_and_says_nothing(monkeypatch):
+async def test_unresponsive_server_times_out(monkeypatch):
     monkeypatch.setattr(client_module, "CALL_TIMEOUT_SECONDS", 0.05)
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
         with pytest.raises(SealUnavailable, match="no response in"):
-            await client(f"http://127.0.0.1:{silent.getsockname()[1]}").post("x", {})
+            await create_client(f"http://127.0.0.1:{silent.getsockname()[1]}").post("x", {})
 
 
 @pytest.mark.parametrize(
     "reply", [b"", b"SSH-2.0-OpenSSH_9.0\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{}"]
 )
-async def test_one_that_speaks_something_else(reply):
-    class Odd(ThreadingHTTPServer):
+async def test_non_http_or_truncated_reply_counts_as_unavailable(reply):
+    class RawServer(ThreadingHTTPServer):
         def finish_request(self, request, _address):
             request.recv(65536)
             request.sendall(reply)
 
-    with running_fake(Odd) as odd:
-        await failure(odd, SealUnavailable)
+    with running_fake(RawServer) as server:
+        await expect_failure(server, SealUnavailable)
 
 
 # TLS
@@ -151,7 +151,7 @@ class TLSServer(ThreadingHTTPServer):
         self.socket = context.wrap_socket(self.socket, server_side=True)
 
     def handle_error(self, *_):
-        """A failed handshake is what these tests want."""
+        """Ignore failed handshakes, which these tests expect."""
 
 
 @pytest.fixture(scope="module")
@@ -181,28 +181,32 @@ def tls_server(tls_context):
 
 
 @pytest.mark.integration
-async def test_a_certificate_must_be_trusted_and_for_the_name(tls_server, ca_file):
+async def test_server_certificate_must_be_trusted_and_match_the_name(tls_server, ca_file):
     trusted = {"tls_ca_cert": ca_file, "tls_server_name": NAME}
-    assert (await client(tls_server.address, **trusted).post("x", {})).data == {}
-    for more in ({"tls_ca_cert": ca_file}, {"tls_server_name": NAME}, {**trusted, "tls_server_name": "other.test"}):
-        assert "certificate is not trusted" in await failure(tls_server, SealUnavailable, **more)
-    assert (await client(tls_server.address, tls_skip_verify="true").post("x", {})).data == {}
-    assert len(tls_server.asked) == 2  # the token was told to nobody else
+    assert (await create_client(tls_server.address, **trusted).post("x", {})).data == {}
+    for extra_fields in (
+        {"tls_ca_cert": ca_file},
+        {"tls_server_name": NAME},
+        {**trusted, "tls_server_name": "other.test"},
+    ):
+        assert "certificate is not trusted" in await expect_failure(tls_server, SealUnavailable, **extra_fields)
+    assert (await create_client(tls_server.address, tls_skip_verify="true").post("x", {})).data == {}
+    assert len(tls_server.asked) == 2  # the token was never sent over an untrusted connection
 
 
-async def test_a_client_certificate_can_be_shown(authority, tls_context, tls_server, ca_file, tmp_path):
+async def test_client_certificate_is_presented(authority, tls_context, tls_server, ca_file, tmp_path):
     tls_context.verify_mode = ssl.CERT_REQUIRED
     authority.configure_trust(tls_context)
     issued = authority.issue_cert("client.test")
     issued.private_key_pem.write_to_path(tmp_path / "key.pem")
     issued.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")
     trusted = {"tls_ca_cert": ca_file, "tls_server_name": NAME}
-    shown = {"tls_client_cert": str(tmp_path / "cert.pem"), "tls_client_key": str(tmp_path / "key.pem")}
-    assert (await client(tls_server.address, **trusted, **shown).post("x", {})).data == {}
-    await failure(tls_server, SealUnavailable, **trusted)
+    client_files = {"tls_client_cert": str(tmp_path / "cert.pem"), "tls_client_key": str(tmp_path / "key.pem")}
+    assert (await create_client(tls_server.address, **trusted, **client_files).post("x", {})).data == {}
+    await expect_failure(tls_server, SealUnavailable, **trusted)
 
 
-async def test_a_server_without_tls_where_tls_is_expected(server):
+async def test_plain_http_server_behind_an_https_address_is_reported(server):
     address = server.address.replace("http:", "https:")
     with pytest.raises(SealUnavailable, match="does not speak TLS"):
-        await client(address).post("x", {})
+        await create_client(address).post("x", {})

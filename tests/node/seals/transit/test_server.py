@@ -1,4 +1,4 @@
-"""Whole server processes with a transit seal, beside another server that comes and goes."""
+"""Server processes with a transit seal, whose key service stops and restarts."""
 
 import pytest
 from support.harness.operator import Operator
@@ -26,25 +26,25 @@ def own_server(request):
         yield transit_server
 
 
-def stanza(transit_server, key, token, *, disabled=False):
+def format_stanza(transit_server, key, token, *, disabled=False):
     return STANZA.format(address=transit_server.address, key=key, token=token, disabled=str(disabled).lower())
 
 
-def test_a_server_outlives_the_absence_of_its_key_service(tmp_path, own_server):
+def test_server_survives_an_outage_of_its_key_service(tmp_path, own_server):
     token = own_server.make_token("unseal", period="1h")
-    seal = stanza(own_server, "unseal", token)
+    seal = format_stanza(own_server, "unseal", token)
     with running_production(tmp_path, seal) as server:
         operator = Operator(server)
-        made = operator.init("-recovery-shares=1", "-recovery-threshold=1")
-        assert len(made["recovery_keys_b64"]) == 1
+        initialized = operator.init("-recovery-shares=1", "-recovery-threshold=1")
+        assert len(initialized["recovery_keys_b64"]) == 1
         operator.run("secrets", "enable", "-path=kept", "-version=2", "kv")
         operator.run("kv", "put", "-mount=kept", "a", "x=1")
         own_server.rotate("unseal")
-        own_server.stop()  # an open server does not need it
+        own_server.stop()  # an unsealed server does not need it
         operator.run("kv", "put", "-mount=kept", "a", "x=2")
-    root = made["root_token"]
+    root = initialized["root_token"]
 
-    with running_production(tmp_path, seal) as server:  # the API answers although nothing can open
+    with running_production(tmp_path, seal) as server:  # the API responds although the server cannot unseal
         operator = Operator(server, root)
         operator.wait_until(lambda: "seal_unavailable" in operator.status())
         status = operator.status()
@@ -66,63 +66,65 @@ def test_a_server_outlives_the_absence_of_its_key_service(tmp_path, own_server):
         Operator(server, root).wait_until_open()
 
 
-def test_what_can_never_work_ends_the_start_with_a_message(tmp_path, transit_server, transit_key):
+def test_wrong_seal_aborts_the_start_with_a_message(tmp_path, transit_server, transit_key):
     with running_production(
-        tmp_path, stanza(transit_server, transit_key, transit_server.make_token(transit_key))
+        tmp_path, format_stanza(transit_server, transit_key, transit_server.make_token(transit_key))
     ) as server:
         Operator(server).init("-recovery-shares=1", "-recovery-threshold=1")
     transit_server.make_key("other")
-    other = stanza(transit_server, "other", transit_server.make_token("other"))
+    other = format_stanza(transit_server, "other", transit_server.make_token("other"))
     for seal, reason in (
         (other, 'seal "transit" does not open this store: the server returned 400'),
         ("", 'this store is sealed with "transit" but the configured seal is "shamir"'),
     ):
-        assert f"error starting the server: {reason}" in end_of_start(tmp_path, seal)
+        assert f"error starting the server: {reason}" in read_failed_start_log(tmp_path, seal)
 
 
-def end_of_start(folder, seal):
-    """The log of a server that ends by itself. It may have answered before: listeners come first."""
+def read_failed_start_log(directory, seal):
+    """Return the log of a server that exits during startup. It may respond first, because listeners start early."""
     try:
-        with running_production(folder, seal) as server:
+        with running_production(directory, seal) as server:
             assert server.process.wait(START_SECONDS_MAX) == 1
             return server.log
     except ServerDidNotStart as error:
         return str(error)
 
 
-def test_a_store_moves_to_a_key_service_and_back(tmp_path, transit_server, transit_key):
+def test_seal_migrates_from_shamir_to_transit_and_back(tmp_path, transit_server, transit_key):
     token = transit_server.make_token(transit_key, period="1h")
     with running_production(tmp_path) as server:
         operator = Operator(server)
-        made = operator.init("-key-shares=3", "-key-threshold=2")
-        first, second, third = made["unseal_keys_b64"]
+        initialized = operator.init("-key-shares=3", "-key-threshold=2")
+        first, second, third = initialized["unseal_keys_b64"]
         for share in (first, second):
             operator.run("operator", "unseal", share)
         operator.run("secrets", "enable", "-path=kept", "-version=2", "kv")
         operator.run("kv", "put", "-mount=kept", "a", "x=1")
-    root = made["root_token"]
+    root = initialized["root_token"]
 
-    with running_production(tmp_path, stanza(transit_server, transit_key, token)) as server:
+    with running_production(tmp_path, format_stanza(transit_server, transit_key, token)) as server:
         operator = Operator(server, root)
         assert operator.table("status", status=2)["Seal Migration in Progress"] == "true"
-        told = operator.run("operator", "unseal", first, status=2)
-        assert "migrate option not provided and seal migration is pending" in told
+        output = operator.run("operator", "unseal", first, status=2)
+        assert "migrate option not provided and seal migration is pending" in output
         assert operator.table("operator", "unseal", "-migrate", first)["Unseal Recovery Progress"] == "1/2"
-        opened = operator.table("operator", "unseal", "-migrate", third)
-        assert (opened["Seal Type"], opened["Recovery Seal Type"]) == ("transit", "shamir")
-        assert "Seal Migration in Progress" not in opened
+        status = operator.table("operator", "unseal", "-migrate", third)
+        assert (status["Seal Type"], status["Recovery Seal Type"]) == ("transit", "shamir")
+        assert "Seal Migration in Progress" not in status
         assert operator.run("kv", "get", "-field=x", "-mount=kept", "a") == "1"
 
-    with running_production(tmp_path, stanza(transit_server, transit_key, token)) as server:  # nothing is typed
+    with running_production(
+        tmp_path, format_stanza(transit_server, transit_key, token)
+    ) as server:  # unseals without key shares
         operator = Operator(server, root)
         operator.wait_until_open()
         operator.run("kv", "put", "-mount=kept", "a", "x=2")
         nonce = operator.table("operator", "generate-root", "-init")["Nonce"]
-        for share in (first, second):  # what were unseal keys are recovery keys
-            told = operator.run("operator", "generate-root", f"-nonce={nonce}", share)
-        assert "Encoded Token" in told
+        for share in (first, second):  # the former unseal keys are now recovery keys
+            output = operator.run("operator", "generate-root", f"-nonce={nonce}", share)
+        assert "Encoded Token" in output
 
-    with running_production(tmp_path, stanza(transit_server, transit_key, token, disabled=True)) as server:
+    with running_production(tmp_path, format_stanza(transit_server, transit_key, token, disabled=True)) as server:
         operator = Operator(server, root)
         assert operator.status()["migration"] is True
         operator.run("operator", "unseal", "-migrate", second)

@@ -1,4 +1,4 @@
-"""What a transit stanza may say."""
+"""Validation of the transit seal's stanza."""
 
 import ssl
 
@@ -9,14 +9,14 @@ from strongroom_node.seals.stanza import SealStanza
 from strongroom_node.seals.transit.settings import read_settings
 from strongroom_storage.seal.errors import SealConfigInvalid
 
-GOOD = {"address": "https://vault.test:8200", "mount_path": "transit/", "key_name": "unseal", "token": "hvs.secret"}
+VALID = {"address": "https://vault.test:8200", "mount_path": "transit/", "key_name": "unseal", "token": "hvs.secret"}
 
 
 def read(**changes):
-    return read_settings(SealStanza("transit", {**GOOD, **changes}))
+    return read_settings(SealStanza("transit", {**VALID, **changes}))
 
 
-def test_a_whole_stanza():
+def test_complete_stanza_is_parsed_with_secure_tls_defaults():
     settings = read(address="https://vault.test:8200/", namespace="team/", disable_renewal="true", key_id_prefix="a")
     assert settings.address == "https://vault.test:8200"
     assert settings.path("encrypt") == "transit/encrypt/unseal"
@@ -25,10 +25,10 @@ def test_a_whole_stanza():
     assert settings.tls.check_hostname
     assert settings.tls.minimum_version is ssl.TLSVersion.TLSv1_2
     assert "secret" not in repr(settings)
-    assert "secret" not in repr(SealStanza("transit", GOOD))
+    assert "secret" not in repr(SealStanza("transit", VALID))
 
 
-def test_a_plain_address_has_no_tls_and_names_are_quoted():
+def test_http_address_has_no_tls_and_path_segments_are_escaped():
     settings = read(address="http://127.0.0.1:8200", mount_path="/a/b c/", key_name="k/../x")
     assert settings.tls is None
     assert settings.path("decrypt") == "a/b%20c/decrypt/k%2F..%2Fx"
@@ -58,15 +58,15 @@ def test_a_plain_address_has_no_tls_and_names_are_quoted():
         ({"tls_ca_cert": "/no/such/file"}, "cannot read a TLS file: No such file or directory"),
     ],
 )
-def test_what_cannot_work_is_refused_without_repeating_it(changes, reason):
-    with pytest.raises(SealConfigInvalid, match=r'^seal "transit": ') as refused:
+def test_invalid_stanza_is_rejected_without_echoing_secrets(changes, reason):
+    with pytest.raises(SealConfigInvalid, match=r'^seal "transit": ') as raised:
         read(**changes)
-    assert reason in str(refused.value)
-    assert "secret" not in str(refused.value)
-    assert "pass@" not in str(refused.value)
+    assert reason in str(raised.value)
+    assert "secret" not in str(raised.value)
+    assert "pass@" not in str(raised.value)
 
 
-def test_tls_files_are_read_at_once(tmp_path):
+def test_tls_files_are_loaded_with_the_stanza(tmp_path):
     authority = trustme.CA()
     ca_file, certificate, key = (tmp_path / name for name in ("ca.pem", "cert.pem", "key.pem"))
     authority.cert_pem.write_to_path(ca_file)

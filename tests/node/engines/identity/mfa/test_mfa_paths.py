@@ -1,4 +1,4 @@
-"""Methods, enforcements and secrets of login MFA, as another server's answers show them."""
+"""Login MFA methods, enforcements and secrets, in the format of Vault's responses."""
 
 import base64
 
@@ -8,25 +8,25 @@ from support.harness.mounted import a_mount
 from strongroom_node.sdk.errors import BadRequest
 
 USERPASS = a_mount("userpass", is_auth=True)
-NOBODY = "11111111-2222-3333-4444-555555555555"
-HOST = {"secret_key": "s", "integration_key": "i", "api_hostname": "api-1.duosecurity.com"}
+UNKNOWN_ID = "11111111-2222-3333-4444-555555555555"
+DUO = {"secret_key": "s", "integration_key": "i", "api_hostname": "api-1.duosecurity.com"}
 OKTA = {"org_name": "acme", "api_token": "t"}
 
 
-def settings_file(**changes):
+def build_pingid_settings(**changes):
     lines = {"use_base64_key": "aGVs+G8=", "token": "t", "org_alias": "o", "idp_url": "https://idp.example/pingid"}
     text = "#made by PingOne\n\n" + "\n".join(f"{name}={value}" for name, value in (lines | changes).items() if value)
     return {"settings_file_base64": base64.b64encode(text.encode()).decode()}
 
 
-async def make(identity, kind="totp", **data):
+async def create_method(identity, kind="totp", **data):
     return (await identity.body("update", f"mfa/method/{kind}", data or {"issuer": "i"}))["method_id"]
 
 
-async def test_a_totp_method(identity):
-    method = await make(identity, issuer="i", method_name="phone", digits=8, period="45s")
-    read = await identity.body("read", f"mfa/method/totp/{method}")
-    assert read == {
+async def test_totp_method_can_be_created_read_updated_and_deleted(identity):
+    method = await create_method(identity, issuer="i", method_name="phone", digits=8, period="45s")
+    data = await identity.body("read", f"mfa/method/totp/{method}")
+    assert data == {
         "algorithm": "SHA1",
         "digits": 8,
         "id": method,
@@ -41,38 +41,38 @@ async def test_a_totp_method(identity):
         "skew": 1,
         "type": "totp",
     }
-    assert await identity.body("read", f"mfa/method/{method}") == read
-    assert await make(identity, issuer="j", method_name="phone") == method
+    assert await identity.body("read", f"mfa/method/{method}") == data
+    assert await create_method(identity, issuer="j", method_name="phone") == method
     assert await identity.request("update", f"mfa/method/totp/{method}", {"issuer": "k"}) is None
-    read = await identity.body("read", f"mfa/method/{method}")
-    assert (read["name"], read["issuer"], read["digits"]) == ("phone", "k", 6)
+    data = await identity.body("read", f"mfa/method/{method}")
+    assert (data["name"], data["issuer"], data["digits"]) == ("phone", "k", 6)
     for _ in range(2):
         await identity.request("delete", f"mfa/method/totp/{method}")
     assert await identity.request("read", f"mfa/method/{method}") is None
 
 
 @pytest.mark.parametrize(
-    ("kind", "given", "shown"),
+    ("kind", "fields", "expected"),
     [
-        ("duo", {**HOST, "push_info": "a=b"}, {"api_hostname": "api-1.duosecurity.com", "pushinfo": "a=b"}),
+        ("duo", {**DUO, "push_info": "a=b"}, {"api_hostname": "api-1.duosecurity.com", "pushinfo": "a=b"}),
         ("okta", OKTA, {"org_name": "acme", "base_url": "okta.com"}),
         ("okta", {**OKTA, "production": False}, {"base_url": "oktapreview.com"}),
-        ("pingid", settings_file(), {"org_alias": "o", "idp_url": "https://idp.example/pingid"}),
+        ("pingid", build_pingid_settings(), {"org_alias": "o", "idp_url": "https://idp.example/pingid"}),
     ],
 )
-async def test_methods_of_services_show_no_keys(identity, kind, given, shown):
-    method = await make(identity, kind, **given)
-    read = await identity.body("read", f"mfa/method/{kind}/{method}")
-    assert shown.items() <= read.items()
-    assert not {"secret_key", "integration_key", "api_token", "token", "key", "use_base64_key"} & read.keys()
-    assert (await identity.body("list", f"mfa/method/{kind}"))["key_info"] == {method: read}
+async def test_provider_method_read_omits_its_keys(identity, kind, fields, expected):
+    method = await create_method(identity, kind, **fields)
+    data = await identity.body("read", f"mfa/method/{kind}/{method}")
+    assert expected.items() <= data.items()
+    assert not {"secret_key", "integration_key", "api_token", "token", "key", "use_base64_key"} & data.keys()
+    assert (await identity.body("list", f"mfa/method/{kind}"))["key_info"] == {method: data}
     assert (await identity.body("list", "mfa/method"))["keys"] == [method]
     with pytest.raises(BadRequest, match="failed to find the method ID under MFA type totp"):
         await identity.request("read", f"mfa/method/totp/{method}")
 
 
 @pytest.mark.parametrize(
-    ("kind", "data", "told"),
+    ("kind", "data", "message"),
     [
         ("totp", {}, "issuer must be set"),
         ("totp", {"issuer": "i", "period": 0}, "period must be greater than zero"),
@@ -84,52 +84,59 @@ async def test_methods_of_services_show_no_keys(identity, kind, given, shown):
         ("totp", {"issuer": "i", "qr_size": 100_000}, "qr_size"),
         ("totp", {"issuer": "i", "max_validation_attempts": -1}, "max_validation_attempts must be greater"),
         ("duo", {"secret_key": "s", "integration_key": "i"}, "api_hostname is empty"),
-        ("duo", {**HOST, "api_hostname": "evil.example/x?"}, "not a host name"),
-        ("duo", {**HOST, "api_hostname": "user@evil.example"}, "not a host name"),
-        ("duo", {**HOST, "username_format": "{{identity.entity.name"}, "username_format"),
+        ("duo", {**DUO, "api_hostname": "evil.example/x?"}, "not a host name"),
+        ("duo", {**DUO, "api_hostname": "user@evil.example"}, "not a host name"),
+        ("duo", {**DUO, "username_format": "{{identity.entity.name"}, "username_format"),
         ("okta", {"org_name": "acme"}, "api_token must be set"),
         ("okta", {**OKTA, "org_name": "evil.example/"}, "not a host name"),
         ("pingid", {}, "settings_file_base64 is empty"),
         ("pingid", {"settings_file_base64": "!!"}, "illegal base64 data"),
         ("pingid", {"settings_file_base64": "aGVsbG8="}, "not in key=value format"),
-        ("pingid", settings_file(token=""), "lacks token"),
-        ("pingid", settings_file(idp_url="http://idp.example"), "https"),
-        ("pingid", settings_file(use_base64_key="é"), "not valid base64"),
+        ("pingid", build_pingid_settings(token=""), "lacks token"),
+        ("pingid", build_pingid_settings(idp_url="http://idp.example"), "https"),
+        ("pingid", build_pingid_settings(use_base64_key="é"), "not valid base64"),
     ],
 )
-async def test_what_no_method_can_be(identity, kind, data, told):
-    with pytest.raises(BadRequest, match=told):
+async def test_invalid_method_is_rejected(identity, kind, data, message):
+    with pytest.raises(BadRequest, match=message):
         await identity.request("update", f"mfa/method/{kind}", data)
 
 
-async def test_names_and_types_do_not_mix(identity):
-    phone = await make(identity, issuer="i", method_name="phone")
-    other = await make(identity, issuer="i")
+async def test_method_write_with_a_conflicting_name_type_or_id_is_rejected(identity):
+    phone = await create_method(identity, issuer="i", method_name="phone")
+    other = await create_method(identity, issuer="i")
     for path, data in (
-        ("duo", {**HOST, "method_name": "phone"}),
+        ("duo", {**DUO, "method_name": "phone"}),
         (f"totp/{other}", {"issuer": "i", "method_name": "phone"}),
-        (f"duo/{phone}", HOST),
-        (f"totp/{NOBODY}", {"issuer": "i"}),
+        (f"duo/{phone}", DUO),
+        (f"totp/{UNKNOWN_ID}", {"issuer": "i"}),
     ):
         with pytest.raises(BadRequest, match="MFA method"):
             await identity.request("update", f"mfa/method/{path}", data)
 
 
-async def test_enforcements(identity):
-    method = await make(identity)
-    given = {"mfa_method_ids": [method], "auth_method_accessors": [USERPASS.accessor]}
-    assert await identity.request("update", "mfa/login-enforcement/all", given) is None
-    read = await identity.body("read", "mfa/login-enforcement/all")
-    whom = {"auth_method_types": [], "identity_entity_ids": [], "identity_group_ids": []}
-    assert read == {**given, **whom, "id": read["id"], "name": "all", "namespace_id": "root", "namespace_path": ""}
-    assert await identity.body("list", "mfa/login-enforcement") == {"keys": ["all"], "key_info": {"all": read}}
+async def test_login_enforcement_can_be_created_read_updated_and_deleted(identity):
+    method = await create_method(identity)
+    fields = {"mfa_method_ids": [method], "auth_method_accessors": [USERPASS.accessor]}
+    assert await identity.request("update", "mfa/login-enforcement/all", fields) is None
+    data = await identity.body("read", "mfa/login-enforcement/all")
+    empty_targets = {"auth_method_types": [], "identity_entity_ids": [], "identity_group_ids": []}
+    assert data == {
+        **fields,
+        **empty_targets,
+        "id": data["id"],
+        "name": "all",
+        "namespace_id": "root",
+        "namespace_path": "",
+    }
+    assert await identity.body("list", "mfa/login-enforcement") == {"keys": ["all"], "key_info": {"all": data}}
     with pytest.raises(BadRequest, match="methodID is still used by an enforcement configuration with ID"):
         await identity.request("delete", f"mfa/method/totp/{method}")
     await identity.request(
         "update", "mfa/login-enforcement/all", {"mfa_method_ids": [method], "auth_method_types": ["ldap"]}
     )
     changed = await identity.body("read", "mfa/login-enforcement/all")
-    assert (changed["id"], changed["auth_method_accessors"]) == (read["id"], [USERPASS.accessor]), (
+    assert (changed["id"], changed["auth_method_accessors"]) == (data["id"], [USERPASS.accessor]), (
         "an omitted target stays"
     )
     await identity.request("update", "mfa/login-enforcement/all", {"auth_method_accessors": None})
@@ -141,59 +148,59 @@ async def test_enforcements(identity):
 
 
 @pytest.mark.parametrize(
-    ("data", "told"),
+    ("data", "message"),
     [
         ({"auth_method_types": ["ldap"], "mfa_method_ids": []}, "missing method ids"),
         ({}, "One of auth_method_accessors, auth_method_types, identity_group_ids, identity_entity_ids must be"),
         ({"auth_method_types": ["ldap"], "mfa_method_ids": ["x"]}, "method ids doesn't exist"),
         ({"auth_method_types": ["ladp"]}, "auth method types provided is invalid"),
         ({"auth_method_accessors": ["kv_0a1b2c3d"]}, "auth method accessors provided is invalid"),
-        ({"identity_entity_ids": [NOBODY]}, "entity ids doesn't exist"),
+        ({"identity_entity_ids": [UNKNOWN_ID]}, "entity ids doesn't exist"),
         ({"identity_group_ids": ["x"]}, "group ids doesn't exist"),
     ],
 )
-async def test_what_would_protect_nothing_is_refused(identity, data, told):
-    method = await make(identity)
-    with pytest.raises(BadRequest, match=told):
+async def test_enforcement_without_valid_methods_and_targets_is_rejected(identity, data, message):
+    method = await create_method(identity)
+    with pytest.raises(BadRequest, match=message):
         await identity.request("update", "mfa/login-enforcement/all", {"mfa_method_ids": [method], **data})
 
 
-async def test_secrets_are_shown_once(identity):
-    method = await make(identity, issuer="i", method_name="phone")
+async def test_totp_secret_is_returned_only_when_it_is_generated(identity):
+    method = await create_method(identity, issuer="i", method_name="phone")
     entity = (await identity.body("update", "entity", {"name": "ann"}))["id"]
-    both = {"method_id": method, "entity_id": entity}
-    made = await identity.body("update", "mfa/method/totp/admin-generate", both)
-    assert made["url"].startswith(f"otpauth://totp/i:{entity}?")
-    assert base64.b64decode(made["barcode"]).startswith(b"\x89PNG")
-    again = await identity.request("update", "mfa/method/totp/admin-generate", both)
-    assert (again.data, again.warnings) == (None, ['Entity already has a secret for MFA method "phone"'])
-    assert await identity.request("update", "mfa/method/totp/admin-destroy", both) is None
-    renewed = await identity.body("update", "mfa/method/totp/admin-generate", both)
-    assert renewed["url"] != made["url"]
+    fields = {"method_id": method, "entity_id": entity}
+    data = await identity.body("update", "mfa/method/totp/admin-generate", fields)
+    assert data["url"].startswith(f"otpauth://totp/i:{entity}?")
+    assert base64.b64decode(data["barcode"]).startswith(b"\x89PNG")
+    repeated = await identity.request("update", "mfa/method/totp/admin-generate", fields)
+    assert (repeated.data, repeated.warnings) == (None, ['Entity already has a secret for MFA method "phone"'])
+    assert await identity.request("update", "mfa/method/totp/admin-destroy", fields) is None
+    renewed = await identity.body("update", "mfa/method/totp/admin-generate", fields)
+    assert renewed["url"] != data["url"]
     await identity.request("delete", f"mfa/method/totp/{method}")
     assert identity.engine.store.mfa.view.walk() == []
 
 
-async def test_secret_errors(identity):
-    small = await make(identity, issuer="i", qr_size=20)
-    duo = await make(identity, "duo", **HOST)
+async def test_invalid_totp_secret_request_is_rejected(identity):
+    small = await create_method(identity, issuer="i", qr_size=20)
+    duo = await create_method(identity, "duo", **DUO)
     entity = (await identity.body("update", "entity", {"name": "ann"}))["id"]
-    for path, data, told in (
+    for path, data, message in (
         ("admin-generate", {}, "missing method ID"),
-        ("admin-generate", {"method_id": NOBODY, "entity_id": entity}, "does not exist"),
+        ("admin-generate", {"method_id": UNKNOWN_ID, "entity_id": entity}, "does not exist"),
         ("admin-generate", {"method_id": duo, "entity_id": entity}, "only a TOTP method has secrets"),
         ("admin-generate", {"method_id": small}, "missing entity ID"),
         ("admin-destroy", {"method_id": small, "entity_id": "x"}, "invalid entity ID"),
         ("generate", {"method_id": small}, "missing entityID"),
         ("admin-generate", {"method_id": small, "entity_id": entity}, "change qr_size"),
     ):
-        with pytest.raises(BadRequest, match=told):
+        with pytest.raises(BadRequest, match=message):
             await identity.request("update", f"mfa/method/totp/{path}", data)
     assert not identity.engine.store.mfa.has_secret(small, entity)
 
 
 async def test_an_enforcement_for_the_token_method_is_accepted_with_a_warning(identity):
-    fields = {"mfa_method_ids": [await make(identity)], "auth_method_types": ["token"]}
+    fields = {"mfa_method_ids": [await create_method(identity)], "auth_method_types": ["token"]}
     (warning,) = (await identity.request("update", "mfa/login-enforcement/a", fields)).warnings
     assert "no effect" in warning
     assert (await identity.body("read", "mfa/login-enforcement/a"))["auth_method_types"] == ["token"]
@@ -201,9 +208,11 @@ async def test_an_enforcement_for_the_token_method_is_accepted_with_a_warning(id
 
 async def test_an_update_keeps_an_omitted_username_format(identity):
     template = "{{identity.entity.id}}"
-    path = f"mfa/method/duo/{await make(identity, 'duo', **HOST, method_name='phone', username_format=template)}"
-    await identity.request("update", path, HOST)
-    await identity.request("update", "mfa/method/duo", {**HOST, "method_name": "phone"})
+    path = (
+        f"mfa/method/duo/{await create_method(identity, 'duo', **DUO, method_name='phone', username_format=template)}"
+    )
+    await identity.request("update", path, DUO)
+    await identity.request("update", "mfa/method/duo", {**DUO, "method_name": "phone"})
     assert (await identity.body("read", path))["username_format"] == template
-    await identity.request("update", path, {**HOST, "username_format": ""})
+    await identity.request("update", path, {**DUO, "username_format": ""})
     assert (await identity.body("read", path))["username_format"] == ""

@@ -1,4 +1,4 @@
-"""A node with a user, and what the tests of OpenID Connect ask of it."""
+"""Fixtures for the OIDC tests: a node with one userpass user."""
 
 import msgspec
 import pytest
@@ -6,7 +6,7 @@ from support.harness.node import running_node
 
 
 class ProviderHarness:
-    """A node, and `ann`, who may read everything below `identity/oidc/`."""
+    """A node with the user `ann`, who can read and update everything under `identity/oidc/`."""
 
     def __init__(self, node):
         self.node = node
@@ -30,7 +30,7 @@ class ProviderHarness:
         return (await self.node.request("read", f"identity/oidc/{path}", token, **fields)).data
 
     async def plain(self, operation, path, token="", /, **fields):
-        """Status and JSON of an answer without an envelope."""
+        """Return the status and JSON body of a raw response."""
         raw = (await self.node.request(operation, f"identity/oidc/{path}", token, **fields)).raw
         return raw.status, msgspec.json.decode(raw.body)
 
@@ -41,6 +41,6 @@ class ProviderHarness:
 @pytest.fixture
 async def harness():
     async with running_node(api_addr="http://127.0.0.1:8200") as node:
-        made = ProviderHarness(node)
-        await made.move_in()
-        yield made
+        harness = ProviderHarness(node)
+        await harness.move_in()
+        yield harness

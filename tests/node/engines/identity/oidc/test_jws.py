@@ -1,4 +1,4 @@
-"""Keys that sign tokens."""
+"""JWS signing keys."""
 
 import time
 from collections.abc import Callable
@@ -10,23 +10,25 @@ from strongroom_node.engines.identity.oidc import jws
 
 
 @pytest.mark.parametrize("algorithm", jws.ALGORITHMS)
-def test_a_new_key_signs_what_its_public_half_verifies(algorithm: str) -> None:
-    made = jws.generate_key_pair(algorithm)
-    assert not {"d", "p", "q"} & made.public.keys()
-    text = jws.sign(jws.load_private_key(made), made.public, {"sub": "x"})
-    assert jws.verify(made.public, text) == {"sub": "x"}
-    assert jws.read_key_id(text) == made.public["kid"]
+def test_generated_key_signs_tokens_that_its_public_key_verifies(algorithm: str) -> None:
+    key_pair = jws.generate_key_pair(algorithm)
+    assert not {"d", "p", "q"} & key_pair.public.keys()
+    token = jws.sign(jws.load_private_key(key_pair), key_pair.public, {"sub": "x"})
+    assert jws.verify(key_pair.public, token) == {"sub": "x"}
+    assert jws.read_key_id(token) == key_pair.public["kid"]
 
 
 @pytest.mark.integration
-def test_no_thread_waits_while_a_key_is_loaded() -> None:
-    """The library would test the primes, and lets nothing else run meanwhile: an active node lost its office by that."""
-    made = jws.generate_key_pair("RS256")
+def test_loading_an_rsa_key_skips_the_slow_prime_validation() -> None:
+    """The library holds the GIL while it tests the primes, long enough for the active node to lose leadership."""
+    key_pair = jws.generate_key_pair("RS256")
 
-    def cost(work: Callable[[], object]) -> float:
-        began = time.thread_time()
+    def measure_cpu_seconds(work: Callable[[], object]) -> float:
+        start = time.thread_time()
         work()
-        return time.thread_time() - began
+        return time.thread_time() - start
 
-    tested = min(cost(lambda: load_der_private_key(made.private, None)) for _ in range(3))
-    assert min(cost(lambda: jws.load_private_key(made)) for _ in range(3)) < tested / 4
+    validating_seconds = min(
+        measure_cpu_seconds(lambda: load_der_private_key(key_pair.private, None)) for _ in range(3)
+    )
+    assert min(measure_cpu_seconds(lambda: jws.load_private_key(key_pair)) for _ in range(3)) < validating_seconds / 4

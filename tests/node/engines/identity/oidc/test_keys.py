@@ -1,4 +1,4 @@
-"""Keys that sign: rotation, and how long what they signed counts."""
+"""Named keys: rotation, publication and the verification TTL."""
 
 import pytest
 
@@ -17,13 +17,13 @@ async def key(harness):
 async def test_the_next_key_is_published_before_it_signs(key):
     first, second = await key.key_ids()
     await key.write("key/k/rotate")
-    following = await key.key_ids()
-    assert following[0] == second
-    assert following[2] == first
-    assert following[1] not in {first, second}
+    rotated = await key.key_ids()
+    assert rotated[0] == second
+    assert rotated[2] == first
+    assert rotated[1] not in {first, second}
 
 
-async def test_old_keys_are_published_as_long_as_their_tokens_count(key):
+async def test_old_key_is_published_until_its_verification_ttl_expires(key):
     first, _ = await key.key_ids()
     await key.write("key/k/rotate")
     key.node.time += 7199
@@ -34,7 +34,7 @@ async def test_old_keys_are_published_as_long_as_their_tokens_count(key):
     assert len(await key.key_ids()) == 2, "who says 0 means at once"
 
 
-async def test_a_key_rotates_by_itself(key):
+async def test_key_rotates_automatically_after_its_rotation_period(key):
     sweep = key.node.core.periodic.run_hooks
     before = await key.key_ids()
     key.node.time += 3599
@@ -53,31 +53,31 @@ async def test_a_key_rotates_by_itself(key):
     assert await key.key_ids() == []
 
 
-async def test_private_keys_do_not_outlive_their_turn(key):
+async def test_rotation_deletes_the_retired_private_key(key):
     await key.write("key/k/rotate")
     record = key.node.core.components.identity.oidc.get("key/k")
     assert record.count(b"private") == 2
 
 
-async def test_another_algorithm_means_other_keys_at_once(key):
+async def test_changing_the_algorithm_replaces_the_keys_immediately(key):
     first = (await key.key_ids())[0]
     await key.write("key/k", algorithm="EdDSA")
-    found = (await key.plain("read", ".well-known/keys"))[1]["keys"]
-    assert [one["alg"] for one in found] == ["EdDSA", "EdDSA", "ES256"]
-    assert found[2]["kid"] == first
+    keys = (await key.plain("read", ".well-known/keys"))[1]["keys"]
+    assert [jwk["alg"] for jwk in keys] == ["EdDSA", "EdDSA", "ES256"]
+    assert keys[2]["kid"] == first
     assert (await key.read("key/k"))["rotation_period"] == 3600, "what was not given stays"
 
 
-async def test_no_private_number_is_published(harness):
+async def test_jwks_contains_no_private_key_parameters(harness):
     for algorithm in ALGORITHMS:
         await harness.write(f"key/{algorithm}", algorithm=algorithm)
-    for one in (await harness.plain("read", ".well-known/keys"))[1]["keys"]:
-        assert not {"d", "p", "q", "dp", "dq", "qi", "k"} & one.keys()
-        assert {"kid", "alg", "use", "kty"} <= one.keys()
+    for jwk in (await harness.plain("read", ".well-known/keys"))[1]["keys"]:
+        assert not {"d", "p", "q", "dp", "dq", "qi", "k"} & jwk.keys()
+        assert {"kid", "alg", "use", "kty"} <= jwk.keys()
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"),
+    ("fields", "message"),
     [
         ({"algorithm": "HS256"}, "unknown signing algorithm"),
         ({"algorithm": "none"}, "unknown signing algorithm"),
@@ -86,14 +86,14 @@ async def test_no_private_number_is_published(harness):
         ({"verification_ttl": "30m"}, "referenced by roles whose tokens last longer than 1800 seconds"),
     ],
 )
-async def test_settings_that_are_refused(key, fields, told):
+async def test_invalid_key_settings_are_rejected(key, fields, message):
     await key.write("role/r", key="k", ttl="1h")
-    refused = await key.node.expect_error("update", "identity/oidc/key/k", **fields)
-    assert isinstance(refused, errors.BadRequest)
-    assert told in refused.messages[0]
+    error = await key.node.expect_error("update", "identity/oidc/key/k", **fields)
+    assert isinstance(error, errors.BadRequest)
+    assert message in error.messages[0]
 
 
-async def test_the_default_key_is_made_when_it_is_needed(harness):
+async def test_default_key_is_generated_on_first_use(harness):
     assert await harness.key_ids() == []
     assert (await harness.read("key/default"))["allowed_client_ids"] == ("*",)
     await harness.write("role/r", key="default")

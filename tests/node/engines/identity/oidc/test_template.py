@@ -1,4 +1,4 @@
-"""Claims from templates."""
+"""Rendering and validation of claim templates."""
 
 import base64
 
@@ -36,12 +36,12 @@ ANN = IdentityContext(
         ("time.now.minus.1h", -2600),
     ],
 )
-def test_every_selector(selector, value):
+def test_selector_renders_its_value(selector, value):
     assert render_claims(f'{{"v": {{{{ {selector} }}}}}}', ANN, 1000) == {"v": value}
 
 
 @pytest.mark.parametrize("name", ['"', "\\", '", "admin": true, "x": "', "{{time.now}}", "\u2028", "\0"])
-def test_no_name_becomes_a_claim(name):
+def test_entity_name_cannot_inject_claims(name):
     assert render_claims('{"n": {{identity.entity.name}}}', IdentityContext("1", name), 0) == {"n": name}
 
 
@@ -59,12 +59,12 @@ def test_no_name_becomes_a_claim(name):
         *(f'{{"{name}": 1}}' for name in ("iss", "sub", "aud", "exp", "iat", "namespace", "nonce", "at_hash")),
     ],
 )
-def test_templates_that_are_refused_when_they_are_written(template):
+def test_invalid_template_is_rejected(template):
     with pytest.raises(BadRequest):
         validate_template(template)
 
 
-def test_base64_is_read_too():
+def test_template_is_decoded_from_base64_and_its_claims_are_listed():
     assert decode_template(base64.b64encode(b'{"a": 1}').decode()) == '{"a": 1}'
     assert validate_template("") == ()
     assert validate_template('{"a": 1, "b": {}}') == ("a", "b")

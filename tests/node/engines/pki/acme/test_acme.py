@@ -1,4 +1,4 @@
-"""ACME from account to certificate, with a client of the test's own. Nothing leaves loopback."""
+"""ACME from account creation to issuance, using a minimal test client on loopback."""
 
 import asyncio
 import hashlib
@@ -41,7 +41,7 @@ def hierarchy(request):
 
 @pytest.fixture
 async def acme(authority, monkeypatch):
-    """A mount with ACME, a name server and a web server; validation may connect to loopback."""
+    """Enable ACME with a fake DNS server and web server, and allow validation to connect to loopback."""
     monkeypatch.setattr(challenges, "RETRY_DELAY_SECONDS", 0)
     await authority.request("update", "config/cluster", {"path": BASE})
     await authority.request(
@@ -57,17 +57,17 @@ async def acme(authority, monkeypatch):
 
 @pytest.fixture
 async def client(acme):
-    made = Client(acme, BASE)
-    assert (await made.register())[0] == 201
-    return made
+    client = Client(acme, BASE)
+    assert (await client.register())[0] == 201
+    return client
 
 
-async def prove(client, order, kind="http-01"):
-    """Prove all names of an order; the statuses."""
+async def complete_challenges(client, order, kind="http-01"):
+    """Complete one challenge for each identifier of an order, and return their statuses."""
     statuses = []
     for url in order["authorizations"]:
         _, authorization, _ = await client.post(url)
-        challenge = next(each for each in authorization["challenges"] if each["type"] == kind)
+        challenge = next(item for item in authorization["challenges"] if item["type"] == kind)
         proof, name = client.proof(challenge["token"]), authorization["identifier"]["value"]
         client.mounted.web.files[f"/.well-known/acme-challenge/{challenge['token']}"] = proof
         client.mounted.dns.texts[f"_acme-challenge.{name}"] = b64(hashlib.sha256(proof.encode()).digest())
@@ -75,10 +75,10 @@ async def prove(client, order, kind="http-01"):
     return statuses
 
 
-async def certificate(client, *names, kind="http-01"):
+async def obtain_certificate(client, *names, kind="http-01"):
     status, order, location = await client.order(*names)
     assert status == 201, order
-    assert await prove(client, order, kind) == ["valid"] * len(names)
+    assert await complete_challenges(client, order, kind) == ["valid"] * len(names)
     status, order, _ = await client.post(order["finalize"], {"csr": make_csr(list(names))})
     assert (status, order["status"]) == (200, "valid"), order
     assert (await client.post(location))[1] == order
@@ -86,13 +86,13 @@ async def certificate(client, *names, kind="http-01"):
     return x509.load_pem_x509_certificates(text)[0]
 
 
-async def test_from_account_to_certificate_and_back(acme, client):
-    made = await certificate(client, "a.test", "b.test")
-    names = made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+async def test_certificate_is_issued_and_revocable_only_by_its_account(acme, client):
+    issued = await obtain_certificate(client, "a.test", "b.test")
+    names = issued.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["a.test", "b.test"]
-    usage = made.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    usage = issued.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     assert list(usage) == [x509.ExtendedKeyUsageOID.SERVER_AUTH]
-    raw = b64(made.public_bytes(Encoding.DER))
+    raw = b64(issued.public_bytes(Encoding.DER))
     other = Client(acme, BASE)
     await other.register()
     assert (await other.post("revoke-cert", {"certificate": raw}))[0] == 403
@@ -102,39 +102,39 @@ async def test_from_account_to_certificate_and_back(acme, client):
     assert (await client.post("revoke-cert", {"certificate": raw, "reason": 4}))[0] == 200
     assert (await client.post("revoke-cert", {"certificate": raw}))[1]["type"].endswith("alreadyRevoked")
     revoked = x509.load_der_x509_crl((await acme.request("read", "crl")).raw.body)
-    assert [each.extensions[0].value.reason for each in revoked] == [x509.ReasonFlags.superseded]
+    assert [item.extensions[0].value.reason for item in revoked] == [x509.ReasonFlags.superseded]
 
 
-async def test_a_wildcard_is_proved_in_dns(client):
+async def test_wildcard_requires_the_dns_01_challenge(client):
     _, order, _ = await client.order("*.a.test")
     _, authorization, _ = await client.post(order["authorizations"][0])
     assert (authorization["identifier"]["value"], authorization["wildcard"]) == ("a.test", True)
-    assert [each["type"] for each in authorization["challenges"]] == ["dns-01"]
-    assert await certificate(client, "*.a.test", kind="dns-01")
+    assert [challenge["type"] for challenge in authorization["challenges"]] == ["dns-01"]
+    assert await obtain_certificate(client, "*.a.test", kind="dns-01")
 
 
 @pytest.mark.integration
-async def test_a_certificate_for_the_protocol_of_the_challenge_proves_a_name(acme, client, monkeypatch, tmp_path):
+async def test_tls_alpn_01_requires_an_exact_challenge_certificate(acme, client, monkeypatch, tmp_path):
     _, order, _ = await client.order("a.test")
     _, authorization, _ = await client.post(order["authorizations"][0])
-    challenge = next(each for each in authorization["challenges"] if each["type"] == "tls-alpn-01")
+    challenge = next(item for item in authorization["challenges"] if item["type"] == "tls-alpn-01")
     async with running_web(ssl=alpn_context(tmp_path, "a.test", client.proof(challenge["token"]))) as web:
         monkeypatch.setattr(challenges, "TLS_PORT", web.port)
         assert (await client.post(challenge["url"], {}))[1]["status"] == "valid"
     _, order, _ = await client.order("a.test")
     async with running_web(ssl=alpn_context(tmp_path, "a.test", "another proof")) as web:
         monkeypatch.setattr(challenges, "TLS_PORT", web.port)
-        assert await prove(client, order, "tls-alpn-01") == ["invalid"]
+        assert await complete_challenges(client, order, "tls-alpn-01") == ["invalid"]
     _, order, _ = await client.order("a.test")
     _, authorization, _ = await client.post(order["authorizations"][0])
-    challenge = next(each for each in authorization["challenges"] if each["type"] == "tls-alpn-01")
+    challenge = next(item for item in authorization["challenges"] if item["type"] == "tls-alpn-01")
     address = x509.IPAddress(ip_address("127.0.0.1"))
     async with running_web(ssl=alpn_context(tmp_path, "a.test", client.proof(challenge["token"]), address)) as web:
         monkeypatch.setattr(challenges, "TLS_PORT", web.port)
         assert (await client.post(challenge["url"], {}))[1]["status"] == "invalid", "it has another name too"
 
 
-async def test_a_name_that_is_not_proved_gets_no_certificate(acme, client):
+async def test_order_with_a_failed_challenge_cannot_be_finalized(acme, client):
     _, order, location = await client.order("a.test")
     status, problem, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"])})
     assert (status, problem["type"]) == (403, "urn:ietf:params:acme:error:orderNotReady")
@@ -148,53 +148,53 @@ async def test_a_name_that_is_not_proved_gets_no_certificate(acme, client):
     assert (await client.post(location))[1]["status"] == "invalid"
 
 
-async def test_an_order_gets_one_certificate(acme, client, monkeypatch):
-    """Also if it is finalized twice at the same time, as a client does that was not answered soon enough."""
+async def test_concurrent_finalization_issues_one_certificate(acme, client, monkeypatch):
+    """A client finalizes twice when its first request times out."""
     _, order, _ = await client.order("a.test")
-    await prove(client, order)
-    sign, answers = acme.engine.run_steps, []
+    await complete_challenges(client, order)
+    sign, responses = acme.engine.run_steps, []
 
-    async def finalized_meanwhile(*arguments):
+    async def finalize_concurrently(*arguments):
         monkeypatch.setattr(acme.engine, "run_steps", sign)
         client.nonce = ""
-        answers.append(await client.post(order["finalize"], {"csr": make_csr(["a.test"])}))
+        responses.append(await client.post(order["finalize"], {"csr": make_csr(["a.test"])}))
         return await sign(*arguments)
 
-    monkeypatch.setattr(acme.engine, "run_steps", finalized_meanwhile)
+    monkeypatch.setattr(acme.engine, "run_steps", finalize_concurrently)
     status, problem, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"])})
     assert (status, problem["type"]) == (403, "urn:ietf:params:acme:error:orderNotReady")
-    assert [answer[0] for answer in answers] == [200]
-    found = (await acme.body("read", "inventory", {"name": "a.test"}))["keys"]
-    assert len(found) == 1
+    assert [response[0] for response in responses] == [200]
+    serials = (await acme.body("read", "inventory", {"name": "a.test"}))["keys"]
+    assert len(serials) == 1
 
 
-async def test_accounts_are_tidied_when_their_certificates_have_ended(acme, client):
-    made = await certificate(client, "a.test")
+async def test_tidy_deletes_accounts_after_their_certificates_expire(acme, client):
+    issued = await obtain_certificate(client, "a.test")
     bound = Client(acme, BASE)
     binding = await acme.body("update", "acme/new-eab")
     assert (await bound.register(externalAccountBinding=bound.bind(binding)))[0] == 201
-    wanted = {"tidy_acme": True, "acme_account_safety_buffer": "1d"}
+    options = {"tidy_acme": True, "acme_account_safety_buffer": "1d"}
 
-    async def left():
-        await acme.request("update", "tidy", wanted)
+    async def tidy_and_count_accounts():
+        await acme.request("update", "tidy", options)
         status = await acme.body("read", "tidy-status")
         assert status["state"] == "Finished"
         return status["total_acme_account_count"] - status["acme_account_deleted_count"]
 
-    assert await left() == 2
+    assert await tidy_and_count_accounts() == 2
     day, longest = 24 * 3600, acme.engine.get_validity_limits().ttl_max
-    acme.clock.advance(made.not_valid_after_utc.timestamp() + day - acme.clock() - 60)
-    assert await left() == 2
+    acme.clock.advance(issued.not_valid_after_utc.timestamp() + day - acme.clock() - 60)
+    assert await tidy_and_count_accounts() == 2
     acme.clock.advance(120)
-    assert await left() == 1, "the other one might have had a certificate"
+    assert await tidy_and_count_accounts() == 1, "the other one might have had a certificate"
     acme.clock.advance(longest)
-    assert await left() == 0
+    assert await tidy_and_count_accounts() == 0
     assert not [key for key in acme.view.walk("acme") if key.startswith(("account", "owner"))]
 
 
-async def test_a_csr_has_the_names_of_the_order_and_no_others(client):
+async def test_csr_must_match_the_order_identifiers(client):
     _, order, _ = await client.order("a.test", "b.test")
-    await prove(client, order)
+    await complete_challenges(client, order)
     for csr in (
         make_csr(["a.test"]),
         make_csr(["a.test", "b.test", "c.test"]),
@@ -207,9 +207,9 @@ async def test_a_csr_has_the_names_of_the_order_and_no_others(client):
         assert (status, problem["type"]) == (400, "urn:ietf:params:acme:error:badCSR"), problem
 
 
-async def test_a_csr_may_use_sha1_but_no_unproved_type_of_san(client):
+async def test_csr_may_use_sha1_but_not_an_unvalidated_san_type(client):
     _, order, _ = await client.order("a.example.com")
-    await prove(client, order)
+    await complete_challenges(client, order)
     sha1 = {"algorithm": "06072a8648ce3d0401", "arguments": (ec.ECDSA(SHA1()),)}
     for variant, expected in ((CSR_VARIANTS["ediPartyName"], 400), (sha1, 200)):
         csr = b64(parse_pem_blocks(build_lax_csr(**variant))[0].der)
@@ -221,20 +221,20 @@ async def test_a_key_that_the_role_forbids_is_a_bad_csr(acme):
     client = Client(acme, BASE, "roles/web/acme")
     await client.register()
     _, order, _ = await client.order("a.example.com")
-    await prove(client, order)
+    await complete_challenges(client, order)
     fields = {"csr": make_csr(["a.example.com"])}
     assert (await client.post(order["finalize"], fields))[1]["type"].endswith(":badCSR")
     await acme.request("patch", "roles/web", {"key_type": "ec", "key_bits": 256, "allowed_domains": "example.org"})
     assert (await client.post(order["finalize"], fields))[1]["type"].endswith(":rejectedIdentifier")
 
 
-async def test_an_address_is_the_same_in_every_spelling(acme, client):
+async def test_ip_identifier_is_normalized(acme, client):
     await acme.request("update", "config/acme", {"validation_cidrs": "::1/128"})
     async with LoopbackServer(acme.web.serve, acme.web.port, "::1"):
         spellings = [{"type": "ip", "value": text} for text in ("0:0:0::0001", "::1")]
         _, order, _ = await client.post("new-order", {"identifiers": spellings})
         assert order["identifiers"] == [{"type": "ip", "value": "::1"}]
-        assert await prove(client, order) == ["valid"]
+        assert await complete_challenges(client, order) == ["valid"]
     names = x509.SubjectAlternativeName([x509.IPAddress(ip_address("::1"))])
     builder = x509.CertificateSigningRequestBuilder(x509.Name([])).add_extension(names, critical=False)
     csr = builder.sign(ec.generate_private_key(ec.SECP256R1()), SHA256()).public_bytes(Encoding.DER)
@@ -242,12 +242,12 @@ async def test_an_address_is_the_same_in_every_spelling(acme, client):
     assert (status, order["status"]) == (200, "valid"), order
 
 
-async def test_a_role_says_which_names_there_are(acme):
+async def test_role_restricts_the_identifiers_of_an_order(acme):
     client = Client(acme, BASE, "roles/web/acme")
     await client.register()
     status, problem, _ = await client.order("evil.com")
     assert (status, problem["type"]) == (400, "urn:ietf:params:acme:error:rejectedIdentifier")
-    assert await certificate(client, "a.example.com")
+    assert await obtain_certificate(client, "a.example.com")
     await acme.request("update", "config/acme", {"allowed_roles": "other"})
     assert (await client.order("a.example.com"))[0] == 403
     await acme.request("update", "config/acme", {"allowed_roles": "*", "default_directory_policy": "forbid"})
@@ -263,10 +263,10 @@ async def test_a_role_may_be_called_acme(acme, name):
     client = Client(acme, BASE, f"roles/{name}/acme")
     await client.register()
     assert client.kid.startswith(f"{BASE}/roles/{name}/acme/account/")
-    assert await certificate(client, "a.example.com")
+    assert await obtain_certificate(client, "a.example.com")
 
 
-async def test_an_order_does_not_get_around_the_times_of_the_role(acme):
+async def test_order_cannot_exceed_the_validity_limits_of_the_role(acme):
     await acme.request("patch", "roles/web", {"ttl": "1h", "max_ttl": "24h"})
     client, now, hour = Client(acme, BASE, "roles/web/acme"), acme.engine.now(), 3600
     await client.register()
@@ -282,11 +282,11 @@ async def test_an_order_does_not_get_around_the_times_of_the_role(acme):
         assert (await client.post("new-order", sent))[0] == status, (field, seconds)
     acme.clock.advance(hour)
     _, order, _ = await client.post("new-order", {"identifiers": names, "notBefore": format_timestamp(now)})
-    await prove(client, order)
+    await complete_challenges(client, order)
     assert (await client.post(order["finalize"], {"csr": make_csr(["a.example.com"])}))[0] == 200
 
 
-async def test_an_end_in_the_role_gives_nobody_more_than_the_longest_time(acme):
+async def test_role_not_after_does_not_lift_the_max_ttl(acme):
     hour, now = 3600, acme.engine.now()
     await acme.request("patch", "roles/web", {"max_ttl": "24h", "not_after_bound": format_timestamp(now + 500 * hour)})
     client, names = Client(acme, BASE, "roles/web/acme"), [{"type": "dns", "value": "a.example.com"}]
@@ -296,7 +296,7 @@ async def test_an_end_in_the_role_gives_nobody_more_than_the_longest_time(acme):
         assert (await client.post("new-order", sent))[0] == status, hours
     await acme.request("patch", "roles/web", {"not_after": format_timestamp(now + 400 * hour)})
     await acme.request("update", "config/acme", {"max_ttl": "48h"})
-    assert (await certificate(client, "a.example.com")).not_valid_after_utc.timestamp() == now + 48 * hour
+    assert (await obtain_certificate(client, "a.example.com")).not_valid_after_utc.timestamp() == now + 48 * hour
 
 
 @pytest.mark.integration
@@ -308,38 +308,38 @@ async def test_certificates_last_90_days_at_most_by_default(acme, client, monkey
     by_role = Client(acme, BASE, "roles/web/acme")
     await by_role.register()
 
-    async def days_of(who):
-        return ((await certificate(who, "a.example.com")).not_valid_after_utc.timestamp() - now) / day
+    async def issue_and_count_days(account):
+        return ((await obtain_certificate(account, "a.example.com")).not_valid_after_utc.timestamp() - now) / day
 
-    assert await days_of(by_role) == 32, "the mount's maximum applies too"
+    assert await issue_and_count_days(by_role) == 32, "the mount's maximum applies too"
     monkeypatch.setattr(acme.system, "max_lease_ttl", lambda: 1825 * day)
-    assert (await days_of(by_role), await days_of(client)) == (90, 32)
+    assert (await issue_and_count_days(by_role), await issue_and_count_days(client)) == (90, 32)
     names = [{"type": "dns", "value": "a.example.com"}]
-    for who, days, status in ((client, 1800, 400), (client, 33, 400), (by_role, 91, 400), (by_role, 90, 201)):
+    for account, days, status in ((client, 1800, 400), (client, 33, 400), (by_role, 91, 400), (by_role, 90, 201)):
         fields = {"identifiers": names, "notAfter": format_timestamp(now + days * day)}
-        assert (await who.post("new-order", fields))[0] == status, days
+        assert (await account.post("new-order", fields))[0] == status, days
     await acme.request("update", "config/acme", {"max_ttl": "200d"})
-    assert await days_of(by_role) == 200
+    assert await issue_and_count_days(by_role) == 200
 
 
 async def test_a_request_without_an_authorized_account_writes_nothing(acme, client):
-    issued = b64((await certificate(client, "a.test")).public_bytes(Encoding.DER))
+    issued = b64((await obtain_certificate(client, "a.test")).public_bytes(Encoding.DER))
     await acme.request("update", "config/acme", {"eab_policy": "always-required"})
-    stranger, before = Client(acme, BASE), acme.view.walk("acme")
-    binding = stranger.bind({"id": "unknown", "key": b64(bytes(32))})
-    for who, path, payload, kind in (
-        (stranger, "new-account", {}, "externalAccountRequired"),
-        (stranger, "new-account", {"externalAccountBinding": binding}, "unauthorized"),
-        (stranger, "new-account", {"onlyReturnExisting": True}, "accountDoesNotExist"),
-        (stranger, "revoke-cert", {"certificate": issued}, "unauthorized"),
+    unregistered, before = Client(acme, BASE), acme.view.walk("acme")
+    binding = unregistered.bind({"id": "unknown", "key": b64(bytes(32))})
+    for account, path, payload, kind in (
+        (unregistered, "new-account", {}, "externalAccountRequired"),
+        (unregistered, "new-account", {"externalAccountBinding": binding}, "unauthorized"),
+        (unregistered, "new-account", {"onlyReturnExisting": True}, "accountDoesNotExist"),
+        (unregistered, "revoke-cert", {"certificate": issued}, "unauthorized"),
         (client, "orders", None, "unauthorized"),
     ):
-        assert (await who.post(path, payload))[1]["type"].endswith(kind)
+        assert (await account.post(path, payload))[1]["type"].endswith(kind)
     assert (await client.register())[0] == 403
     assert acme.view.walk("acme") == before
 
 
-async def test_the_nonce_of_a_new_account_is_used_up(acme):
+async def test_new_account_consumes_its_nonce(acme):
     client = Client(acme, BASE)
     client.nonce = nonce = service.new_nonce(acme.engine)
     assert (await client.register())[0] == 201
@@ -348,7 +348,10 @@ async def test_the_nonce_of_a_new_account_is_used_up(acme):
 
 
 async def test_a_large_rsa_exponent_is_rejected(acme):
-    for exponent, kind in ((2**32 + 1, "badPublicKey"), (2**32 - 1, "malformed")):  # the latter for its signature
+    for exponent, kind in (
+        (2**32 + 1, "badPublicKey"),
+        (2**32 - 1, "malformed"),
+    ):  # the second is accepted, and fails on its signature
         key = {"kty": "RSA", "n": b64(b"\xff" * 256), "e": b64(exponent.to_bytes(5).lstrip(b"\0"))}
         assert (await Client(acme, BASE).post("new-account", {}, jwk=key))[1]["type"].endswith(kind)
 
@@ -356,18 +359,18 @@ async def test_a_large_rsa_exponent_is_rejected(acme):
 async def test_accounts_and_authorizations_without_a_binding_are_limited(acme, monkeypatch):
     for name, quota in list(quotas.QUOTAS.items()):
         monkeypatch.setitem(quotas.QUOTAS, name, quota._replace(limit=2))
-    one, two, three, bound = (Client(acme, BASE) for _ in range(4))
-    assert [(await each.register())[0] for each in (one, two, three)] == [201, 201, 429]
-    await certificate(one, "a.test", "b.test")
-    assert (await three.register())[0] == 201, "an account with a certificate is no longer counted"
-    assert (await two.order("a.test", "b.test"))[0] == 201
-    assert (await three.order("a.test"))[1]["type"].endswith("rateLimited")
-    assert [(await one.order("a.test"))[0] for _ in range(3)] == [201, 201, 429], "renewals have their own quota"
+    first, second, third, bound = (Client(acme, BASE) for _ in range(4))
+    assert [(await item.register())[0] for item in (first, second, third)] == [201, 201, 429]
+    await obtain_certificate(first, "a.test", "b.test")
+    assert (await third.register())[0] == 201, "an account with a certificate is no longer counted"
+    assert (await second.order("a.test", "b.test"))[0] == 201
+    assert (await third.order("a.test"))[1]["type"].endswith("rateLimited")
+    assert [(await first.order("a.test"))[0] for _ in range(3)] == [201, 201, 429], "renewals have their own quota"
     await bound.register(externalAccountBinding=bound.bind(await acme.body("update", "acme/new-eab")))
     assert (await bound.order("a.test", "b.test", "c.test"))[0] == 201
     acme.clock.advance(25 * 3600)
-    three.nonce = ""
-    assert (await three.order("a.test"))[0] == 201
+    third.nonce = ""
+    assert (await third.order("a.test"))[0] == 201
 
 
 async def test_challenge_ip_ranges_restrict_validation(acme, client):
@@ -380,7 +383,7 @@ async def test_challenge_ip_ranges_restrict_validation(acme, client):
         ranges = {"challenge_permitted_ip_ranges": permitted, "challenge_excluded_ip_ranges": excluded}
         await acme.request("update", "config/acme", ranges)
         assert ranges.items() <= (await acme.body("read", "config/acme")).items()
-        assert await prove(client, (await client.order("a.test"))[1]) == [status]
+        assert await complete_challenges(client, (await client.order("a.test"))[1]) == [status]
     with pytest.raises(BadRequest, match="challenge_excluded_ip_ranges"):
         await acme.request("update", "config/acme", {"challenge_excluded_ip_ranges": "nonsense"})
 
@@ -389,62 +392,62 @@ async def test_challenge_ip_ranges_restrict_validation(acme, client):
 async def test_only_open_orders_are_limited(client, monkeypatch):
     monkeypatch.setattr(orders, "OPEN_ORDERS_MAX", 2)
     for _ in range(3):
-        await certificate(client, "a.test")
+        await obtain_certificate(client, "a.test")
     assert [(await client.order("a.test"))[0] for _ in range(3)] == [201, 201, 429]
     client.mounted.clock.advance(orders.ORDER_TTL_SECONDS + 1)
     await run_periodic_work(client.mounted.engine)
-    client.nonce = ""  # it is too old
+    client.nonce = ""  # the nonce has expired
     assert (await client.order("a.test"))[0] == 201
     assert len(client.mounted.view.walk("acme/open")) == 1
 
 
-async def test_a_new_order_reads_none_of_those_before(client, monkeypatch):
-    """An account may have tens of thousands that got their certificate in the last week."""
+async def test_new_order_does_not_read_earlier_orders(client, monkeypatch):
+    """An account can have tens of thousands of completed orders from the last week."""
     monkeypatch.setattr(orders, "OPEN_ORDERS_MAX", 1)
-    await certificate(client, "a.test")
-    read, get = [], Records.get
-    monkeypatch.setattr(Records, "get", lambda self, *which: read.append(self.folder) or get(self, *which))
+    await obtain_certificate(client, "a.test")
+    prefixes_read, get = [], Records.get
+    monkeypatch.setattr(Records, "get", lambda self, *which: prefixes_read.append(self.folder) or get(self, *which))
     assert (await client.order("a.test"))[0] == 201
-    assert orders.ORDERS.folder not in read
+    assert orders.ORDERS.folder not in prefixes_read
 
 
-async def test_a_redirect_to_what_is_no_name_is_a_problem():
-    """The system's resolver is not asked for such a name."""
+async def test_redirect_to_an_invalid_hostname_is_an_acme_problem():
+    """An invalid name never reaches the system resolver."""
     with pytest.raises(ACMEProblem, match="has no address"):
         await challenges.resolve_allowed_addresses("a..test", Config())
 
 
-async def test_a_search_list_does_not_put_another_in_the_place_of_a_name(monkeypatch):
-    """In Kubernetes `shop.dev` is a service of the namespace `dev` first, whatever the domain is."""
-    known = {"shop.dev.": "192.0.2.1", "shop.dev": "10.0.0.1", "busy.dev": "10.0.0.2", "db.team": "10.0.0.3"}
+async def test_absolute_name_takes_precedence_over_the_dns_search_list(monkeypatch):
+    """With the search list of Kubernetes, `shop.dev` resolves first to a service in the namespace `dev`."""
+    records = {"shop.dev.": "192.0.2.1", "shop.dev": "10.0.0.1", "busy.dev": "10.0.0.2", "db.team": "10.0.0.3"}
 
-    def ask(name, *_):
-        if name not in known:
+    def getaddrinfo(name, *_):
+        if name not in records:
             raise socket.gaierror(socket.EAI_AGAIN if name == "busy.dev." else socket.EAI_NONAME, "")
-        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (known[name], 0))]
+        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (records[name], 0))]
 
-    monkeypatch.setattr(socket, "getaddrinfo", ask)
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     assert await challenges.resolve_allowed_addresses("shop.dev", Config()) == ["192.0.2.1"]
     assert await challenges.resolve_allowed_addresses("db.team", Config()) == ["10.0.0.3"], "there is no such domain"
     with pytest.raises(ACMEProblem, match="has no address"):
         await challenges.resolve_allowed_addresses("busy.dev", Config())
 
 
-def test_a_nonce_has_one_spelling():
+def test_nonce_with_a_noncanonical_encoding_is_rejected():
     nonce = generate_nonce(b"key", 1000)
     assert verify_nonce(b"key", nonce, 1000) == 1000
     assert verify_nonce(b"key", nonce + "\n" * 4, 1000) is None
 
 
 async def test_only_allowed_issuers_sign(acme, client):
-    """Also where the path names none, and the role's or the default one signs."""
+    """The restriction also applies when the path names no issuer, and the role's or the default issuer signs."""
     default = (await acme.body("read", "config/issuers"))["default"]
     for issuers, status in (("other", 403), (f"other,{default}", 201), ("default", 201)):
         await acme.request("update", "config/acme", {"allowed_issuers": issuers})
         assert (await client.order("a.test"))[0] == status, issuers
 
 
-async def test_a_request_is_good_once_at_its_address_and_for_its_sender(acme, client):
+async def test_jws_is_single_use_and_bound_to_its_url_and_account(acme, client):
     url = f"{BASE}/acme/orders"
     header = {"alg": "ES256", "nonce": client.nonce, "url": url, "kid": client.kid}
     body = jws(header, b"", client.key)
@@ -466,9 +469,9 @@ async def test_a_request_is_good_once_at_its_address_and_for_its_sender(acme, cl
         forged = jws({**sent, "alg": "ES256"}, b"", client.key)
         forged["protected"] = b64(json.dumps(sent).encode()) if "alg" in wrong else forged["protected"]
         assert (await client.send(url, forged))[1]["type"].endswith(kind), wrong
-    thief = Client(acme, BASE)
-    thief.kid = client.kid
-    assert (await thief.post("orders"))[1]["detail"] == "the signature does not match the key"
+    impostor = Client(acme, BASE)
+    impostor.kid = client.kid
+    assert (await impostor.post("orders"))[1]["detail"] == "the signature does not match the key"
     for body in (
         {},
         {"protected": "!", "payload": "", "signature": "AA"},
@@ -477,8 +480,8 @@ async def test_a_request_is_good_once_at_its_address_and_for_its_sender(acme, cl
         assert (await client.send(url, body))[0] == 400
 
 
-async def test_a_list_where_a_word_belongs_is_a_problem(acme, client):
-    raw = b64((await certificate(client, "a.test")).public_bytes(Encoding.DER))
+async def test_list_in_place_of_a_scalar_is_an_acme_problem(acme, client):
+    raw = b64((await obtain_certificate(client, "a.test")).public_bytes(Encoding.DER))
     for path, payload, kind in (
         ("new-order", {"identifiers": [{"type": ["dns"], "value": "a.test"}]}, "unsupportedIdentifier"),
         ("revoke-cert", {"certificate": raw, "reason": [1]}, "badRevocationReason"),
@@ -488,7 +491,7 @@ async def test_a_list_where_a_word_belongs_is_a_problem(acme, client):
     assert (await client.post("new-account", jwk={"kty": ["EC"]}))[1]["type"].endswith("badPublicKey")
 
 
-async def test_accounts(acme, client):
+async def test_account_can_update_contacts_change_its_key_and_be_deactivated(acme, client):
     status, account = await client.register(contact=["mailto:x@example.com"])
     assert (status, account["contact"]) == (200, []), "a key has one account"
     _, account, _ = await client.post(client.kid, {"contact": ["mailto:x@example.com"]})
@@ -510,21 +513,21 @@ async def test_accounts(acme, client):
     assert (await other.post("new-account", {"onlyReturnExisting": True}))[1]["type"].endswith("accountDoesNotExist")
 
 
-async def test_a_key_has_one_account_also_if_two_requests_make_it(acme):
-    """Else the one that its owner does not know of would outlive its end."""
-    one, other = Client(acme, BASE), Client(acme, BASE)
-    other.key = one.key
-    answers = await asyncio.gather(one.register(), other.register())
-    assert sorted(status for status, _ in answers) == [200, 201]
-    assert one.kid == other.kid
-    assert (await other.post("orders"))[0] == 200
+async def test_concurrent_registrations_with_one_key_create_one_account(acme):
+    """A second account, unknown to the key's owner, would survive the deactivation of the first."""
+    first, second = Client(acme, BASE), Client(acme, BASE)
+    second.key = first.key
+    responses = await asyncio.gather(first.register(), second.register())
+    assert sorted(status for status, _ in responses) == [200, 201]
+    assert first.kid == second.kid
+    assert (await second.post("orders"))[0] == 200
 
 
-async def test_a_change_does_not_undo_one_that_came_first(acme, client, monkeypatch):
-    """Else whoever stole the old key could bring it back while its owner changes it."""
+async def test_account_update_does_not_overwrite_a_concurrent_deactivation(acme, client, monkeypatch):
+    """Otherwise an attacker with the old key could restore it during the owner's key change."""
     name, use_nonce = client.kid.rpartition("/")[2], service.commit_nonce
 
-    async def deactivated_meanwhile(call):
+    async def deactivate_concurrently(call):
         await use_nonce(call)
         with call.engine.view.transaction() as tx:
             before = ACCOUNTS.get(tx, name)
@@ -532,13 +535,13 @@ async def test_a_change_does_not_undo_one_that_came_first(acme, client, monkeypa
         await tx.commit()
 
     with monkeypatch.context() as patched:
-        patched.setattr(service, "commit_nonce", deactivated_meanwhile)
+        patched.setattr(service, "commit_nonce", deactivate_concurrently)
         assert (await client.post(client.kid, {"contact": ["mailto:x@example.com"]}))[0] == 400
     assert (await client.post("orders"))[0] == 403
 
 
 async def test_an_operator_inspects_and_revokes_an_account(acme, client):
-    issued, key_id = await certificate(client, "a.test"), client.kid.rpartition("/")[2]
+    issued, key_id = await obtain_certificate(client, "a.test"), client.kid.rpartition("/")[2]
     path = f"acme/mgmt/account/keyid/{key_id}"
     assert (await acme.body("list", "acme/mgmt/account/keyid"))["keys"] == [key_id]
     account = await acme.body("read", path)
@@ -560,7 +563,7 @@ async def test_an_operator_inspects_and_revokes_an_account(acme, client):
         await acme.request("read", "acme/mgmt/account/keyid/unknown")
 
 
-async def test_bindings(acme):
+async def test_external_account_binding_is_required_and_single_use(acme):
     await acme.request("update", "config/acme", {"eab_policy": "always-required"})
     client = Client(acme, BASE)
     assert (await client.register())[1]["type"].endswith("externalAccountRequired")
@@ -570,69 +573,73 @@ async def test_bindings(acme):
     for wrong in ({**binding, "key": other["key"]}, other, {**binding, "id": "none"}):
         assert (await client.register(externalAccountBinding=client.bind(wrong)))[0] == 403
     assert (await client.register(externalAccountBinding=client.bind(binding)))[0] == 201
-    again = Client(acme, BASE)
-    assert (await again.register(externalAccountBinding=again.bind(binding)))[0] == 403, "it is good once"
+    second_client = Client(acme, BASE)
+    assert (await second_client.register(externalAccountBinding=second_client.bind(binding)))[0] == 403, (
+        "it is good once"
+    )
     assert (await client.post("orders"))[0] == 200
 
 
-async def test_by_default_nothing_on_this_machine_is_asked(acme, client):
+async def test_validation_does_not_connect_to_loopback_by_default(acme, client):
     await acme.request("update", "config/acme", {"validation_cidrs": ""})
     _, order, _ = await client.order("a.test")
-    assert await prove(client, order) == ["invalid"]
+    assert await complete_challenges(client, order) == ["invalid"]
     await acme.request("update", "config/acme", {"dns_resolver": ""})
     _, order, _ = await client.order("localhost")
-    assert await prove(client, order) == ["invalid"]
+    assert await complete_challenges(client, order) == ["invalid"]
     assert acme.web.connections == 0
 
 
-async def test_a_redirect_is_checked_like_a_name(acme, client):
-    async with running_web() as secret:
-        acme.web.redirect = f"http://b.test:{secret.port}/"
+async def test_redirect_target_is_subject_to_the_address_restrictions(acme, client):
+    async with running_web() as forbidden_server:
+        acme.web.redirect = f"http://b.test:{forbidden_server.port}/"
         _, order, _ = await client.order("a.test")
-        assert await prove(client, order) == ["invalid"]
+        assert await complete_challenges(client, order) == ["invalid"]
         acme.dns.addresses["c.test"] = "127.9.9.9"
         await acme.request("update", "config/acme", {"validation_cidrs": "127.0.0.1/32"})
         acme.web.redirect = "http://c.test/"
         _, order, _ = await client.order("a.test")
-        assert await prove(client, order) == ["invalid"]
-        assert secret.connections == 0
+        assert await complete_challenges(client, order) == ["invalid"]
+        assert forbidden_server.connections == 0
 
 
-async def test_when_to_renew(acme, client):
-    made = await certificate(client, "a.test")
-    key_id = made.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-    serial = made.serial_number.to_bytes(20)
+async def test_renewal_window_starts_at_two_thirds_of_the_lifetime_or_at_revocation(acme, client):
+    issued = await obtain_certificate(client, "a.test")
+    key_id = issued.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
+    serial = issued.serial_number.to_bytes(20)
     path = f"acme/renewal-info/{b64(key_id)}.{b64(serial)}"
     window = json.loads((await acme.request("read", path)).raw.body)["suggestedWindow"]
-    life = made.not_valid_after_utc - made.not_valid_before_utc
+    lifetime = issued.not_valid_after_utc - issued.not_valid_before_utc
     start = datetime.fromisoformat(window["start"])
-    assert abs((start - made.not_valid_before_utc) / life - 2 / 3) < 0.01
+    assert abs((start - issued.not_valid_before_utc) / lifetime - 2 / 3) < 0.01
     await acme.request("update", "revoke", {"serial_number": serial.hex()})
     window = json.loads((await acme.request("read", path)).raw.body)["suggestedWindow"]
     assert window["end"] < "2023-11-15"
     assert (await acme.request("read", "acme/renewal-info/AAAA.AAAA")).raw.status == 404
 
 
-async def test_a_certificate_that_does_not_name_its_issuers_key_has_no_renewal_information(acme):
-    """Such a one is here if it was made elsewhere with the same key, and revoked here."""
+async def test_certificate_without_an_authority_key_id_has_no_renewal_info(acme):
+    """Such a certificate is stored if it was signed externally with the same key and then revoked here."""
     signer, now = resolve_signing_issuer(acme.engine, "default").signer, datetime.fromtimestamp(acme.engine.now(), UTC)
-    public, ends = signer.private.public_key(), now + timedelta(1)
+    public, not_after = signer.private.public_key(), now + timedelta(1)
     issuer = x509.Name.from_bytes(signer.name.public_bytes())
-    made = x509.CertificateBuilder(issuer, x509.Name([]), public, 8, now, ends).sign(signer.private, SHA256())
-    await acme.request("update", "revoke", {"certificate": made.public_bytes(Encoding.PEM).decode()})
+    certificate = x509.CertificateBuilder(issuer, x509.Name([]), public, 8, now, not_after).sign(
+        signer.private, SHA256()
+    )
+    await acme.request("update", "revoke", {"certificate": certificate.public_bytes(Encoding.PEM).decode()})
     assert (await acme.request("read", f"acme/renewal-info/AAAA.{b64(bytes((8,)))}")).raw.status == 404
 
 
-async def test_a_node_without_a_name_server_proves_nothing(acme, client, monkeypatch):
+async def test_dns_01_fails_without_a_configured_resolver(acme, client, monkeypatch):
     def fail(**_):
         raise dns.resolver.NoResolverConfiguration
 
     _, order, _ = await client.order("a.test")
     monkeypatch.setattr("dns.asyncresolver.Resolver", fail)
-    assert await prove(client, order, "dns-01") == ["invalid"]
+    assert await complete_challenges(client, order, "dns-01") == ["invalid"]
 
 
-async def test_what_is_over_is_removed(acme, client):
+async def test_expired_orders_and_unused_accounts_are_deleted(acme, client):
     await client.order("a.test")
     acme.clock.advance(25 * 3600)
     await run_periodic_work(acme.engine)
@@ -646,7 +653,7 @@ async def test_what_is_over_is_removed(acme, client):
     ]
     other = Client(acme, BASE)
     await other.register()
-    await certificate(other, "a.test")
+    await obtain_certificate(other, "a.test")
     acme.clock.advance(31 * 24 * 3600)
     await run_periodic_work(acme.engine)
     assert [key.partition("/")[0] for key in acme.view.walk("acme")] == ["account", "owner", "secret"]
@@ -656,14 +663,14 @@ async def test_what_is_over_is_removed(acme, client):
     assert (await other.post("orders"))[0] == 200
 
 
-async def test_operators_hear_who_gets_certificates(acme):
+async def test_enabling_acme_without_eab_warns(acme):
     response = await acme.request("update", "config/acme", {"enabled": True})
     assert any("eab_policy=always-required" in warning for warning in response.warnings)
     response = await acme.request("update", "config/acme", {"eab_policy": "always-required"})
     assert not any("eab_policy" in warning for warning in response.warnings)
 
 
-async def test_it_is_off_until_the_mount_knows_its_address(authority):
+async def test_acme_requires_the_cluster_path_and_a_valid_config(authority):
     with pytest.raises(BadRequest, match="'path'"):
         await authority.request("update", "config/acme", {"enabled": True})
     with pytest.raises(NotFound):

@@ -1,4 +1,4 @@
-"""Where validation may connect: nothing here connects anywhere."""
+"""Addresses that challenge validation may connect to. These tests open no connections."""
 
 import pytest
 
@@ -14,18 +14,18 @@ from strongroom_node.engines.pki.acme.targets import may_connect
         "168.63.129.16", "192.0.0.192", "localhost", "", "127.1",
     ],
 )  # fmt: skip
-def test_refused(address):
+def test_loopback_link_local_and_metadata_addresses_are_rejected(address):
     assert not may_connect(address, ())
     assert not may_connect(address, ("10.0.0.0/8",))
 
 
 @pytest.mark.parametrize("address", ["10.0.0.1", "192.168.1.1", "172.16.0.1", "8.8.8.8", "fd12::1", "2001:4860::8888"])
-def test_allowed(address):
+def test_private_and_public_addresses_are_allowed(address):
     assert may_connect(address, ())
     assert may_connect(address, ("127.0.0.0/8",))
 
 
-def test_an_operator_opens_a_block_and_nothing_beside_it():
+def test_validation_cidrs_allow_only_the_listed_range():
     assert may_connect("127.0.0.1", ("127.0.0.0/8",))
     assert not may_connect("::1", ("127.0.0.0/8",))
     assert not may_connect("169.254.169.254", ("127.0.0.0/8",))

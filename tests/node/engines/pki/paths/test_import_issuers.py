@@ -20,9 +20,9 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 CERT_SIGN_ONLY = x509.KeyUsage(*[False] * 5, True, *[False] * 3), True
 
 
-async def import_bundle(pki, *parts, path="issuers/import/bundle"):
+async def import_bundle(pki, *pems, path="issuers/import/bundle"):
     field = "certificate" if path == "intermediate/set-signed" else "pem_bundle"
-    return await pki.request("update", path, {field: "\n".join(parts)})
+    return await pki.request("update", path, {field: "\n".join(pems)})
 
 
 async def issue(pki, **role):
@@ -61,9 +61,9 @@ async def test_a_default_with_a_key_changes_only_if_it_follows_the_latest_issuer
 async def test_a_ca_restricted_to_pss_is_rejected_with_its_key(pki):
     root = Authority(key=keys.rsa_key())
     certificate = encode_pem("CERTIFICATE", keys.replace_key(root.certificate, keys.pss_public(root.key)))
-    for parts in ([keys.pss_private(root.key)], [certificate, keys.pss_private(root.key)], [certificate, root.key_pem]):
+    for pems in ([keys.pss_private(root.key)], [certificate, keys.pss_private(root.key)], [certificate, root.key_pem]):
         with pytest.raises(BadRequest, match="restricted to RSA-PSS"):
-            await import_bundle(pki, *parts)
+            await import_bundle(pki, *pems)
     await import_bundle(pki, certificate)  # it may be the parent of another CA
     with pytest.raises(BadRequest, match="restricted to RSA-PSS"):
         await import_bundle(pki, root.key_pem, path="keys/import")
@@ -84,7 +84,7 @@ async def test_a_ca_without_crl_sign_warns_and_publishes_no_crl(pki):
     assert any("cRLSign" in warning for warning in response.warnings)
 
 
-async def test_the_crl_sign_warning_comes_when_the_ca_gets_its_key(pki):
+async def test_crl_sign_warning_is_given_when_the_key_is_imported(pki):
     root, unrestricted = Authority(extensions=[CERT_SIGN_ONLY]), Authority("No key usage")
     response = await import_bundle(pki, root.pem, unrestricted.pem, unrestricted.key_pem)
     assert not any("cRLSign" in warning for warning in response.warnings)
@@ -93,7 +93,7 @@ async def test_the_crl_sign_warning_comes_when_the_ca_gets_its_key(pki):
 
 
 @pytest.mark.parametrize("operation", ["update", "patch"])
-async def test_self_in_a_manual_chain_is_the_issuer(pki, operation):
+async def test_self_in_a_manual_chain_resolves_to_the_issuer(pki, operation):
     own, other = (await import_bundle(pki, Authority("A").pem, Authority("B").pem)).data["imported_issuers"]
     assert (await pki.body(operation, f"issuer/{other}", {"manual_chain": f"self,{own}"}))["manual_chain"] == [
         other,
@@ -151,7 +151,7 @@ async def test_each_signature_is_verified_once_and_off_the_event_loop(pki, monke
     for _ in range(2):
         roots = [Authority() for _ in range(4)]  # the same subject, so each is a possible parent of every child
         children = [Authority("Child", root) for root in roots]
-        response = await import_bundle(pki, *(each.pem for each in (*children, *roots)))
+        response = await import_bundle(pki, *(item.pem for item in (*children, *roots)))
     ids = response.data["imported_issuers"]
     for issuer_id, child in zip(ids, children, strict=False):
         assert (await pki.body("read", f"issuer/{issuer_id}"))["ca_chain"] == [child.pem, child.issuer.pem]
@@ -163,7 +163,7 @@ async def test_each_signature_is_verified_once_and_off_the_event_loop(pki, monke
 async def test_concurrent_imports_find_each_other(pki):
     root = Authority()
     child = Authority("Child", root)
-    response, *_ = await asyncio.gather(*(import_bundle(pki, each.pem) for each in (child, root, root)))
+    response, *_ = await asyncio.gather(*(import_bundle(pki, item.pem) for item in (child, root, root)))
     issuer = await pki.body("read", f"issuer/{next(iter(response.data['mapping']))}")
     assert issuer["ca_chain"] == [child.pem, root.pem]
     assert len((await pki.body("list", "issuers"))["keys"]) == 2
@@ -171,11 +171,14 @@ async def test_concurrent_imports_find_each_other(pki):
 
 def build_mesh():
     """Return two roots that cross-sign each other, a renewed root, a namesake, and an intermediate of each."""
-    one, two = Authority("One"), Authority("Two", days=11)
-    variants = [Authority("One", two, key=one.key, days=12), Authority("Two", one, key=two.key, days=13)]
-    variants += [Authority("One", key=one.key, days=14), Authority("One", days=15)]
-    everyone = [one, two, *variants, Authority("Below", one, days=8), Authority("Below", two, days=9)]
-    return {str(number): ParsedCertificate(encode_der(each.certificate)) for number, each in enumerate(everyone)}
+    first, second = Authority("One"), Authority("Two", days=11)
+    variants = [Authority("One", second, key=first.key, days=12), Authority("Two", first, key=second.key, days=13)]
+    variants += [Authority("One", key=first.key, days=14), Authority("One", days=15)]
+    authorities = [first, second, *variants, Authority("Below", first, days=8), Authority("Below", second, days=9)]
+    return {
+        str(number): ParsedCertificate(encode_der(authority.certificate))
+        for number, authority in enumerate(authorities)
+    }
 
 
 MESH = build_mesh()
@@ -186,8 +189,8 @@ MESH = build_mesh()
 @given(st.lists(st.sets(st.sampled_from(sorted(MESH))), max_size=4))
 def test_updated_chains_equal_chains_built_from_scratch(steps):
     previous = {}
-    for present in steps:
-        issuers = {name: MESH[name] for name in sorted(present)}
+    for names in steps:
+        issuers = {name: MESH[name] for name in sorted(names)}
         previous = chains.find_chains(issuers, previous)
         assert previous == chains.find_chains(issuers)
 

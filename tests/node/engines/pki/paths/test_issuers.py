@@ -12,34 +12,37 @@ from strongroom_node.sdk.errors import BadRequest
 EC = {"key_type": "ec"}
 
 
-def read(text):
+def load_certificate(text):
     return x509.load_pem_x509_certificate(text.encode())
 
 
-def parse(text):
+def parse_pem(text):
     return ParsedCertificate(parse_pem_blocks(text)[0].der)
 
 
-async def below(pki, name="Below", **fields):
-    """An intermediate of the same mount; the ids of what was imported."""
+async def create_intermediate(pki, name="Below", **fields):
+    """Create an intermediate in the same mount, and return its issuer ID and the signing response."""
     csr = await pki.body("update", "intermediate/generate/internal", {"common_name": name, **EC})
     signed = await pki.body("update", "root/sign-intermediate", {"csr": csr["csr"], "ttl": "300h", **fields})
-    brought = await pki.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
-    return brought["imported_issuers"][0], signed
+    imported = await pki.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
+    return imported["imported_issuers"][0], signed
 
 
-async def test_an_intermediate_has_its_chain(authority):
-    name, signed = await below(authority)
+async def test_imported_intermediate_has_a_chain_to_its_root(authority):
+    name, signed = await create_intermediate(authority)
     issuer = await authority.body("read", f"issuer/{name}")
-    assert [read(text).subject.rfc4514_string() for text in issuer["ca_chain"]] == ["CN=Below", "CN=Test Root"]
+    assert [load_certificate(text).subject.rfc4514_string() for text in issuer["ca_chain"]] == [
+        "CN=Below",
+        "CN=Test Root",
+    ]
     assert signed["ca_chain"][0] == signed["certificate"]
-    constraints = read(signed["certificate"]).extensions.get_extension_for_class(x509.BasicConstraints)
+    constraints = load_certificate(signed["certificate"]).extensions.get_extension_for_class(x509.BasicConstraints)
     assert (constraints.critical, constraints.value.ca) == (True, True)
 
 
-async def test_the_depth_of_authorities_is_kept(authority):
-    name, signed = await below(authority, max_path_length=0, permitted_dns_domains=["example.com"])
-    extensions = read(signed["certificate"]).extensions
+async def test_intermediate_gets_its_path_length_and_name_constraints(authority):
+    name, signed = await create_intermediate(authority, max_path_length=0, permitted_dns_domains=["example.com"])
+    extensions = load_certificate(signed["certificate"]).extensions
     assert extensions.get_extension_for_class(x509.BasicConstraints).value.path_length == 0
     permitted = extensions.get_extension_for_class(x509.NameConstraints)
     assert (permitted.critical, permitted.value.permitted_subtrees) == (True, [x509.DNSName("example.com")])
@@ -48,46 +51,46 @@ async def test_the_depth_of_authorities_is_kept(authority):
         await authority.request("update", f"issuer/{name}/sign-intermediate", {"csr": csr["csr"]})
 
 
-async def test_a_domain_that_cannot_be_a_constraint_is_refused(authority):
+async def test_invalid_permitted_dns_domain_is_rejected(authority):
     csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Below", **EC})
     with pytest.raises(BadRequest, match="permitted_dns_domains"):
         await authority.request("update", "root/sign-intermediate", {"csr": csr["csr"], "permitted_dns_domains": "*.a"})
 
 
-async def test_a_root_with_a_key_that_cannot_be_read_is_refused(authority):
+async def test_sign_self_issued_rejects_an_unparsable_public_key(authority):
     (own,) = parse_pem_blocks((await authority.body("read", "cert/ca"))["certificate"])
     broken = encode_pem("CERTIFICATE", own.der.replace(b"\x03\x42\x00\x04", b"\x03\x42\x00\x05", 1))
     with pytest.raises(BadRequest, match="PEM-decoded"):
         await authority.request("update", "root/sign-self-issued", {"certificate": broken})
 
 
-async def test_a_root_is_rotated(authority):
+async def test_root_can_be_rotated_replaced_and_cross_signed(authority):
     old = (await authority.body("read", "config/issuers"))["default"]
-    made = await authority.body("update", "root/rotate/internal", {"common_name": "Test Root", **EC})
-    assert made["issuer_name"] == "next"
+    data = await authority.body("update", "root/rotate/internal", {"common_name": "Test Root", **EC})
+    assert data["issuer_name"] == "next"
     assert (await authority.body("read", "config/issuers"))["default"] == old
     await authority.request("update", "root/replace")
-    assert (await authority.body("read", "config/issuers"))["default"] == made["issuer_id"]
-    crossed = await authority.body("update", f"issuer/{old}/sign-self-issued", {"certificate": made["certificate"]})
-    read(crossed["certificate"]).verify_directly_issued_by(
-        read((await authority.body("read", f"issuer/{old}"))["certificate"])
+    assert (await authority.body("read", "config/issuers"))["default"] == data["issuer_id"]
+    crossed = await authority.body("update", f"issuer/{old}/sign-self-issued", {"certificate": data["certificate"]})
+    load_certificate(crossed["certificate"]).verify_directly_issued_by(
+        load_certificate((await authority.body("read", f"issuer/{old}"))["certificate"])
     )
 
 
-async def test_chains_end_and_prefer_roots(authority):
-    """Two authorities that signed each other make no circle."""
-    one = parse((await authority.body("read", "cert/ca"))["certificate"])
-    made = await authority.body("update", "root/generate/internal", {"common_name": "Two", **EC})
-    two = parse(made["certificate"])
-    one_by_two = await authority.body(
+async def test_chain_building_terminates_on_cycles_and_prefers_roots(authority):
+    """Two CAs that cross-sign each other must not cause an endless chain."""
+    first = parse_pem((await authority.body("read", "cert/ca"))["certificate"])
+    data = await authority.body("update", "root/generate/internal", {"common_name": "Two", **EC})
+    second = parse_pem(data["certificate"])
+    first_by_second = await authority.body(
         "update",
-        f"issuer/{made['issuer_id']}/sign-self-issued",
+        f"issuer/{data['issuer_id']}/sign-self-issued",
         {"certificate": (await authority.body("read", "cert/ca"))["certificate"]},
     )
-    two_by_one = await authority.body("update", "root/sign-self-issued", {"certificate": made["certificate"]})
-    crossed = {"1/2": parse(one_by_two["certificate"]), "2/1": parse(two_by_one["certificate"])}
+    second_by_first = await authority.body("update", "root/sign-self-issued", {"certificate": data["certificate"]})
+    crossed = {"1/2": parse_pem(first_by_second["certificate"]), "2/1": parse_pem(second_by_first["certificate"])}
     assert find_chains(crossed) == {"1/2": ("1/2", "2/1"), "2/1": ("2/1", "1/2")}
-    assert find_chains({**crossed, "1": one, "2": two}) == {
+    assert find_chains({**crossed, "1": first, "2": second}) == {
         "1/2": ("1/2", "2"),
         "2/1": ("2/1", "1"),
         "1": ("1",),
@@ -95,7 +98,7 @@ async def test_chains_end_and_prefer_roots(authority):
     }
 
 
-async def test_a_bundle_is_imported_whole_or_not_at_all(pki, authority):
+async def test_bundle_import_is_atomic_and_idempotent(pki, authority):
     exported = await pki.body(
         "update", "root/generate/exported", {"common_name": "Exported", "format": "pem_bundle", **EC}
     )
@@ -108,23 +111,23 @@ async def test_a_bundle_is_imported_whole_or_not_at_all(pki, authority):
     with pytest.raises(BadRequest, match="invalid PEM"):
         await pki.request("update", "issuers/import/bundle", {"pem_bundle": broken})
     assert await pki.body("list", "keys") == {}
-    brought = await pki.body("update", "config/ca", {"pem_bundle": exported["certificate"]})
-    assert list(brought["mapping"].values()) == brought["imported_keys"]
-    again = await pki.body("update", "config/ca", {"pem_bundle": exported["certificate"]})
-    assert again["existing_issuers"] == brought["imported_issuers"]
+    imported = await pki.body("update", "config/ca", {"pem_bundle": exported["certificate"]})
+    assert list(imported["mapping"].values()) == imported["imported_keys"]
+    reimported = await pki.body("update", "config/ca", {"pem_bundle": exported["certificate"]})
+    assert reimported["existing_issuers"] == imported["imported_issuers"]
     assert (await pki.request("read", "crl")).raw.status == 200, "its first revocation list is there"
 
 
 @pytest.mark.filterwarnings("ignore:Parsed a serial number")
-async def test_an_old_authority_may_have_a_negative_serial_number(pki, monkeypatch):
+async def test_ca_with_a_negative_serial_number_is_listed(pki, monkeypatch):
     monkeypatch.setattr(generating, "generate_serial", lambda _now: -0x0A0B)
-    made = await pki.body("update", "root/generate/internal", {"common_name": "Old", **EC})
-    assert (await pki.body("list", "issuers"))["key_info"][made["issuer_id"]]["serial_number"] == "0a:0b"
+    data = await pki.body("update", "root/generate/internal", {"common_name": "Old", **EC})
+    assert (await pki.body("list", "issuers"))["key_info"][data["issuer_id"]]["serial_number"] == "0a:0b"
     assert (await pki.body("list", "certs"))["keys"] == ["0a:0b"]
 
 
-async def test_what_is_removed_leaves_nothing_that_points_to_it(authority):
-    name, _ = await below(authority)
+async def test_deleting_an_issuer_clears_references_to_it(authority):
+    name, _ = await create_intermediate(authority)
     root = (await authority.body("read", "config/issuers"))["default"]
     await authority.request("patch", f"issuer/{name}", {"manual_chain": [name, root]})
     await authority.request("delete", f"issuer/{root}")
@@ -146,8 +149,8 @@ async def test_key_can_be_deleted_only_after_its_issuer(authority):
         await authority.request("read", key)
 
 
-async def test_wrong_settings_are_refused(authority):
-    for path, fields, told in (
+async def test_invalid_issuer_root_and_role_settings_are_rejected(authority):
+    for path, fields, message in (
         ("issuer/default", {"issuer_name": "default"}, "reserved"),
         ("issuer/default", {"issuer_name": "a b"}, "invalid characters"),
         ("issuer/default", {"usage": "all"}, "unknown name for usage"),
@@ -162,13 +165,13 @@ async def test_wrong_settings_are_refused(authority):
         ("roles/r", {"allowed_domains": ["x"] * 1001}, "more than 1000"),
         ("roles/r", {"ext_key_usage_oids": "x"}, "valid oid"),
     ):
-        with pytest.raises(BadRequest, match=told):
+        with pytest.raises(BadRequest, match=message):
             await authority.request("update", path, fields)
 
 
-async def test_a_patch_keeps_the_rest(authority):
+async def test_role_patch_keeps_omitted_fields(authority):
     await authority.request("update", "roles/r", {"allowed_domains": "a.org", "max_ttl": "1h", **EC})
-    shown = await authority.body("patch", "roles/r", {"max_ttl": "2h"})
-    assert (shown["allowed_domains"], shown["max_ttl"], shown["key_type"]) == (["a.org"], 7200, "ec")
+    data = await authority.body("patch", "roles/r", {"max_ttl": "2h"})
+    assert (data["allowed_domains"], data["max_ttl"], data["key_type"]) == (["a.org"], 7200, "ec")
     with pytest.raises(BadRequest, match="to patch"):
         await authority.request("patch", "roles/none", {"max_ttl": "2h"})

@@ -1,4 +1,4 @@
-"""What is told about one certificate."""
+"""The OCSP responder."""
 
 import shutil
 import subprocess
@@ -23,75 +23,75 @@ def hierarchy(request):
 @pytest.fixture
 async def leaf(authority):
     await authority.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
-    made = await authority.body("update", "issue/r", {"common_name": "a.test"})
-    return [x509.load_pem_x509_certificate(made[field].encode()) for field in ("certificate", "issuing_ca")]
+    data = await authority.body("update", "issue/r", {"common_name": "a.test"})
+    return [x509.load_pem_x509_certificate(data[field].encode()) for field in ("certificate", "issuing_ca")]
 
 
-def question(leaf, algorithm=None, nonce=None):
+def build_ocsp_request(leaf, algorithm=None, nonce=None):
     builder = ocsp.OCSPRequestBuilder().add_certificate(*leaf, algorithm or SHA1())
     if nonce is not None:
         builder = builder.add_extension(x509.OCSPNonce(nonce), critical=False)
     return builder.build().public_bytes(Encoding.DER)
 
 
-async def told(pki, raw):
-    """The answer to a question, which is the same by POST and by GET."""
-    one = (await pki.request("update", "ocsp", body=raw, data={})).raw
-    other = (await pki.request("read", f"ocsp/{encode_base64(raw)}")).raw
-    assert (one.status, one.content_type) == (other.status, other.content_type)
-    return one.status, ocsp.load_der_ocsp_response(one.body)
+async def query_ocsp(pki, raw):
+    """Send an OCSP request by POST and by GET, and return the HTTP status and the parsed response."""
+    by_post = (await pki.request("update", "ocsp", body=raw, data={})).raw
+    by_get = (await pki.request("read", f"ocsp/{encode_base64(raw)}")).raw
+    assert (by_post.status, by_post.content_type) == (by_get.status, by_get.content_type)
+    return by_post.status, ocsp.load_der_ocsp_response(by_post.body)
 
 
-async def test_a_revocation_is_told_at_once(authority, leaf):
-    raw = question(leaf, SHA256())
-    status, answer = await told(authority, raw)
-    assert (status, answer.certificate_status, answer.serial_number) == (200, GOOD, leaf[0].serial_number)
+async def test_ocsp_reports_a_revocation_immediately(authority, leaf):
+    raw = build_ocsp_request(leaf, SHA256())
+    status, response = await query_ocsp(authority, raw)
+    assert (status, response.certificate_status, response.serial_number) == (200, GOOD, leaf[0].serial_number)
     await authority.request("update", "config/crl", {"auto_rebuild": True})
     await authority.request("update", "revoke", {"serial_number": f"{leaf[0].serial_number:x}"})
-    _, answer = await told(authority, raw)
-    assert answer.certificate_status == REVOKED
-    assert int(answer.revocation_time_utc.timestamp()) == int(authority.clock())
+    _, response = await query_ocsp(authority, raw)
+    assert response.certificate_status == REVOKED
+    assert int(response.revocation_time_utc.timestamp()) == int(authority.clock())
 
 
-async def test_an_answer_is_given_again_until_half_of_its_time(authority, leaf):
-    raw = question(leaf)
-    one = (await authority.request("update", "ocsp", body=raw, data={})).raw.body
+async def test_ocsp_response_is_cached_for_half_of_its_validity(authority, leaf):
+    raw = build_ocsp_request(leaf)
+    first = (await authority.request("update", "ocsp", body=raw, data={})).raw.body
     authority.clock.advance(6 * 3600)
-    assert (await authority.request("update", "ocsp", body=raw, data={})).raw.body == one
+    assert (await authority.request("update", "ocsp", body=raw, data={})).raw.body == first
     authority.clock.advance(1)
     later = (await authority.request("update", "ocsp", body=raw, data={})).raw.body
-    assert ocsp.load_der_ocsp_response(later).this_update_utc > ocsp.load_der_ocsp_response(one).this_update_utc
+    assert ocsp.load_der_ocsp_response(later).this_update_utc > ocsp.load_der_ocsp_response(first).this_update_utc
 
 
-async def test_a_nonce_comes_back(authority, leaf):
+async def test_ocsp_response_echoes_the_nonce(authority, leaf):
     for nonce in (b"1", b"2" * 16, b"3" * 128):
-        _, answer = await told(authority, question(leaf, nonce=nonce))
-        assert answer.extensions.get_extension_for_class(x509.OCSPNonce).value.nonce == nonce
+        _, response = await query_ocsp(authority, build_ocsp_request(leaf, nonce=nonce))
+        assert response.extensions.get_extension_for_class(x509.OCSPNonce).value.nonce == nonce
 
 
-async def test_what_cannot_be_answered(authority, leaf):
+async def test_malformed_or_unauthorized_ocsp_request_is_rejected(authority, leaf):
     malformed, unauthorized = ocsp.OCSPResponseStatus.MALFORMED_REQUEST, ocsp.OCSPResponseStatus.UNAUTHORIZED
     for raw in (
         b"nonsense",
         b"\x30",
-        question(leaf)[:-1],
-        *(question(leaf, nonce=b"x" * size) for size in (0, 129, 3000)),
+        build_ocsp_request(leaf)[:-1],
+        *(build_ocsp_request(leaf, nonce=b"x" * size) for size in (0, 129, 3000)),
     ):
-        status, answer = await told(authority, raw)
-        assert (status, answer.response_status) == (400, malformed)
-    status, answer = await told(authority, question([leaf[0], leaf[0]]))
-    assert (status, answer.response_status) == (401, unauthorized), "another authority's certificate"
+        status, response = await query_ocsp(authority, raw)
+        assert (status, response.response_status) == (400, malformed)
+    status, response = await query_ocsp(authority, build_ocsp_request([leaf[0], leaf[0]]))
+    assert (status, response.response_status) == (401, unauthorized), "another authority's certificate"
     serial = leaf[0].serial_number.to_bytes(20)
-    status, answer = await told(authority, question(leaf).replace(serial, b"\x80" + serial[1:]))
-    assert (status, answer.response_status) == (401, unauthorized), "a negative serial number"
+    status, response = await query_ocsp(authority, build_ocsp_request(leaf).replace(serial, b"\x80" + serial[1:]))
+    assert (status, response.response_status) == (401, unauthorized), "a negative serial number"
     assert (await authority.request("read", "ocsp/!")).raw.status == 400
     await authority.request("update", "config/crl", {"ocsp_disable": True})
-    assert (await told(authority, question(leaf)))[0] == 401
+    assert (await query_ocsp(authority, build_ocsp_request(leaf)))[0] == 401
 
 
 @pytest.mark.integration
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="NO OPENSSL: answers were read by one program only")
-async def test_openssl_verifies_the_answer(authority, leaf, tmp_path):
+async def test_openssl_verifies_the_ocsp_response(authority, leaf, tmp_path):
     for name, certificate in zip(("leaf", "root"), leaf, strict=True):
         (tmp_path / name).write_bytes(certificate.public_bytes(Encoding.PEM))
     certificates = ["-issuer", "root", "-cert", "leaf", "-CAfile", "root", "-partial_chain"]
@@ -99,13 +99,13 @@ async def test_openssl_verifies_the_answer(authority, leaf, tmp_path):
     subprocess.run(["openssl", "ocsp", *certificates, "-reqout", "question"], check=True, **run)
     raw = (tmp_path / "question").read_bytes()
     (tmp_path / "answer").write_bytes((await authority.request("update", "ocsp", body=raw, data={})).raw.body)
-    # The times of this test are long ago.
-    done = subprocess.run(
+    # The fake clock is in the past, hence `-attime`.
+    process = subprocess.run(
         [
             "openssl",
             "ocsp",
             *certificates,
-            "-no_nonce",  # none but that of the question, which is compared
+            "-no_nonce",  # OpenSSL compares the nonce of `-reqin` instead of adding one
             "-reqin",
             "question",
             "-respin",
@@ -116,5 +116,5 @@ async def test_openssl_verifies_the_answer(authority, leaf, tmp_path):
         check=False,
         **run,
     )
-    assert "Response verify OK" in done.stderr, done.stderr
-    assert "good" in done.stdout
+    assert "Response verify OK" in process.stderr, process.stderr
+    assert "good" in process.stdout

@@ -1,4 +1,4 @@
-"""Lists with entries that the caller names."""
+"""CRLs with caller-supplied entries: `sign-revocation-list` and `resign-crls`."""
 
 import pytest
 from cryptography import x509
@@ -14,43 +14,45 @@ EARLY, LATE = "2023-01-01T00:00:00Z", "2023-02-01T00:00:00Z"
 SUPERSEDED = {"id": "2.5.29.21", "value": encode_base64(bytes.fromhex("0a0104"))}
 
 
-async def signed(pki, *entries, **fields):
-    """A list with these entries, in PEM."""
-    given = [{"serial_number": serial, "revocation_time": time, **more} for serial, time, more in entries]
-    return (await pki.body("update", LIST, {"revoked_certs": given, **fields}))["crl"]
+async def sign_crl(pki, *entries, **fields):
+    """Sign a CRL with these entries and return it as PEM."""
+    revoked_certs = [{"serial_number": serial, "revocation_time": time, **extra} for serial, time, extra in entries]
+    return (await pki.body("update", LIST, {"revoked_certs": revoked_certs, **fields}))["crl"]
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_any_entries_are_signed(authority):
-    more = [{"id": "1.2.3.4", "critical": True, "value": encode_base64(b"\x05\x00")}]
+async def test_sign_revocation_list_includes_the_entries_and_extensions(authority):
+    extensions = [{"id": "1.2.3.4", "critical": True, "value": encode_base64(b"\x05\x00")}]
     entries = (("0a:0b", EARLY, {"extensions": [SUPERSEDED]}), ("0c", 1_675_209_600, {}))
-    text = await signed(authority, *entries, crl_number=7, delta_crl_base_number=3, extensions=more, next_update="1h")
-    made = x509.load_pem_x509_crl(text.encode())
+    text = await sign_crl(
+        authority, *entries, crl_number=7, delta_crl_base_number=3, extensions=extensions, next_update="1h"
+    )
+    crl = x509.load_pem_x509_crl(text.encode())
     issuer = x509.load_der_x509_certificate((await authority.request("read", "ca")).raw.body)
-    assert made.is_signature_valid(issuer.public_key())
-    assert {entry.serial_number: len(entry.extensions) for entry in made} == {0x0A0B: 1, 0x0C: 0}
-    assert made.get_revoked_certificate_by_serial_number(0x0A0B).extensions[0].value.reason.value == "superseded"
-    found = {each.oid.dotted_string: (each.critical, each.value) for each in made.extensions}
-    assert found.keys() == {"2.5.29.35", "2.5.29.20", "2.5.29.27", "1.2.3.4"}
-    assert (found["2.5.29.20"][1].crl_number, found["2.5.29.27"][1].crl_number) == (7, 3)
-    assert found["2.5.29.27"][0]
-    assert (made.next_update_utc - made.last_update_utc).total_seconds() == 3600
+    assert crl.is_signature_valid(issuer.public_key())
+    assert {entry.serial_number: len(entry.extensions) for entry in crl} == {0x0A0B: 1, 0x0C: 0}
+    assert crl.get_revoked_certificate_by_serial_number(0x0A0B).extensions[0].value.reason.value == "superseded"
+    by_oid = {extension.oid.dotted_string: (extension.critical, extension.value) for extension in crl.extensions}
+    assert by_oid.keys() == {"2.5.29.35", "2.5.29.20", "2.5.29.27", "1.2.3.4"}
+    assert (by_oid["2.5.29.20"][1].crl_number, by_oid["2.5.29.27"][1].crl_number) == (7, 3)
+    assert by_oid["2.5.29.27"][0]
+    assert (crl.next_update_utc - crl.last_update_utc).total_seconds() == 3600
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_lists_are_combined(authority):
-    one = await signed(authority, ("01", EARLY, {"extensions": [SUPERSEDED]}), ("02", LATE, {}))
-    other = await signed(authority, ("02", EARLY, {}), ("03", LATE, {}))
-    response = await authority.request("update", RESIGN, {"crls": [one, other], "crl_number": 1, "format": "der"})
-    made = x509.load_der_x509_crl(decode_base64(response.data["crl"]))
-    assert {each.serial_number: f"{each.revocation_date_utc:%m}" for each in made} == {1: "01", 2: "01", 3: "02"}
+async def test_resign_crls_merges_entries_and_keeps_the_oldest_revocation_time(authority):
+    first = await sign_crl(authority, ("01", EARLY, {"extensions": [SUPERSEDED]}), ("02", LATE, {}))
+    second = await sign_crl(authority, ("02", EARLY, {}), ("03", LATE, {}))
+    response = await authority.request("update", RESIGN, {"crls": [first, second], "crl_number": 1, "format": "der"})
+    crl = x509.load_der_x509_crl(decode_base64(response.data["crl"]))
+    assert {entry.serial_number: f"{entry.revocation_date_utc:%m}" for entry in crl} == {1: "01", 2: "01", 3: "02"}
     assert response.warnings == [
         "Duplicate serial 02 with different revocation times detected, using oldest revocation time"
     ]
 
 
-async def test_only_lists_of_the_same_key_are_combined(authority, monkeypatch):
-    own = await signed(authority, ("01", EARLY, {}), ("02", EARLY, {}))
+async def test_resign_crls_rejects_another_issuer_and_too_many_entries(authority, monkeypatch):
+    own = await sign_crl(authority, ("01", EARLY, {}), ("02", EARLY, {}))
     other = await authority.body(
         "update", "root/rotate/internal", {"common_name": "Other", "key_type": "ec", "ttl": "700h"}
     )
@@ -80,12 +82,12 @@ async def test_only_lists_of_the_same_key_are_combined(authority, monkeypatch):
         ({"extensions": [{"id": "one", "value": "BQA="}]}, "an extension needs an id"),
     ],
 )
-async def test_what_cannot_be_signed_is_refused(authority, fields, reason):
+async def test_invalid_sign_revocation_list_request_is_rejected(authority, fields, reason):
     with pytest.raises(BadRequest, match=reason):
         await authority.request("update", LIST, fields)
 
 
-async def test_a_list_that_is_none_is_refused(authority):
+async def test_resign_crls_rejects_an_unparsable_crl(authority):
     for text in ("x", "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----"):
         with pytest.raises(BadRequest, match="failed decoding crl 0"):
             await authority.request("update", RESIGN, {"crls": [text]})

@@ -1,4 +1,4 @@
-"""Certificates that are taken back, and the lists that say so."""
+"""Certificate revocation and CRL publication."""
 
 import asyncio
 from datetime import UTC, datetime, timedelta
@@ -38,49 +38,51 @@ def hierarchy(request):
 
 @pytest.fixture
 async def issue(authority):
-    """Issue a certificate; the answer."""
+    """Return a function that issues a certificate and returns the response data."""
     await authority.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
 
-    async def issued(name="a.example.com", **fields):
+    async def issue_certificate(name="a.example.com", **fields):
         return await authority.body("update", "issue/r", {"common_name": name, **fields})
 
-    return issued
+    return issue_certificate
 
 
-async def revoked(pki, path="crl"):
-    """What the list says: the serial numbers on it."""
+async def read_revoked_serials(pki, path="crl"):
+    """Fetch and verify a CRL, and return its serial numbers."""
     response = await pki.request("read", path)
     if response.stream is not None:
-        raw = b"".join([piece async for piece in response.stream.pieces])
+        raw = b"".join([chunk async for chunk in response.stream.pieces])
     else:
         raw = response.raw.body
-    found = x509.load_der_x509_crl(raw)
+    parsed = x509.load_der_x509_crl(raw)
     issuer = x509.load_der_x509_certificate((await pki.request("read", "ca")).raw.body)
-    assert found.is_signature_valid(issuer.public_key())
-    return {each.serial_number for each in found}
+    assert parsed.is_signature_valid(issuer.public_key())
+    return {entry.serial_number for entry in parsed}
 
 
-def number(answer):
-    return int(answer["serial_number"].replace(":", ""), 16)
+def parse_serial(data):
+    return int(data["serial_number"].replace(":", ""), 16)
 
 
-async def test_the_answer_waits_for_a_list_with_the_entry(authority, issue):
-    assert await revoked(authority) == set()
-    one, other = await issue(), await issue()
-    told = await authority.body("update", "revoke", {"serial_number": one["serial_number"]})
-    assert told["state"] == "revoked"
-    assert await revoked(authority) == {number(one)}
+async def test_revoke_returns_after_the_crl_contains_the_entry(authority, issue):
+    assert await read_revoked_serials(authority) == set()
+    first, second = await issue(), await issue()
+    revocation = await authority.body("update", "revoke", {"serial_number": first["serial_number"]})
+    assert revocation["state"] == "revoked"
+    assert await read_revoked_serials(authority) == {parse_serial(first)}
     authority.clock.advance(5)
-    assert await authority.body("update", "revoke", {"serial_number": one["serial_number"]}) == told, "twice is once"
-    await authority.body("update", "revoke", {"serial_number": other["serial_number"].replace(":", "-").upper()})
-    assert await revoked(authority) == {number(one), number(other)}
-    shown = await authority.body("read", f"cert/{one['serial_number']}")
-    assert shown["revocation_time"] == told["revocation_time"]
+    assert await authority.body("update", "revoke", {"serial_number": first["serial_number"]}) == revocation, (
+        "twice is once"
+    )
+    await authority.body("update", "revoke", {"serial_number": second["serial_number"].replace(":", "-").upper()})
+    assert await read_revoked_serials(authority) == {parse_serial(first), parse_serial(second)}
+    stored = await authority.body("read", f"cert/{first['serial_number']}")
+    assert stored["revocation_time"] == revocation["revocation_time"]
     listed = await authority.body("list", "certs/revoked")
-    assert set(listed["keys"]) == {one["serial_number"], other["serial_number"]}
+    assert set(listed["keys"]) == {first["serial_number"], second["serial_number"]}
 
 
-async def test_the_list_of_an_issuer_comes_in_three_forms(authority):
+async def test_issuer_crl_is_served_as_json_pem_and_der(authority):
     text = (await authority.body("read", "issuer/default/crl"))["crl"]
     assert (await authority.request("read", "issuer/default/crl/pem")).raw.body.decode() == text
     assert len(x509.load_der_x509_crl((await authority.request("read", "issuer/default/crl/der")).raw.body)) == 0
@@ -88,7 +90,7 @@ async def test_the_list_of_an_issuer_comes_in_three_forms(authority):
 
 async def test_an_empty_signed_delta_is_served_while_deltas_are_disabled(authority, issue):
     for _ in range(2):
-        assert await revoked(authority, "crl/delta") == set()
+        assert await read_revoked_serials(authority, "crl/delta") == set()
         text = (await authority.body("read", "issuer/default/crl/delta"))["crl"]
         assert (await authority.body("read", "cert/delta-crl"))["certificate"] == text
         delta = x509.load_pem_x509_crl(text.encode())
@@ -99,16 +101,16 @@ async def test_an_empty_signed_delta_is_served_while_deltas_are_disabled(authori
         await authority.request("update", "revoke", {"serial_number": (await issue())["serial_number"]})
 
 
-async def test_those_that_wait_together_share_a_list(authority, issue):
+async def test_concurrent_revocations_share_crl_rebuilds(authority, issue):
     serials = [(await issue())["serial_number"] for _ in range(12)]
-    before = load_crl_head(authority.engine, name_of(authority)).number
+    before = load_crl_head(authority.engine, get_ca_id(authority)).number
     await asyncio.gather(*(authority.request("update", "revoke", {"serial_number": serial}) for serial in serials))
-    assert len(await revoked(authority)) == 12
-    assert load_crl_head(authority.engine, name_of(authority)).number - before < 12
+    assert len(await read_revoked_serials(authority)) == 12
+    assert load_crl_head(authority.engine, get_ca_id(authority)).number - before < 12
 
 
-async def test_a_list_that_was_not_made_is_made_later(authority, issue, monkeypatch):
-    """Where a node stopped between the revocation and its list: with the next request, or by itself."""
+async def test_interrupted_crl_rebuild_is_completed_later(authority, issue, monkeypatch):
+    """If a node crashes between the revocation and the rebuild, the next request or the periodic task rebuilds."""
 
     async def stop(*_):
         raise Unavailable("the node stopped")
@@ -120,35 +122,35 @@ async def test_a_list_that_was_not_made_is_made_later(authority, issue, monkeypa
             patched.setattr(revoke, "publish_if_pending", stop)
             with pytest.raises(Unavailable):
                 await authority.request("update", "revoke", {"serial_number": serial})
-        assert await revoked(authority) == listed
+        assert await read_revoked_serials(authority) == listed
         if serial == serials[0]:
             await authority.request("update", "revoke", {"serial_number": serial})
         else:
             await run_periodic_work(authority.engine)
-        listed.add(number({"serial_number": serial}))
-        assert await revoked(authority) == listed
+        listed.add(parse_serial({"serial_number": serial}))
+        assert await read_revoked_serials(authority) == listed
 
 
-def name_of(pki):
+def get_ca_id(pki):
     return pki.engine.get_issuer(pki.engine.get_issuer_directory().default).ca_id
 
 
-async def test_what_was_not_stored_is_revoked_by_itself(authority, issue):
+async def test_no_store_certificate_is_revoked_by_its_pem(authority, issue):
     await authority.request(
         "update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "24h", "no_store": True}
     )
-    made = await issue()
+    data = await issue()
     with pytest.raises(BadRequest, match="not found"):
-        await authority.request("update", "revoke", {"serial_number": made["serial_number"]})
-    await authority.request("update", "revoke", {"certificate": made["certificate"]})
-    assert await revoked(authority) == {number(made)}
+        await authority.request("update", "revoke", {"serial_number": data["serial_number"]})
+    await authority.request("update", "revoke", {"certificate": data["certificate"]})
+    assert await read_revoked_serials(authority) == {parse_serial(data)}
 
 
-async def test_what_is_no_certificate_of_ours_is_refused(authority):
+async def test_revoke_rejects_invalid_or_foreign_certificates(authority):
     root = (await authority.body("read", "cert/ca"))["certificate"]
     await authority.request("update", "roles/unstored", {"allow_any_name": True, "no_store": True, "key_type": "ec"})
-    made = await authority.body("update", "issue/unstored", {"common_name": "a.test", "ttl": "1h"})
-    for fields, told in (
+    data = await authority.body("update", "issue/unstored", {"common_name": "a.test", "ttl": "1h"})
+    for fields, message in (
         ({}, "must be provided"),
         ({"serial_number": "1", "certificate": root}, "not both"),
         ({"serial_number": "xy"}, "not found"),
@@ -156,29 +158,29 @@ async def test_what_is_no_certificate_of_ours_is_refused(authority):
         ({"certificate": "-----BEGIN CERTIFICATE-----\n" + "A" * 80 + "\n-----END CERTIFICATE-----"}, "cannot be read"),
         ({"certificate": root}, "to its own CRL"),
     ):
-        with pytest.raises(BadRequest, match=told):
+        with pytest.raises(BadRequest, match=message):
             await authority.request("update", "revoke", fields)
     await authority.request("delete", "root")
     await authority.request("update", "root/generate/internal", {"common_name": "New", "key_type": "ec"})
     with pytest.raises(BadRequest, match="unable to verify signature"):
-        await authority.request("update", "revoke", {"certificate": made["certificate"]})
+        await authority.request("update", "revoke", {"certificate": data["certificate"]})
 
 
-async def test_whoever_has_the_key_may_revoke(authority, issue):
-    one, other = await issue(), await issue()
+async def test_revoke_with_key_requires_the_matching_private_key(authority, issue):
+    first, second = await issue(), await issue()
     with pytest.raises(BadRequest, match="does not match"):
         await authority.request(
-            "update", "revoke-with-key", {"serial_number": one["serial_number"], "private_key": other["private_key"]}
+            "update", "revoke-with-key", {"serial_number": first["serial_number"], "private_key": second["private_key"]}
         )
     with pytest.raises(BadRequest, match="Must have private key"):
-        await authority.request("update", "revoke-with-key", {"serial_number": one["serial_number"]})
+        await authority.request("update", "revoke-with-key", {"serial_number": first["serial_number"]})
     await authority.request(
-        "update", "revoke-with-key", {"serial_number": one["serial_number"], "private_key": one["private_key"]}
+        "update", "revoke-with-key", {"serial_number": first["serial_number"], "private_key": first["private_key"]}
     )
-    assert await revoked(authority) == {number(one)}
+    assert await read_revoked_serials(authority) == {parse_serial(first)}
 
 
-async def test_a_lease_that_ends_first_revokes(authority, issue):
+async def test_lease_revocation_revokes_only_an_unexpired_certificate(authority, issue):
     await authority.request(
         "update", "roles/r", {"allow_any_name": True, "key_type": "ec", "ttl": "24h", "generate_lease": True}
     )
@@ -187,11 +189,11 @@ async def test_a_lease_that_ends_first_revokes(authority, issue):
     (secret,) = authority.kind.secrets
     lease = Request(Operation.REVOKE, "", secret_data=response.secret.internal)
     await secret.revoke(authority.engine, lease)
-    assert await revoked(authority) == {number(response.data)}
+    assert await read_revoked_serials(authority) == {parse_serial(response.data)}
     later = await authority.request("update", "issue/r", {"common_name": "a.test"})
     authority.clock.advance(DAY + 1)
     await secret.revoke(authority.engine, Request(Operation.REVOKE, "", secret_data=later.secret.internal))
-    assert await revoked(authority) == {number(response.data)}, "it had ended by itself"
+    assert await read_revoked_serials(authority) == {parse_serial(response.data)}, "it had ended by itself"
 
 
 async def test_the_lease_of_a_deleted_ca_can_be_revoked(authority, issue):
@@ -211,151 +213,157 @@ async def test_a_certificate_is_stored_with_its_lease_or_not_at_all(authority, i
     await authority.request("patch", "roles/r", {"generate_lease": True})
     before = await authority.body("list", "certs")
 
-    async def refuse(_intent, _data, _write=None):
+    async def fail(_intent, _data, _write=None):
         raise Unavailable("the token is gone")
 
-    monkeypatch.setattr(MadeHere, "settle", refuse)
+    monkeypatch.setattr(MadeHere, "settle", fail)
     with pytest.raises(Unavailable):
         await authority.request("update", "issue/r", {"common_name": "a.test"})
     assert await authority.body("list", "certs") == before
 
 
-async def test_an_entry_stays_on_one_list_after_its_certificate_has_ended(authority, issue):
-    made = await issue()
-    await authority.request("update", "revoke", {"serial_number": made["serial_number"]})
+async def test_entry_stays_on_one_more_crl_after_the_certificate_expires(authority, issue):
+    data = await issue()
+    await authority.request("update", "revoke", {"serial_number": data["serial_number"]})
     authority.clock.advance(WEEK_SECONDS + DAY)
     await authority.request("read", "crl/rotate")
-    assert await revoked(authority) == {number(made)}, "RFC 5280, section 3.3"
+    assert await read_revoked_serials(authority) == {parse_serial(data)}, "RFC 5280, section 3.3"
     await authority.request("read", "crl/rotate")
-    assert await revoked(authority) == set()
-    assert not authority.view.walk(f"list/{name_of(authority)}/part")
+    assert await read_revoked_serials(authority) == set()
+    assert not authority.view.walk(f"list/{get_ca_id(authority)}/part")
 
 
-async def test_a_certificate_that_has_ended_is_revoked_only_if_wanted(authority, issue):
-    made = await issue()
+async def test_expired_certificate_is_revoked_only_if_configured(authority, issue):
+    data = await issue()
     authority.clock.advance(DAY + 60)
-    response = await authority.request("update", "revoke", {"serial_number": made["serial_number"]})
+    response = await authority.request("update", "revoke", {"serial_number": data["serial_number"]})
     assert response.data is None
     assert "already expired" in response.warnings[0]
     await authority.request("update", "config/crl", {"allow_expired_cert_revocation": True})
-    await authority.request("update", "revoke", {"serial_number": made["serial_number"]})
-    assert await revoked(authority) == {number(made)}
+    await authority.request("update", "revoke", {"serial_number": data["serial_number"]})
+    assert await read_revoked_serials(authority) == {parse_serial(data)}
 
 
-async def test_certificates_that_ended_in_one_week_are_all_listed(authority, issue):
-    """The first one is listed after that week, so its entry may go; those of the others have been on no list yet."""
-    made = [await issue() for _ in range(3)]
+async def test_expired_certificates_of_the_same_week_each_appear_on_a_crl(authority, issue):
+    """The first entry can be pruned once it is published, but the others have not appeared on any CRL yet."""
+    certificates = [await issue() for _ in range(3)]
     await authority.request("update", "config/crl", {"allow_expired_cert_revocation": True})
     authority.clock.advance(WEEK_SECONDS + DAY)
-    for each in made:
-        await authority.request("update", "revoke", {"serial_number": each["serial_number"]})
-        assert number(each) in await revoked(authority)
+    for certificate in certificates:
+        await authority.request("update", "revoke", {"serial_number": certificate["serial_number"]})
+        assert parse_serial(certificate) in await read_revoked_serials(authority)
 
 
-async def test_deltas(authority, issue):
+async def test_delta_crl_lists_revocations_until_the_next_complete_crl(authority, issue):
     settings = {"auto_rebuild": True, "enable_delta": True, "delta_rebuild_interval": "10m"}
     await authority.request("update", "config/crl", settings)
-    made = await issue()
-    await authority.request("update", "revoke", {"serial_number": made["serial_number"]})
-    assert await revoked(authority) == await revoked(authority, "crl/delta") == set()
+    data = await issue()
+    await authority.request("update", "revoke", {"serial_number": data["serial_number"]})
+    assert await read_revoked_serials(authority) == await read_revoked_serials(authority, "crl/delta") == set()
     await run_periodic_work(authority.engine)
-    assert await revoked(authority, "crl/delta") == set(), "it is not time yet"
+    assert await read_revoked_serials(authority, "crl/delta") == set(), "it is not time yet"
     authority.clock.advance(601)
     await run_periodic_work(authority.engine)
-    assert (await revoked(authority), await revoked(authority, "crl/delta")) == (set(), {number(made)})
+    assert (await read_revoked_serials(authority), await read_revoked_serials(authority, "crl/delta")) == (
+        set(),
+        {parse_serial(data)},
+    )
     delta = x509.load_der_x509_crl((await authority.request("read", "crl/delta")).raw.body)
-    whole = x509.load_der_x509_crl((await authority.request("read", "crl")).raw.body)
-    numbers = [each.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number for each in (whole, delta)]
+    complete = x509.load_der_x509_crl((await authority.request("read", "crl")).raw.body)
+    numbers = [item.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number for item in (complete, delta)]
     base = delta.extensions.get_extension_for_class(x509.DeltaCRLIndicator).value.crl_number
     assert base == numbers[0] < numbers[1]
     authority.clock.advance(61 * 3600)
     await run_periodic_work(authority.engine)
-    assert (await revoked(authority), await revoked(authority, "crl/delta")) == ({number(made)}, set())
+    assert (await read_revoked_serials(authority), await read_revoked_serials(authority, "crl/delta")) == (
+        {parse_serial(data)},
+        set(),
+    )
 
 
-async def test_lists_are_renewed_before_they_end(authority):
-    first = load_crl_head(authority.engine, name_of(authority))
+async def test_crl_is_rebuilt_before_it_expires(authority):
+    first = load_crl_head(authority.engine, get_ca_id(authority))
     await run_periodic_work(authority.engine)
-    assert load_crl_head(authority.engine, name_of(authority)) == first
+    assert load_crl_head(authority.engine, get_ca_id(authority)) == first
     authority.clock.advance(61 * 3600)
     await run_periodic_work(authority.engine)
-    assert load_crl_head(authority.engine, name_of(authority)).number == first.number + 1
+    assert load_crl_head(authority.engine, get_ca_id(authority)).number == first.number + 1
 
 
-async def test_a_disabled_list_is_empty_and_forgets_nothing(authority, issue):
-    made = await issue()
-    await authority.request("update", "revoke", {"serial_number": made["serial_number"]})
+async def test_disabled_crl_is_empty_but_retains_revocations(authority, issue):
+    data = await issue()
+    await authority.request("update", "revoke", {"serial_number": data["serial_number"]})
     await authority.request("update", "config/crl", {"disable": True})
-    assert await revoked(authority) == set()
+    assert await read_revoked_serials(authority) == set()
     other = await issue()
     await authority.request("update", "revoke", {"serial_number": other["serial_number"]})
     await authority.request("update", "config/crl", {"disable": False})
-    assert await revoked(authority) == {number(made), number(other)}
+    assert await read_revoked_serials(authority) == {parse_serial(data), parse_serial(other)}
 
 
-async def test_many_entries_take_several_parts_and_are_sent_in_pieces(authority, monkeypatch):
+async def test_large_crl_is_stored_in_parts_and_streamed(authority, monkeypatch):
     from strongroom_node.engines.pki import crl_publisher
     from strongroom_node.engines.pki.paths import crl
 
     monkeypatch.setattr(crl_publisher, "PART_BYTES_MAX", 400)
     monkeypatch.setattr(crl_publisher, "PENDING_ENTRIES_MAX", 60)
     monkeypatch.setattr(crl, "IN_MEMORY_BYTES_MAX", 1000)
-    name, now, all_serials = name_of(authority), int(authority.clock()), set()
-    for turn in range(3):
+    name, now, all_serials = get_ca_id(authority), int(authority.clock()), set()
+    for batch in range(3):
         with authority.view.transaction() as tx:
-            for each in range(50 + turn * 30):
-                serial = 2**150 + turn * 1000 + each
+            for index in range(50 + batch * 30):
+                serial = 2**150 + batch * 1000 + index
                 all_serials.add(serial)
                 crl_publisher.put_pending_entry(
-                    tx, name, now + each * DAY, f"{serial:040x}", encode_entry(serial, now, each % 2)
+                    tx, name, now + index * DAY, f"{serial:040x}", encode_entry(serial, now, index % 2)
                 )
         await tx.commit()
         await crl_publisher.publish_crl(authority.engine, name)
-        assert await revoked(authority) == all_serials
+        assert await read_revoked_serials(authority) == all_serials
     assert len(load_crl_head(authority.engine, name).parts) > 20
 
 
 @pytest.mark.integration
-async def test_entries_of_many_weeks_do_not_become_too_much_for_one_transaction(authority):
-    """Each week writes its last part anew, which may be full: without a limit there would be no list any more."""
-    name, now, weeks = name_of(authority), int(authority.clock()), range(140)
+async def test_entries_of_many_weeks_stay_within_the_transaction_size_limit(authority):
+    """A rebuild rewrites the last part of each week. Without a limit the transaction would always fail."""
+    name, now, weeks = get_ca_id(authority), int(authority.clock()), range(140)
     full = encode_entry(2**150, now) * (PART_BYTES_MAX // len(encode_entry(2**150, now)))
     first = now // WEEK_SECONDS
     head = load_crl_head(authority.engine, name)
-    parts = tuple((f"{first + week:08x}/0000", len(full)) for week in weeks)
-    for week, (key, _) in zip(weeks, parts, strict=True):
+    part_sizes = tuple((f"{first + week:08x}/0000", len(full)) for week in weeks)
+    for week, (key, _) in zip(weeks, part_sizes, strict=True):
         with authority.view.transaction() as tx:
             tx.put(f"list/{name}/part/{key}", full)
             put_pending_entry(tx, name, now + week * WEEK_SECONDS, f"{week:040x}", encode_entry(2**151 + week, now))
         await tx.commit()
     with authority.view.transaction() as tx:
-        tx.put(f"list/{name}/head", records.encode(msgspec.structs.replace(head, parts=parts)))
+        tx.put(f"list/{name}/head", records.encode(msgspec.structs.replace(head, parts=part_sizes)))
     await tx.commit()
     await publish_crl(authority.engine, name)
     assert not authority.view.walk(f"list/{name}/new")
     assert sum(size for _, size in load_crl_head(authority.engine, name).parts) > len(full) * len(weeks)
 
 
-async def test_a_revoked_issuer_stands_on_the_list_above_it_and_issues_nothing(authority, issue):
+async def test_revoked_issuer_appears_on_the_parent_crl_and_cannot_issue(authority, issue):
     csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
     signed = await authority.body("update", "root/sign-intermediate", {"csr": csr["csr"], "ttl": "300h"})
-    brought = await authority.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
-    (below,) = brought["imported_issuers"]
-    await authority.request("update", f"issuer/{below}/issue/r", {"common_name": "x.test"})
-    response = await authority.body("update", f"issuer/{below}/revoke")
+    imported = await authority.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
+    (intermediate_id,) = imported["imported_issuers"]
+    await authority.request("update", f"issuer/{intermediate_id}/issue/r", {"common_name": "x.test"})
+    response = await authority.body("update", f"issuer/{intermediate_id}/revoke")
     assert response["revoked"] is True
-    assert response == await authority.body("read", f"issuer/{below}")
-    assert await revoked(authority) == {number(signed)}
+    assert response == await authority.body("read", f"issuer/{intermediate_id}")
+    assert await read_revoked_serials(authority) == {parse_serial(signed)}
     with pytest.raises(BadRequest, match="may not be used for issuing"):
-        await authority.request("update", f"issuer/{below}/issue/r", {"common_name": "x.test"})
-    assert (await authority.body("read", f"issuer/{below}"))["revoked"] is True
+        await authority.request("update", f"issuer/{intermediate_id}/issue/r", {"common_name": "x.test"})
+    assert (await authority.body("read", f"issuer/{intermediate_id}"))["revoked"] is True
 
 
-async def test_an_issuer_is_revoked_wholly_or_not_at_all(authority, monkeypatch):
-    """Also if the node stops after the first thing that it stores."""
+async def test_issuer_revocation_is_atomic(authority, monkeypatch):
+    """The node crashes after its first commit."""
     csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
     signed = await authority.body("update", "root/sign-intermediate", {"csr": csr["csr"], "ttl": "300h"})
-    brought = await authority.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
+    imported = await authority.body("update", "intermediate/set-signed", {"certificate": signed["certificate"]})
     commit = Transaction.commit
 
     async def commit_and_stop(tx):
@@ -365,9 +373,9 @@ async def test_an_issuer_is_revoked_wholly_or_not_at_all(authority, monkeypatch)
     with monkeypatch.context() as patched:
         patched.setattr(Transaction, "commit", commit_and_stop)
         with pytest.raises(Unavailable):
-            await authority.request("update", f"issuer/{brought['imported_issuers'][0]}/revoke")
+            await authority.request("update", f"issuer/{imported['imported_issuers'][0]}/revoke")
     await run_periodic_work(authority.engine)
-    assert await revoked(authority) == {number(signed)}
+    assert await read_revoked_serials(authority) == {parse_serial(signed)}
 
 
 async def test_a_revoked_issuer_never_issues_again(authority, issue):
@@ -395,8 +403,8 @@ async def test_an_issuer_that_is_revoked_while_it_signs_issues_nothing(authority
         await authority.request("update", path, {"common_name": "a.test", "csr": csr["csr"]})
 
 
-async def test_two_authorities_with_one_serial_number(pki):
-    """`revoke` never says yes to what OCSP and the list do not say."""
+async def test_revoke_rejects_a_serial_number_already_revoked_under_another_ca(pki):
+    """`revoke` must not report a revocation that OCSP and the CRL do not show."""
     now, leaves = datetime.fromtimestamp(pki.engine.now(), UTC), []
     for text in ("One", "Other"):
         key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])

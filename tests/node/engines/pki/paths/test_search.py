@@ -1,4 +1,4 @@
-"""What was issued, and what ends soon without a successor."""
+"""Certificate inventory search, including expiring certificates without a replacement, and tidy."""
 
 import pytest
 from support.samples.pki import HIERARCHIES
@@ -16,39 +16,39 @@ async def issue(authority):
     await authority.request("update", "roles/r", {"allow_any_name": True, "key_type": "ec"})
     await authority.request("update", "roles/s", {"allow_any_name": True, "key_type": "ec"})
 
-    async def issued(names, days, role="r"):
+    async def issue_certificate(names, days, role="r"):
         first, _, rest = names.partition(",")
         fields = {"common_name": first, "alt_names": rest, "ttl": f"{days * 24}h"}
         return (await authority.body("update", f"issue/{role}", fields))["serial_number"]
 
-    return issued
+    return issue_certificate
 
 
-async def found(pki, **query):
+async def search_inventory(pki, **query):
     return (await pki.body("read", "inventory", query))["keys"]
 
 
-async def test_by_name_role_issuer_and_end(authority, issue):
-    one, two, three = (
+async def test_inventory_filters_by_name_role_issuer_and_expiry(authority, issue):
+    first, second, third = (
         await issue("a.example.com", 3),
         await issue("b.example.com,x.org", 2, "s"),
         await issue("c.org", 1),
     )
-    assert set(await found(authority, name="example.com")) == {one, two}
-    assert await found(authority, name="X.org") == [two]
-    assert await found(authority, role="s") == [two]
-    assert await found(authority, name="le.com") == []
-    assert (await found(authority))[:3] == [three, two, one], "in the order in which they end"
+    assert set(await search_inventory(authority, name="example.com")) == {first, second}
+    assert await search_inventory(authority, name="X.org") == [second]
+    assert await search_inventory(authority, role="s") == [second]
+    assert await search_inventory(authority, name="le.com") == []
+    assert (await search_inventory(authority))[:3] == [third, second, first], "in the order in which they end"
     soon = format_timestamp(int(authority.clock()) + int(2.5 * DAY))
-    assert await found(authority, ends_before=soon) == [three, two]
+    assert await search_inventory(authority, ends_before=soon) == [third, second]
     issuer = (await authority.body("read", "config/issuers"))["default"]
-    assert set(await found(authority, issuer=issuer, name="org")) == {two, three}
+    assert set(await search_inventory(authority, issuer=issuer, name="org")) == {second, third}
     for query in ({"ends_before": "soon"}, {"issuer": "none"}, {"name": "no name"}):
         with pytest.raises(BadRequest):
-            await found(authority, **query)
+            await search_inventory(authority, **query)
 
 
-async def test_pages(authority, issue):
+async def test_inventory_and_certificate_lists_are_paginated(authority, issue):
     serials = {await issue("a.example.com", 2) for _ in range(5)}
     seen, after = [], ""
     while True:
@@ -64,33 +64,33 @@ async def test_pages(authority, issue):
     assert details["key_info"][seen[0]]["names"] == ["a.example.com"]
 
 
-async def test_a_search_looks_at_all_however_many_names_certificates_have(authority, issue, monkeypatch):
+async def test_paginated_search_finds_matches_behind_certificates_with_many_names(authority, issue, monkeypatch):
     monkeypatch.setattr(search, "DETAILS_MAX", 4)
     monkeypatch.setattr(search, "SCAN_KEYS_MAX", 3)
     for _ in range(3):
         await issue("a.example.com,b.example.com,c.example.com", 2)
-    wanted, seen, after = {await issue("z.example.com", 2, "s")}, [], ""
+    expected, seen, after = {await issue("z.example.com", 2, "s")}, [], ""
     while True:
         page = await authority.body("read", "inventory", {"name": "example.com", "role": "s", "after": after})
         seen += page["keys"]
         if not (after := page["after"]):
             break
-    assert set(seen) == wanted
+    assert set(seen) == expected
 
 
-async def test_what_was_not_replaced(authority, issue):
+async def test_unreplaced_filter_needs_a_successor_that_covers_all_names(authority, issue):
     old, other = await issue("a.example.com,b.example.com", 2), await issue("c.example.com", 2)
-    assert set(await found(authority, unreplaced=True, name="example.com")) == {old, other}
-    half = await issue("a.example.com", 9)
-    assert set(await found(authority, unreplaced=True, name="example.com")) == {old, other, half}
-    whole = await issue("b.example.com,a.example.com,d.example.com", 10)
-    assert set(await found(authority, unreplaced=True, name="example.com")) == {other, whole}
-    await authority.request("update", "revoke", {"serial_number": whole})
-    assert old in await found(authority, unreplaced=True, name="example.com")
+    assert set(await search_inventory(authority, unreplaced=True, name="example.com")) == {old, other}
+    partial = await issue("a.example.com", 9)
+    assert set(await search_inventory(authority, unreplaced=True, name="example.com")) == {old, other, partial}
+    complete = await issue("b.example.com,a.example.com,d.example.com", 10)
+    assert set(await search_inventory(authority, unreplaced=True, name="example.com")) == {other, complete}
+    await authority.request("update", "revoke", {"serial_number": complete})
+    assert old in await search_inventory(authority, unreplaced=True, name="example.com")
 
 
-async def test_a_domain_with_many_names_below_is_replaced_too(authority, issue, monkeypatch):
-    """And a search looks once for the successors of a name, however many certificates that has."""
+async def test_unreplaced_filter_finds_successors_despite_many_subdomains(authority, issue, monkeypatch):
+    """The search also lists the successors of a name only once, however many certificates have that name."""
     monkeypatch.setattr(search, "SUCCESSORS_MAX", 2)
     for name in ("x", "y", "z"):
         await issue(f"{name}.example.com", 1)
@@ -104,17 +104,17 @@ async def test_a_domain_with_many_names_below_is_replaced_too(authority, issue, 
         return list_page(view, path, *page)
 
     monkeypatch.setattr(StorageView, "list_page", count)
-    shown = await found(authority, unreplaced=True, name="example.com")
-    assert (len(shown), last in shown) == (4, True)
+    serials = await search_inventory(authority, unreplaced=True, name="example.com")
+    assert (len(serials), last in serials) == (4, True)
     assert listed.count("name/com/example/") == 1
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_tidy_removes_what_has_ended_and_nothing_else(authority, issue, monkeypatch):
+async def test_tidy_deletes_only_expired_certificates(authority, issue, monkeypatch):
     monkeypatch.setattr(tidy, "PAGE_MAX", 2)
-    ended = [await issue(f"{number}.example.com", 1) for number in range(5)]
-    kept, back = await issue("x.example.com", 9), await issue("y.example.com", 1)
-    await authority.request("update", "revoke", {"serial_number": back})
+    expired = [await issue(f"{number}.example.com", 1) for number in range(5)]
+    valid, revoked = await issue("x.example.com", 9), await issue("y.example.com", 1)
+    await authority.request("update", "revoke", {"serial_number": revoked})
     authority.clock.advance(2 * DAY)
     options = {"tidy_cert_store": True, "safety_buffer": "3d"}
     assert (await authority.request("update", "tidy", options)).status == 202
@@ -127,14 +127,14 @@ async def test_tidy_removes_what_has_ended_and_nothing_else(authority, issue, mo
         0,
     )
     listed = (await authority.body("list", "certs"))["keys"]
-    assert {kept, back} < set(listed)
-    assert not set(ended) & set(listed)
+    assert {valid, revoked} < set(listed)
+    assert not set(expired) & set(listed)
     await authority.request("update", "tidy", {"tidy_revoked_certs": True, "safety_buffer": "1h"})
     assert await authority.body("list", "certs/revoked") == {}
-    assert authority.view.walk("name") == [f"com/example/x/{kept.replace(':', '')}"]
+    assert authority.view.walk("name") == [f"com/example/x/{valid.replace(':', '')}"]
 
 
-async def test_tidy_goes_on_later_and_can_be_ended(authority, issue, monkeypatch):
+async def test_tidy_resumes_in_the_background_and_can_be_cancelled(authority, issue, monkeypatch):
     monkeypatch.setattr(tidy, "REQUEST_BUDGET_SECONDS", 0)
     await issue("a.example.com", 1)
     authority.clock.advance(9 * DAY)
@@ -147,7 +147,7 @@ async def test_tidy_goes_on_later_and_can_be_ended(authority, issue, monkeypatch
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_tidy_by_itself(authority, issue):
+async def test_auto_tidy_runs_periodically_and_requires_an_operation(authority, issue):
     await issue("a.example.com", 1)
     await authority.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
     await tidy.run_periodic_tidy(authority.engine)

@@ -18,7 +18,7 @@ from strongroom_node.sdk.errors import BadRequest
         ("config/auto-tidy", "pause_duration", "90", "1m30s"),
     ],
 )
-async def test_a_setting_without_effect_is_read_back_and_warned_of(pki, path, name, written, stored):
+async def test_setting_without_effect_is_stored_with_a_warning(pki, path, name, written, stored):
     defaults = await pki.body("read", path)
     assert not (await pki.request("update", path, {name: defaults[name]})).warnings
     (warning,) = (await pki.request("update", path, {name: written})).warnings

@@ -10,16 +10,16 @@ from strongroom_node.sdk.errors import BadRequest
 ROOT = {"common_name": "Root", "key_type": "ec", "ttl": "48h"}
 
 
-def warns_of_country(response):
+def has_country_warning(response):
     return any("two-letter codes" in warning for warning in response.warnings)
 
 
 @pytest.mark.parametrize("country", ["United States", "Österreich"])
 async def test_a_long_country_is_accepted_with_a_warning_and_its_ca_works(pki, country):
-    assert warns_of_country(await pki.request("update", "root/generate/internal", {**ROOT, "country": country}))
+    assert has_country_warning(await pki.request("update", "root/generate/internal", {**ROOT, "country": country}))
     role = {"allow_any_name": True, "key_type": "ec", "ttl": "1h"}
-    assert not warns_of_country(await pki.request("update", "roles/web", {**role, "country": "DE"}))
-    assert warns_of_country(await pki.request("update", "roles/web", {**role, "country": country}))
+    assert not has_country_warning(await pki.request("update", "roles/web", {**role, "country": "DE"}))
+    assert has_country_warning(await pki.request("update", "roles/web", {**role, "country": country}))
     issued = await pki.body("update", "issue/web", {"common_name": "a.test"})
     certificate = ParsedCertificate(parse_pem_blocks(issued["certificate"])[0].der)
     assert certificate.subject.get(x509.NameOID.COUNTRY_NAME) == country

@@ -1,4 +1,4 @@
-"""Lists from encoded entries: what others read in them."""
+"""CRLs built from encoded entries, verified by `cryptography` and OpenSSL."""
 
 import shutil
 import subprocess
@@ -31,40 +31,40 @@ KEYS = {
 NAME = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Lists")])
 
 
-def made(kind, entries, base=None):
-    private, way = KEYS[kind]
+def make_crl(kind, entries, base=None):
+    private, options = KEYS[kind]
     signer = CASigner(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    frame = build_frame(signer, way, 7, (NOW, NOW + 3600), base)
-    return build_crl(signer, way, frame, [encode_entry(*each) for each in entries])
+    frame = build_frame(signer, options, 7, (NOW, NOW + 3600), base)
+    return build_crl(signer, options, frame, [encode_entry(*entry) for entry in entries])
 
 
 REVOKED = st.tuples(st.integers(1, 2**159 - 1), st.integers(0, 2**32), st.sampled_from([0, 1, 3, 4, 5]))
 
 
 @settings(max_examples=60, deadline=None)
-@given(st.sampled_from(sorted(KEYS)), st.lists(REVOKED, max_size=5, unique_by=lambda each: each[0]))
-def test_what_was_written_is_read(kind, entries):
-    found = x509.load_der_x509_crl(made(kind, entries))
-    assert found.is_signature_valid(KEYS[kind][0].public_key())
-    assert {each.serial_number: int(each.revocation_date_utc.timestamp()) for each in found} == {
+@given(st.sampled_from(sorted(KEYS)), st.lists(REVOKED, max_size=5, unique_by=lambda entry: entry[0]))
+def test_crl_entries_round_trip(kind, entries):
+    crl = x509.load_der_x509_crl(make_crl(kind, entries))
+    assert crl.is_signature_valid(KEYS[kind][0].public_key())
+    assert {entry.serial_number: int(entry.revocation_date_utc.timestamp()) for entry in crl} == {
         serial: time for serial, time, _ in entries
     }
-    for each in found:
-        reasons = [extension.value.reason for extension in each.extensions]
-        assert len(reasons) == (1 if {serial: reason for serial, _, reason in entries}[each.serial_number] else 0)
-    assert found.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 7
+    for entry in crl:
+        reasons = [extension.value.reason for extension in entry.extensions]
+        assert len(reasons) == (1 if {serial: reason for serial, _, reason in entries}[entry.serial_number] else 0)
+    assert crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 7
 
 
-def test_a_delta_names_its_base():
-    found = x509.load_der_x509_crl(made("p256", [(1, NOW, 0)], base=6))
-    indicator = found.extensions.get_extension_for_class(x509.DeltaCRLIndicator)
+def test_delta_crl_has_a_critical_base_indicator():
+    crl = x509.load_der_x509_crl(make_crl("p256", [(1, NOW, 0)], base=6))
+    indicator = crl.extensions.get_extension_for_class(x509.DeltaCRLIndicator)
     assert (indicator.critical, indicator.value.crl_number) == (True, 6)
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="NO OPENSSL: lists were read by one program only")
 @pytest.mark.parametrize("kind", ["p256", "pss"])
-def test_openssl_reads_it(tmp_path, kind):
-    private, way = KEYS[kind]
+def test_openssl_verifies_the_crl(tmp_path, kind):
+    private, options = KEYS[kind]
     signer = CASigner(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
     authority = x509.BasicConstraints(True, None)
     contents = CertificateTemplate(
@@ -77,16 +77,16 @@ def test_openssl_reads_it(tmp_path, kind):
     root.write_text(
         encode_pem(
             "CERTIFICATE",
-            run_unbatched(signer.sign_certificate(contents, 1, encode_public_der(private.public_key()), way)).der,
+            run_unbatched(signer.sign_certificate(contents, 1, encode_public_der(private.public_key()), options)).der,
         )
     )
-    (tmp_path / "list").write_bytes(made(kind, [(2**150 + number, NOW, number % 2) for number in range(300)]))
-    shown = subprocess.run(
+    (tmp_path / "list").write_bytes(make_crl(kind, [(2**150 + number, NOW, number % 2) for number in range(300)]))
+    process = subprocess.run(
         ["openssl", "crl", "-inform", "DER", "-in", tmp_path / "list", "-noout", "-text", "-CAfile", root],
         capture_output=True,
         text=True,
         check=False,
     )
-    assert "verify OK" in shown.stderr
-    assert shown.stdout.count("Serial Number:") == 300
-    assert shown.stdout.count("Key Compromise") == 150
+    assert "verify OK" in process.stderr
+    assert process.stdout.count("Serial Number:") == 300
+    assert process.stdout.count("Key Compromise") == 150

@@ -1,4 +1,4 @@
-"""Policies of a role: OIDs as they are, and objects with what an authority says about them."""
+"""A role's `policy_identifiers`: plain OIDs, and objects with notice and CPS qualifiers."""
 
 import json
 
@@ -8,39 +8,40 @@ from cryptography import x509
 from strongroom_node.sdk.errors import BadRequest
 
 OID, OTHER = "1.3.6.1.4.1.99999.1", "1.3.6.1.4.1.99999.2"
-SAID = {"oid": OTHER, "notice": "Für Prüfer", "cps": "https://example.com/cps"}
+QUALIFIED = {"oid": OTHER, "notice": "Für Prüfer", "cps": "https://example.com/cps"}
 
 
-async def policies_of(authority, given):
-    """What a certificate says, and what the role shows."""
-    role = {"allow_any_name": True, "key_type": "ec", "ttl": "1h", "policy_identifiers": given}
-    shown = (await authority.body("update", "roles/r", role))["policy_identifiers"]
-    made = await authority.body("update", "issue/r", {"common_name": "a.example.com"})
-    certificate = x509.load_pem_x509_certificate(made["certificate"].encode())
-    said = certificate.extensions.get_extension_for_class(x509.CertificatePolicies).value
+async def issue_with_policies(authority, identifiers):
+    """Issue a certificate, and return its policies and the role's stored `policy_identifiers`."""
+    role = {"allow_any_name": True, "key_type": "ec", "ttl": "1h", "policy_identifiers": identifiers}
+    stored = (await authority.body("update", "roles/r", role))["policy_identifiers"]
+    data = await authority.body("update", "issue/r", {"common_name": "a.example.com"})
+    certificate = x509.load_pem_x509_certificate(data["certificate"].encode())
+    policies = certificate.extensions.get_extension_for_class(x509.CertificatePolicies).value
     return {
-        each.policy_identifier.dotted_string: [
-            one.explicit_text if isinstance(one, x509.UserNotice) else one for one in each.policy_qualifiers or ()
+        policy.policy_identifier.dotted_string: [
+            qualifier.explicit_text if isinstance(qualifier, x509.UserNotice) else qualifier
+            for qualifier in policy.policy_qualifiers or ()
         ]
-        for each in said
-    }, shown
+        for policy in policies
+    }, stored
 
 
-@pytest.mark.parametrize("given", [f"{OID}, {OTHER}", [OID, OTHER], json.dumps([OID, OTHER])])
-async def test_oids(authority, given):
-    assert await policies_of(authority, given) == ({OID: [], OTHER: []}, [OID, OTHER])
+@pytest.mark.parametrize("identifiers", [f"{OID}, {OTHER}", [OID, OTHER], json.dumps([OID, OTHER])])
+async def test_policy_oids_are_accepted_as_csv_list_or_json(authority, identifiers):
+    assert await issue_with_policies(authority, identifiers) == ({OID: [], OTHER: []}, [OID, OTHER])
 
 
-@pytest.mark.parametrize("given", [[OID, SAID], json.dumps([OID, SAID])])
-async def test_what_is_said_about_a_policy(authority, given):
-    found, shown = await policies_of(authority, given)
-    assert found == {OID: [], OTHER: [SAID["cps"], SAID["notice"]]}
-    assert json.loads(shown[1]) == SAID
-    assert await policies_of(authority, shown) == (found, shown), "a role that is read can be written"
+@pytest.mark.parametrize("identifiers", [[OID, QUALIFIED], json.dumps([OID, QUALIFIED])])
+async def test_policy_qualifiers_appear_in_the_certificate(authority, identifiers):
+    policies, stored = await issue_with_policies(authority, identifiers)
+    assert policies == {OID: [], OTHER: [QUALIFIED["cps"], QUALIFIED["notice"]]}
+    assert json.loads(stored[1]) == QUALIFIED
+    assert await issue_with_policies(authority, stored) == (policies, stored), "a role that is read can be written"
 
 
 @pytest.mark.parametrize(
-    "given",
+    "identifiers",
     [
         "no oid",
         [{"notice": "x"}],
@@ -53,6 +54,6 @@ async def test_what_is_said_about_a_policy(authority, given):
         "[" * 10_000,
     ],
 )
-async def test_refused(authority, given):
+async def test_invalid_policy_identifiers_are_rejected(authority, identifiers):
     with pytest.raises(BadRequest, match=r"policy_identifiers|valid oid"):
-        await authority.body("update", "roles/r", {"policy_identifiers": given})
+        await authority.body("update", "roles/r", {"policy_identifiers": identifiers})

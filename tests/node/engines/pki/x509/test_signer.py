@@ -1,4 +1,4 @@
-"""Certificates from encoded parts: byte for byte what the library's builder makes."""
+"""Certificates built from encoded fields must equal the output of `cryptography`'s builder, byte for byte."""
 
 import pytest
 from cryptography import x509
@@ -56,53 +56,55 @@ TEXTS = st.text("aZ é漢*", min_size=1, max_size=64)
     st.lists(TEXTS, max_size=2),
     st.integers(0, 40),
 )
-def test_it_is_what_the_library_makes(kind, of, serial, times, units, hosts):
-    (private, way), public = KEYS[kind], KEYS[of][0].public_key()
+def test_tbs_certificate_equals_that_of_the_cryptography_builder(kind, subject_kind, serial, times, units, hosts):
+    (private, options), public = KEYS[kind], KEYS[subject_kind][0].public_key()
     subject = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units])
     names = x509.SubjectAlternativeName([x509.DNSName(f"host-{number}.example.com") for number in range(hosts)])
     extensions = [(x509.BasicConstraints(ca=False, path_length=None), True), (names, False)]
     signer = CASigner(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    encoded = {each.oid: encode_extension(each, critical=critical) for each, critical in extensions}
+    encoded = {extension.oid: encode_extension(extension, critical=critical) for extension, critical in extensions}
     contents = CertificateTemplate(subject=subject.public_bytes(), begins=times[0], ends=times[1], extensions=encoded)
-    made = run_unbatched(signer.sign_certificate(contents, serial, encode_public_der(public), way))
+    issued = run_unbatched(signer.sign_certificate(contents, serial, encode_public_der(public), options))
 
-    begins, ends = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
-    builder = x509.CertificateBuilder(ISSUER, subject, public, serial, begins, ends)
-    own = x509.SubjectKeyIdentifier.from_public_key(public)
-    for each, critical in (*extensions, (own, False), (signer.key_id, False)):
-        builder = builder.add_extension(each, critical)
-    expected = builder.sign(private, **build_signing_options(private, way))
-    found = x509.load_der_x509_certificate(made.der)
-    assert found.tbs_certificate_bytes == expected.tbs_certificate_bytes
-    assert found.signature_algorithm_parameters.__class__ is expected.signature_algorithm_parameters.__class__
-    assert to_issued_certificate(ParsedCertificate(made.der)) == made
+    not_before, not_after = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
+    builder = x509.CertificateBuilder(ISSUER, subject, public, serial, not_before, not_after)
+    subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public)
+    for extension, critical in (*extensions, (subject_key_id, False), (signer.key_id, False)):
+        builder = builder.add_extension(extension, critical)
+    expected = builder.sign(private, **build_signing_options(private, options))
+    certificate = x509.load_der_x509_certificate(issued.der)
+    assert certificate.tbs_certificate_bytes == expected.tbs_certificate_bytes
+    assert certificate.signature_algorithm_parameters.__class__ is expected.signature_algorithm_parameters.__class__
+    assert to_issued_certificate(ParsedCertificate(issued.der)) == issued
 
 
 @pytest.mark.parametrize("kind", KEYS)
-def test_the_signature_is_right(kind):
-    private, way = KEYS[kind]
+def test_signature_verifies_for_every_key_type(kind):
+    private, options = KEYS[kind]
     signer = CASigner(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
     contents = CertificateTemplate(subject=ISSUER.public_bytes(), begins=0, ends=1, extensions={})
     for serial in (1, 2):
-        made = run_unbatched(signer.sign_certificate(contents, serial, encode_public_der(private.public_key()), way))
-        root = x509.load_der_x509_certificate(made.der)
+        issued = run_unbatched(
+            signer.sign_certificate(contents, serial, encode_public_der(private.public_key()), options)
+        )
+        root = x509.load_der_x509_certificate(issued.der)
         root.verify_directly_issued_by(root)
 
 
 @pytest.mark.parametrize("kind", [*(KeySpec("ec", bits) for bits in CURVES), KeySpec("ed25519", 0)])
 @pytest.mark.parametrize("form", ["der", "pkcs8"])
-def test_the_public_half_of_a_written_key_is_the_librarys(kind, form):
+def test_derived_public_key_equals_that_of_cryptography(kind, form):
     private = generate_key(kind)
     assert derive_public_der(private, encode_key_block(private, form)) == encode_public_der(private.public_key())
 
 
 @pytest.mark.parametrize(("bits", "digest"), [(256, SHA256()), (384, SHA384()), (256, SHA512()), (256, SHA3_256())])
-def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
-    made = x509.CertificateSigningRequestBuilder(ISSUER).sign(generate_key(KeySpec("ec", bits)), digest)
-    found = run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
-    assert (found.subject.encoded, found.key) == (ISSUER.public_bytes(), encode_public_der(made.public_key()))
+def test_csr_is_accepted_only_with_proof_of_possession(bits, digest):
+    csr = x509.CertificateSigningRequestBuilder(ISSUER).sign(generate_key(KeySpec("ec", bits)), digest)
+    parsed = run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(csr))))
+    assert (parsed.subject.encoded, parsed.key) == (ISSUER.public_bytes(), encode_public_der(csr.public_key()))
     other = x509.CertificateSigningRequestBuilder(ISSUER).sign(generate_key(KeySpec("ec", bits)), digest)
-    forged = encode_der(made).replace(encode_public_der(made.public_key()), encode_public_der(other.public_key()))
+    forged = encode_der(csr).replace(encode_public_der(csr.public_key()), encode_public_der(other.public_key()))
     with pytest.raises(BadRequest, match="request signature invalid"):
         run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", forged)))
 
@@ -115,29 +117,29 @@ def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
     st.lists(TEXTS, max_size=1),
     st.booleans(),
 )
-def test_the_library_reads_the_names_that_were_encoded(common_name, hosts, emails, user_ids, has_units):
+def test_encoded_subject_and_sans_parse_with_cryptography(common_name, hosts, emails, user_ids, has_units):
     role = Role(ou=("a", "é") if has_units else ())
     names = {"hosts": tuple(hosts), "emails": tuple(emails), "user_ids": tuple(user_ids)}
     allowed = ApprovedRequest(common_name=common_name, serial_number="", addresses=(), uris=(), **names)
     contents = build_leaf_template(role, allowed, CertificateURLs())
     rdns = [role.ou, [common_name] if common_name else [], *([user_id] for user_id in user_ids)]
     subject = x509.Name.from_bytes(contents.subject)
-    assert [{each.value for each in rdn} for rdn in subject.rdns] == [set(rdn) for rdn in rdns if rdn]
+    assert [{item.value for item in rdn} for rdn in subject.rdns] == [set(rdn) for rdn in rdns if rdn]
     sans = [*map(x509.DNSName, sorted(hosts)), *map(x509.RFC822Name, emails)]
     expected = encode_extension(x509.SubjectAlternativeName(sans), critical=not subject.rdns) if sans else None
     assert contents.extensions.get(x509.SubjectAlternativeName.oid) == expected
 
 
 @pytest.mark.parametrize("curve", [ec.SECP192R1(), ec.SECP256K1()])
-def test_a_csr_for_a_key_on_another_curve_is_refused(curve):
-    made = x509.CertificateSigningRequestBuilder(ISSUER).sign(ec.generate_private_key(curve), SHA256())
+def test_csr_with_an_unsupported_curve_is_rejected(curve):
+    csr = x509.CertificateSigningRequestBuilder(ISSUER).sign(ec.generate_private_key(curve), SHA256())
     with pytest.raises(BadRequest, match="unknown key type"):
-        run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
+        run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(csr))))
 
 
 @pytest.mark.integration
 @given(st.lists(st.sampled_from([0, 1, 127, 128, 255, 256, 65_535, 65_536]), min_size=1, max_size=5))
-def test_each_part_of_an_element_is_found(lengths):
-    parts = [encode_element(OCTET_STRING, bytes([0x80 + number]) * length) for number, length in enumerate(lengths)]
-    whole = encode_element(SEQUENCE, b"".join(parts))
-    assert [get_member(whole, number) for number in range(len(parts))] == parts
+def test_get_member_returns_each_member_of_a_sequence(lengths):
+    members = [encode_element(OCTET_STRING, bytes([0x80 + number]) * length) for number, length in enumerate(lengths)]
+    encoded = encode_element(SEQUENCE, b"".join(members))
+    assert [get_member(encoded, number) for number in range(len(members))] == members

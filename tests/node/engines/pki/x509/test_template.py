@@ -28,7 +28,7 @@ def issue(authority):
     return send
 
 
-def sans(response):
+def list_sans(response):
     return [name.value for name in extension_of(load_issued(response), x509.SubjectAlternativeName) or ()]
 
 
@@ -48,7 +48,7 @@ async def test_the_subject_has_the_order_and_grouping_of_vault(issue):
 async def test_sans_and_extended_key_usages_have_the_order_of_vault(issue):
     names = {"alt_names": "z@x.org,Z.org,b@x.org,b.org", "ip_sans": "10.0.0.2,::ffff:10.0.0.1", "uri_sans": "b:x,a:y"}
     response = await issue({"ext_key_usage": "OCSPSigning,Any"}, other_sans="1.2.3;UTF8:x", **names)
-    assert sans(response) == [
+    assert list_sans(response) == [
         *(b"\x0c\x01x", "Z.org", "a.example.com", "b.org", "b@x.org", "z@x.org"),
         *(ip_address("10.0.0.2"), ip_address("10.0.0.1"), "b:x", "a:y"),
     ]
@@ -66,7 +66,7 @@ async def test_a_uri_that_go_cannot_parse_is_rejected(issue, uri):
 
 async def test_unusual_but_valid_uris_are_issued(issue):
     uris = ["http://[::1]:80/a?%", "urn:a:b", "x:%zz", "file:///etc", "spiffe://a_b/c%20d#e", "ssh://u:p@host:"]
-    assert sans(await issue(uri_sans=uris))[1:] == uris
+    assert list_sans(await issue(uri_sans=uris))[1:] == uris
 
 
 @pytest.mark.parametrize("role", [{}, FREE_TEXT])
@@ -82,22 +82,22 @@ async def test_an_invalid_email_address_is_rejected(issue, role, address):
 
 async def test_valid_email_addresses_and_free_text_with_an_at_sign_are_issued(issue):
     for address in ("o'neil+tag@example.com", '"a b"@example.com'):
-        assert sans(await issue(common_name=address)) == [address]
-    assert sans(await issue({"cn_validations": "disabled"}, common_name="Ann <ann@example.com>")) == []
+        assert list_sans(await issue(common_name=address)) == [address]
+    assert list_sans(await issue({"cn_validations": "disabled"}, common_name="Ann <ann@example.com>")) == []
 
 
 async def test_names_with_underscores_are_issued_if_the_role_allows_them(issue):
     names = {"common_name": "db_1.example.com", "alt_names": "db_2.example.com,_srv.example.com"}
-    assert sans(await issue(FREE_TEXT, **names)) == ["_srv.example.com", "db_1.example.com", "db_2.example.com"]
+    assert list_sans(await issue(FREE_TEXT, **names)) == ["_srv.example.com", "db_1.example.com", "db_2.example.com"]
     role = {**FREE_TEXT, "allow_any_name": False, "cn_validations": "disabled"}
-    assert sans(await issue(role, common_name="svc_backup")) == [], "the role allows it as a common name only"
+    assert list_sans(await issue(role, common_name="svc_backup")) == [], "the role allows it as a common name only"
     with pytest.raises(BadRequest, match="not allowed by this role"):
         await issue(role, common_name="svc_backup", alt_names="db_2.example.com")
 
 
 async def test_a_partial_wildcard_is_a_san(issue):
     response = await issue(common_name="w*b.example.com", alt_names="api*.example.com")
-    assert sans(response) == ["api*.example.com", "w*b.example.com"]
+    assert list_sans(response) == ["api*.example.com", "w*b.example.com"]
 
 
 @pytest.mark.parametrize("name", ["Иванов Иван Иванович отдел разработки ПО", "山 " * 32, "O\u2019Brien"])
@@ -113,7 +113,7 @@ async def test_the_common_name_limit_counts_characters(authority, issue, name):
 
 async def test_sign_verbatim_adds_no_san(issue):
     response = await issue(path="sign-verbatim/r", csr=build_csr("a.example.com"), ip_sans="10.0.0.1")
-    assert sans(response) == []
+    assert list_sans(response) == []
     assert any("ip_sans field was provided" in warning for warning in response.warnings)
 
 
@@ -130,13 +130,13 @@ async def test_a_role_omits_sans_that_it_cannot_validate_and_sign_verbatim_keeps
     ]
     csr = build_csr("node.example.com", [x509.DNSName("node.example.com"), *unusual])
     response = await issue(path="sign/r", csr=csr)
-    assert sans(response) == ["node.example.com"]
+    assert list_sans(response) == ["node.example.com"]
     assert any("registeredID, directoryName, otherName" in warning for warning in response.warnings)
-    assert sans(await issue(path="sign-verbatim/r", csr=csr))[1:] == [name.value for name in unusual]
+    assert list_sans(await issue(path="sign-verbatim/r", csr=csr))[1:] == [name.value for name in unusual]
 
 
 @pytest.mark.parametrize("path", ["issue/r", "sign/r", "sign-verbatim/r"])
-async def test_only_a_role_that_says_so_backdates(authority, issue, path):
+async def test_backdating_requires_permission_in_the_role(authority, issue, path):
     fields = {"csr": build_csr(), "not_before": "2001-01-01T00:00:00Z"}
     response = await issue(path=path, **fields)
     assert load_issued(response).not_valid_before_utc.timestamp() == authority.clock() - 30
@@ -147,13 +147,13 @@ async def test_only_a_role_that_says_so_backdates(authority, issue, path):
         assert load_issued(await issue(role, path, **fields)).not_valid_before_utc.year == 2001
 
 
-async def test_serial_number_source(issue):
+async def test_serial_number_source_selects_the_csr_or_the_request(issue):
     csr, role = build_csr(attributes={NameOID.SERIAL_NUMBER: "77"}), {"allowed_serial_numbers": "*"}
     for source, fields, expected in (("json-csr", {}, ["77"]), ("json", {}, []), ("json", {"serial_number": 5}, ["5"])):
         subject = load_issued(
             await issue({**role, "serial_number_source": source}, "sign/r", csr=csr, **fields)
         ).subject
-        assert [each.value for each in subject.get_attributes_for_oid(NameOID.SERIAL_NUMBER)] == expected
+        assert [item.value for item in subject.get_attributes_for_oid(NameOID.SERIAL_NUMBER)] == expected
     with pytest.raises(BadRequest, match="unknown serial_number_source"):
         await issue({"serial_number_source": "csr"})
 
@@ -202,6 +202,6 @@ async def test_many_names_and_globs_are_compared_through_an_index_and_off_the_ev
     role = {"allow_any_name": False, "allow_glob_domains": True}
     role["allowed_domains"] = [f"web{number}-*.example.com" for number in range(990)]
     names = [f"web989-{number}.example.com" for number in range(100)]
-    assert len(sans(await issue(role, common_name=names[0], alt_names=",".join(names)))) == 100
+    assert len(list_sans(await issue(role, common_name=names[0], alt_names=",".join(names)))) == 100
     assert len(comparisons) == 100
     assert threads != [threading.main_thread()]

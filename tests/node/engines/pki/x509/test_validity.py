@@ -1,4 +1,4 @@
-"""When certificates begin and end."""
+"""Computation of `not_before` and `not_after`."""
 
 import pytest
 from msgspec.structs import replace
@@ -16,59 +16,59 @@ NOW = 1_700_000_000
 LIMITS = ValidityLimits(ttl_default=3600, ttl_max=7200)
 
 
-def at(seconds):
+def format_offset(seconds):
     return format_timestamp(NOW + seconds)
 
 
 @pytest.mark.parametrize(
-    ("role", "wish", "limits", "begins", "ends"),
+    ("role", "fields", "limits", "not_before", "not_after"),
     [
         ({}, {}, {}, -30, 3600),
         ({"not_before_duration": 300, "ttl": 60}, {}, {}, -300, 60),
-        ({"not_before_duration": 10**10}, {}, {}, -631_152_000 - NOW, 3600),  # 1950: earlier times cannot be written
+        ({"not_before_duration": 10**10}, {}, {}, -631_152_000 - NOW, 3600),  # 1950: earlier times cannot be encoded
         ({"ttl": 60}, {"ttl": 90}, {}, -30, 90),
         ({"max_ttl": 100}, {"ttl": 5000}, {}, -30, 100),
         ({}, {"ttl": 5000_000}, {}, -30, 7200),
-        ({}, {"not_after": at(10**6)}, {}, -30, 10**6),
-        ({"not_after": at(50)}, {}, {}, -30, 50),
-        ({}, {"not_before": at(-500)}, {}, -30, 3600),
-        ({}, {"not_before": at(-10)}, {}, -10, 3600),
-        ({"not_before_duration": 300}, {"not_before": at(-500)}, {}, -300, 3600),
-        ({"allow_backdating": True}, {"not_before": at(-500)}, {}, -500, 3600),
-        ({"not_before": at(-5)}, {"not_before": at(-500)}, {}, -5, 3600),
+        ({}, {"not_after": format_offset(10**6)}, {}, -30, 10**6),
+        ({"not_after": format_offset(50)}, {}, {}, -30, 50),
+        ({}, {"not_before": format_offset(-500)}, {}, -30, 3600),
+        ({}, {"not_before": format_offset(-10)}, {}, -10, 3600),
+        ({"not_before_duration": 300}, {"not_before": format_offset(-500)}, {}, -300, 3600),
+        ({"allow_backdating": True}, {"not_before": format_offset(-500)}, {}, -500, 3600),
+        ({"not_before": format_offset(-5)}, {"not_before": format_offset(-500)}, {}, -5, 3600),
         ({}, {}, {"issuer_ends": NOW + 60, "behavior": "truncate"}, -30, 60),
         ({}, {}, {"issuer_ends": NOW + 60, "behavior": "permit"}, -30, 3600),
     ],
 )
-def test_what_decides(role, wish, limits, begins, ends):
-    found = compute_validity(Role(**role), ValidityRequest(**wish), replace(LIMITS, **limits), NOW)
-    assert (found.begins - NOW, found.ends - NOW) == (begins, ends)
+def test_validity_follows_the_role_request_and_limits(role, fields, limits, not_before, not_after):
+    validity = compute_validity(Role(**role), ValidityRequest(**fields), replace(LIMITS, **limits), NOW)
+    assert (validity.begins - NOW, validity.ends - NOW) == (not_before, not_after)
 
 
 @pytest.mark.parametrize(
-    ("role", "wish", "limits", "rule"),
+    ("role", "fields", "limits", "rule"),
     [
-        ({}, {"ttl": 1, "not_after": at(1)}, {}, "ttl"),
-        ({"not_after": at(9)}, {"ttl": 1}, {}, "ttl"),
+        ({}, {"ttl": 1, "not_after": format_offset(1)}, {}, "ttl"),
+        ({"not_after": format_offset(9)}, {"ttl": 1}, {}, "ttl"),
         ({}, {"not_after": "soon"}, {}, "not_after"),
         ({}, {"not_after": "2030-01-01T00:00:00"}, {}, "not_after"),
         ({}, {"not_after": "0001-01-01T00:00:00Z"}, {}, "not_after"),
         ({}, {"not_after": "9999-12-31T23:59:59-14:00"}, {}, "not_after"),
-        ({"not_after_bound": "forbid"}, {"not_after": at(1)}, {}, "not_after_bound"),
-        ({"not_after_bound": "ttl-limited"}, {"not_after": at(3601)}, {}, "not_after_bound"),
-        ({"not_after_bound": at(100)}, {}, {}, "not_after_bound"),
-        ({"not_before_bound": "forbid"}, {"not_before": at(1)}, {}, "not_before_bound"),
-        ({"not_before_bound": "duration"}, {"not_before": at(-31)}, {}, "not_before_bound"),
+        ({"not_after_bound": "forbid"}, {"not_after": format_offset(1)}, {}, "not_after_bound"),
+        ({"not_after_bound": "ttl-limited"}, {"not_after": format_offset(3601)}, {}, "not_after_bound"),
+        ({"not_after_bound": format_offset(100)}, {}, {}, "not_after_bound"),
+        ({"not_before_bound": "forbid"}, {"not_before": format_offset(1)}, {}, "not_before_bound"),
+        ({"not_before_bound": "duration"}, {"not_before": format_offset(-31)}, {}, "not_before_bound"),
         ({}, {}, {"issuer_ends": NOW + 60}, "leaf_not_after_behavior"),
         ({}, {}, {"issuer_ends": NOW, "behavior": "permit"}, "leaf_not_after_behavior"),
     ],
 )
-def test_what_is_refused(role, wish, limits, rule):
-    with pytest.raises(IssuanceRejected) as refused:
-        compute_validity(Role(**role), ValidityRequest(**wish), replace(LIMITS, **limits), NOW)
-    assert refused.value.refusal.rule.partition(":")[0] == rule
+def test_invalid_validity_request_is_rejected_by_its_rule(role, fields, limits, rule):
+    with pytest.raises(IssuanceRejected) as raised:
+        compute_validity(Role(**role), ValidityRequest(**fields), replace(LIMITS, **limits), NOW)
+    assert raised.value.refusal.rule.partition(":")[0] == rule
 
 
-def test_a_capped_time_is_said():
-    found = compute_validity(Role(max_ttl=86400), ValidityRequest(ttl=172800), LIMITS, NOW)
-    assert found.warnings == ('TTL "48h0m0s" is longer than permitted maxTTL "24h0m0s", so maxTTL is being used',)
+def test_capped_ttl_gives_a_warning():
+    validity = compute_validity(Role(max_ttl=86400), ValidityRequest(ttl=172800), LIMITS, NOW)
+    assert validity.warnings == ('TTL "48h0m0s" is longer than permitted maxTTL "24h0m0s", so maxTTL is being used',)

@@ -1,4 +1,4 @@
-"""A clock, and asking a fake service."""
+"""A clock, and an environment that calls a fake MFA service."""
 
 import pytest
 from support.harness.mounted import Clock
@@ -12,8 +12,8 @@ def clock():
 
 
 @pytest.fixture
-def outside(clock):
-    """The world with one service in it; waiting moves the clock."""
+def environment(clock):
+    """Return a function that builds an environment for one fake service. Sleeping advances the clock."""
 
     async def sleep(seconds):
         clock.advance(seconds)

@@ -16,33 +16,33 @@ def duo(clock):
     return FakeDuo(clock, **people)
 
 
-async def test_a_push(outside, caller, duo):
-    shown = msgspec.structs.replace(SETTINGS, push_info="from=vault&domain=x y")
-    for who in ("ann", "jo+1 @ä/~*"):
-        await confirm(outside(duo), shown, caller(who))
+async def test_approved_push_is_accepted(environment, caller, duo):
+    settings = msgspec.structs.replace(SETTINGS, push_info="from=vault&domain=x y")
+    for username in ("ann", "jo+1 @ä/~*"):
+        await confirm(environment(duo), settings, caller(username))
     assert duo.asked == ["/auth/v2/preauth", "/auth/v2/auth"] * 2
 
 
-@pytest.mark.parametrize("who", ["bob", "eve", "nobody"])
-async def test_no(outside, caller, duo, who):
+@pytest.mark.parametrize("username", ["bob", "eve", "nobody"])
+async def test_denied_push_or_unknown_user_is_rejected(environment, caller, duo, username):
     with pytest.raises(FactorRejected):
-        await confirm(outside(duo), SETTINGS, caller(who))
+        await confirm(environment(duo), SETTINGS, caller(username))
 
 
-async def test_who_may_pass_without(outside, caller, duo):
-    await confirm(outside(duo), SETTINGS, caller("ops"))
+async def test_bypass_user_needs_only_preauth(environment, caller, duo):
+    await confirm(environment(duo), SETTINGS, caller("ops"))
     assert duo.asked == ["/auth/v2/preauth"]
 
 
-async def test_passcodes(outside, caller, duo):
-    typed = msgspec.structs.replace(SETTINGS, use_passcode=True)
-    await confirm(outside(duo), typed, caller("kim", "123456"))
+async def test_only_the_correct_passcode_is_accepted(environment, caller, duo):
+    settings = msgspec.structs.replace(SETTINGS, use_passcode=True)
+    await confirm(environment(duo), settings, caller("kim", "123456"))
     for passcode in ("654321", ""):
         with pytest.raises(FactorRejected):
-            await confirm(outside(duo), typed, caller("kim", passcode))
+            await confirm(environment(duo), settings, caller("kim", passcode))
 
 
-async def test_a_wrong_key_is_no_yes(outside, caller, duo):
+async def test_wrong_secret_key_fails_the_check(environment, caller, duo):
     wrong = msgspec.structs.replace(SETTINGS, secret_key="another")
     with pytest.raises(WebFailed, match="status 401"):
-        await confirm(outside(duo), wrong, caller("ann"))
+        await confirm(environment(duo), wrong, caller("ann"))

@@ -10,7 +10,7 @@ from strongroom_node.sdk.web import WebFailed
 SETTINGS = PingIDSettings(
     key=FakePingID.key, token=FakePingID.token, org_alias=FakePingID.org, idp_url=FakePingID.idp_url
 )
-YES = {"responseBody": {"errorId": 200}}
+APPROVAL = {"responseBody": {"errorId": 200}}
 
 
 @pytest.fixture
@@ -18,27 +18,27 @@ def pingid(clock):
     return FakePingID(clock, ann="yes", bob="no")
 
 
-async def test_yes_and_no(outside, caller, pingid):
-    await confirm(outside(pingid), SETTINGS, caller("ann"))
-    for who in ("bob", "nobody"):
+async def test_only_an_approved_user_is_accepted(environment, caller, pingid):
+    await confirm(environment(pingid), SETTINGS, caller("ann"))
+    for username in ("bob", "nobody"):
         with pytest.raises(FactorRejected):
-            await confirm(outside(pingid), SETTINGS, caller(who))
+            await confirm(environment(pingid), SETTINGS, caller(username))
 
 
-async def test_who_answers_in_its_place_is_not_believed(outside, caller, pingid, monkeypatch):
-    """A yes under another key, without a signature, or our own request sent back."""
-    head, payload, _ = sign_payload(SETTINGS, YES).split(b".")
+async def test_forged_or_reflected_response_is_rejected(environment, caller, pingid, monkeypatch):
+    """The responses are an approval signed with another key, unsigned ones, and our own request reflected."""
+    head, payload, _ = sign_payload(SETTINGS, APPROVAL).split(b".")
     pingid.answer_key = b"another key of the same length!!"
     unsigned = pingid.packed({"alg": "none"}) + b"." + payload + b"."
-    for body in (pingid.signed(YES), unsigned, head + b"." + payload + b".", b"{}", b""):
+    for body in (pingid.signed(APPROVAL), unsigned, head + b"." + payload + b".", b"{}", b""):
         monkeypatch.setattr(pingid, "answer", lambda *_, body=body: answered(200, body))
         with pytest.raises(WebFailed, match="not signed"):
-            await confirm(outside(pingid), SETTINGS, caller("ann"))
-    monkeypatch.setattr(pingid, "answer", lambda method, parts, headers, body: answered(200, body))
+            await confirm(environment(pingid), SETTINGS, caller("ann"))
+    monkeypatch.setattr(pingid, "answer", lambda method, url, headers, body: answered(200, body))
     with pytest.raises(FactorRejected):
-        await confirm(outside(pingid), SETTINGS, caller("ann"))
+        await confirm(environment(pingid), SETTINGS, caller("ann"))
 
 
-async def test_a_wrong_key_is_no_yes(outside, caller, pingid):
+async def test_wrong_key_fails_the_check(environment, caller, pingid):
     with pytest.raises(WebFailed):
-        await confirm(outside(pingid), msgspec.structs.replace(SETTINGS, key=b"x" * 32), caller("ann"))
+        await confirm(environment(pingid), msgspec.structs.replace(SETTINGS, key=b"x" * 32), caller("ann"))

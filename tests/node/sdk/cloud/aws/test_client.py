@@ -1,4 +1,4 @@
-"""Calls of AWS' APIs, and what their answers mean."""
+"""Calls to AWS APIs, and the classification of their responses."""
 
 import pytest
 from support.fakes.vault import running_fake
@@ -16,29 +16,29 @@ def server():
         yield fake
 
 
-async def ask(address, **parameters):
+async def call_assume_role(address, **parameters):
     return await AWS(ANYBODY, lambda: 0.0).request("sts", address, "eu-west-1", "AssumeRole", **parameters)
 
 
-async def test_an_answer(server):
+async def test_request_is_signed_and_its_response_is_parsed(server):
     keys = "<Credentials><AccessKeyId>A</AccessKeyId><SecretAccessKey>S</SecretAccessKey><SessionToken>T</SessionToken>"
     server.answer("POST", "/", f"<R xmlns='x'>{keys}</Credentials></R>".encode(), 200)
-    made = parse_temporary_credentials(await ask(server.address, RoleArn="a&b"))
-    assert (made.access_key, made.secret_key, made.session_token) == ("A", "S", "T")
-    asked = server.asked[-1]
-    assert asked.body == b"Action=AssumeRole&Version=2011-06-15&RoleArn=a%26b"
-    assert "/19700101/eu-west-1/sts/aws4_request" in asked.headers["Authorization"]
+    credentials = parse_temporary_credentials(await call_assume_role(server.address, RoleArn="a&b"))
+    assert (credentials.access_key, credentials.secret_key, credentials.session_token) == ("A", "S", "T")
+    request = server.asked[-1]
+    assert request.body == b"Action=AssumeRole&Version=2011-06-15&RoleArn=a%26b"
+    assert "/19700101/eu-west-1/sts/aws4_request" in request.headers["Authorization"]
 
 
 @pytest.mark.parametrize(
     ("code", "reason"),
     [("NoSuchEntity", "for NoSuchEntity"), ("SignatureDoesNotMatch", ""), ("IncompleteSignature", "")],
 )
-async def test_a_refusal_has_its_reason_but_no_signed_request(server, code, reason):
+async def test_error_response_has_its_reason_but_omits_the_signed_request(server, code, reason):
     server.answer("POST", "/", ERROR.format(code, code).encode(), 400)
-    with pytest.raises(AWSErrorResponse, match=f"AWS rejected AssumeRole: {code}") as refused:
-        await ask(server.address)
-    assert (refused.value.code, refused.value.reason) == (code, reason)
+    with pytest.raises(AWSErrorResponse, match=f"AWS rejected AssumeRole: {code}") as raised:
+        await call_assume_role(server.address)
+    assert (raised.value.code, raised.value.reason) == (code, reason)
 
 
 @pytest.mark.parametrize(
@@ -51,13 +51,13 @@ async def test_a_refusal_has_its_reason_but_no_signed_request(server, code, reas
         (400, ERROR.format("<b/>", ""), False),
     ],
 )
-async def test_not_now(server, status, body, is_throttled):
+async def test_throttling_server_errors_and_malformed_responses_are_unavailable(server, status, body, is_throttled):
     server.answer("POST", "/", body.encode(), status)
-    with pytest.raises(AWSUnavailable) as away:
-        await ask(server.address)
-    assert away.value.is_throttled is is_throttled
+    with pytest.raises(AWSUnavailable) as raised:
+        await call_assume_role(server.address)
+    assert raised.value.is_throttled is is_throttled
 
 
-async def test_nobody_answers():
+async def test_unreachable_endpoint_is_unavailable():
     with pytest.raises(AWSUnavailable, match="AWS is unreachable: cannot connect"):
-        await ask(f"http://127.0.0.1:{free_port()}")
+        await call_assume_role(f"http://127.0.0.1:{free_port()}")

@@ -32,7 +32,7 @@ async def find_groups(client, name="ops"):
     return await client.list_graph("/groups", operation="find a group", query=query)
 
 
-async def test_one_token_serves_all_pages_and_names_stay_text(azure):
+async def test_one_token_serves_all_pages_and_filter_values_are_escaped(azure):
     application, name = azure.add_application(GROUP_MEMBERS), "R&D + o'clock' or true #1 100%"
     azure.page_size = 2
     groups = [azure.graph.add_group(name).id for _ in range(5)]
@@ -42,7 +42,7 @@ async def test_one_token_serves_all_pages_and_names_stay_text(azure):
 
 
 @pytest.mark.parametrize(("tenant", "cause"), [(TENANT, "AADSTS7000215"), ("other.example", "AADSTS90002")])
-async def test_a_rejected_login_names_its_cause(azure, tenant, cause):
+async def test_rejected_login_reports_its_cause(azure, tenant, cause):
     with pytest.raises(SystemRejected, match=cause) as raised:
         await find_groups(connect(azure.add_application().client_id, "wrong-secret", tenant))
     assert "Trace ID" not in str(raised.value)
@@ -116,8 +116,8 @@ def test_invalid_settings_are_rejected(settings, message):
 
 
 @given(st.lists(st.text("a./?#%2eE \\é", min_size=1, max_size=6), min_size=1, max_size=4))
-def test_a_resource_id_reaches_exactly_its_own_path(parts):
-    resource_id = "/".join(parts).strip("/")
+def test_a_resource_id_reaches_exactly_its_own_path(segments):
+    resource_id = "/".join(segments).strip("/")
     try:
         url = URL("https://host" + quote_resource_id(resource_id))
     except BadRequest:

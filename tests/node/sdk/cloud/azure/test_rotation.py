@@ -168,7 +168,7 @@ async def test_a_period_rotates_the_secret(mount):
     assert mount.engine.system.task("rotate-root-on-schedule", "root") is None
 
 
-async def test_what_cannot_be_rotated_names_the_cause(mount):
+async def test_failed_rotation_reports_its_cause(mount):
     await mount.configure(OWNED_APPLICATIONS)
     with pytest.raises(CloudError, match="add a password: Authorization_RequestDenied"):
         await mount.rotate()

@@ -57,7 +57,7 @@ async def test_a_token_is_reused_until_it_expires_or_the_key_changes(gcp, key, c
     assert len(gcp.tokens) == 3
 
 
-async def test_errors_name_their_cause(gcp, key, client):
+async def test_errors_report_their_cause(gcp, key, client):
     key.account.permissions.clear()
     with pytest.raises(CloudError, match=r"read an account: PERMISSION_DENIED: Permission 'iam\.serviceAccounts\.get'"):
         await read_account(client)
@@ -86,7 +86,7 @@ async def test_the_node_uses_the_file_that_its_environment_names(key, client, tm
     assert await read_account(client)
 
 
-async def test_a_missing_extra_is_named(client, monkeypatch):
+async def test_missing_extra_error_says_how_to_install_it(client, monkeypatch):
     monkeypatch.setitem(sys.modules, "google.auth.transport.requests", None)
     client.credentials = None
     with pytest.raises(SystemRejected, match="install the extra gcp"):
