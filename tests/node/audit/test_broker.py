@@ -30,7 +30,7 @@ class FakeWriter:
         return future
 
     @property
-    def told(self):
+    def summaries(self):
         return [(entry["type"], entry["request"]["path"], entry.get("error", "")) for entry in self.entries]
 
 
@@ -46,7 +46,7 @@ async def audited():
 async def test_every_request_is_recorded_before_and_after(audited):
     node, writer = audited
     await node.request("read", "sys/mounts")
-    assert writer.told == [("request", "sys/mounts", ""), ("response", "sys/mounts", "")]
+    assert writer.summaries == [("request", "sys/mounts", ""), ("response", "sys/mounts", "")]
 
 
 async def test_response_entry_reflects_the_current_data(audited):
@@ -79,7 +79,7 @@ async def test_denied_request_is_recorded_in_both_entries(audited):
     token = await node.token("p")
     writer.entries.clear()
     await node.expect_error("read", "sys/mounts", token)
-    assert [entry_type for entry_type, path, error in writer.told if "permission denied" in error] == [
+    assert [entry_type for entry_type, path, error in writer.summaries if "permission denied" in error] == [
         "request",
         "response",
     ]
@@ -90,7 +90,7 @@ async def test_invalid_token_is_recorded_only_as_a_hash(audited):
     node, writer = audited
     assert isinstance(await node.expect_error("read", "secret/data/x", "hvs.guessed"), errors.PermissionDenied)
     assert await node.expect_error("update", "sys/wrapping/unwrap", "hvs.guessed")
-    assert [entry_type for entry_type, *_ in writer.told] == ["request", "response"] * 2
+    assert [entry_type for entry_type, *_ in writer.summaries] == ["request", "response"] * 2
     assert "guessed" not in json.dumps(writer.entries)
 
 
@@ -123,7 +123,7 @@ async def test_devices_can_be_managed_while_auditing_fails(audited):
 async def test_seal_response_is_recorded(audited):
     node, writer = audited
     await node.request("update", "sys/seal")
-    assert writer.told == [("request", "sys/seal", ""), ("response", "sys/seal", "")]
+    assert writer.summaries == [("request", "sys/seal", ""), ("response", "sys/seal", "")]
 
 
 async def test_unencodable_entry_fails_only_its_own_request(audited):

@@ -20,7 +20,7 @@ class FakeSink:
     """Accepts lines, except on the calls whose numbers are in `failing`."""
 
     def __init__(self, *failing):
-        self.taken, self.calls, self.failing, self.closed = [], 0, failing, 0
+        self.received, self.calls, self.failing, self.closed = [], 0, failing, 0
 
     def open(self):
         pass
@@ -29,7 +29,7 @@ class FakeSink:
         self.calls += 1
         if self.calls in self.failing:
             raise SinkFailed("told to")
-        self.taken += [json.loads(line)["number"] for line in lines]
+        self.received += [json.loads(line)["number"] for line in lines]
 
     def close(self):
         self.closed += 1
@@ -71,7 +71,7 @@ async def test_records_are_delivered_in_order_and_once_despite_failures(spool):
     sink = FakeSink(1, 2, 5)
     fill(spool, *range(9))
     await deliver_all(spool, sink, later_numbers=[9, 10, 11])
-    assert sink.taken == list(range(12))
+    assert sink.received == list(range(12))
     assert sink.closed
 
 
@@ -81,7 +81,7 @@ async def test_delivery_resumes_at_its_stored_position(spool):
     fill(spool, 2, 3)
     sink = FakeSink()
     await deliver_all(spool, sink)
-    assert sink.taken == [2, 3]
+    assert sink.received == [2, 3]
 
 
 async def test_delivery_is_retried_until_the_sink_can_be_created(spool):
@@ -96,7 +96,7 @@ async def test_delivery_is_retried_until_the_sink_can_be_created(spool):
 
     fill(spool, 0)
     await deliver_all(spool, sink, create_sink=create_sink)
-    assert sink.taken == [0]
+    assert sink.received == [0]
 
 
 async def test_device_is_lagging_until_it_catches_up(spool, monkeypatch):
@@ -128,14 +128,14 @@ async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
     class BusySink(FakeSink):
         def write(self, lines):
             super().write(lines)
-            if len(self.taken) < 50:
-                fill(spool, len(self.taken))
+            if len(self.received) < 50:
+                fill(spool, len(self.received))
 
     sink = BusySink()
     fill(spool, 0)
     device_delivery = DeviceDelivery(DEVICE, lambda: sink, spool, lambda: lags.append(device_delivery.lag_seconds))
     task = asyncio.create_task(device_delivery.run())
-    while len(sink.taken) < 50:
+    while len(sink.received) < 50:
         await asyncio.sleep(0)
     await device_delivery.wait_until_delivered()
     task.cancel()

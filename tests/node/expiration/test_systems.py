@@ -27,12 +27,12 @@ class Outage:
     """Makes systems of a harness unreachable, and records the calls to them."""
 
     def __init__(self, harness, *systems):
-        self.away, self.asked, self.harness = set(systems), [], harness
+        self.unreachable, self.calls, self.harness = set(systems), [], harness
         harness.revoke_secret = self.revoke
 
     async def revoke(self, lease):
-        self.asked.append(lease.system)
-        if lease.system in self.away:
+        self.calls.append(lease.system)
+        if lease.system in self.unreachable:
             raise SystemUnreachable(f"{lease.system} cannot be reached")
         self.harness.revoked.append(lease.id)
 
@@ -58,9 +58,9 @@ async def test_outage_makes_no_lease_irrevocable_and_delays_no_other_system(harn
     await run_until(harness, start + 30 * MINUTE)
     leases = [harness.leases.get(lease_id) for lease_id in waiting]
     assert {(lease.attempts, lease.is_irrevocable) for lease in leases} == {(0, False)}
-    assert len(outage.asked) < 200  # the first 64 together, then one per minute
+    assert len(outage.calls) < 200  # the first 64 together, then one per minute
     harness.attach()  # another node takes over
-    outage.away.clear()
+    outage.unreachable.clear()
     await run_until(harness, start + 31 * MINUTE + 1)
     assert sorted(harness.revoked) == sorted([*waiting, other])
     assert harness.index.view.walk("held") == []
@@ -74,7 +74,7 @@ async def test_an_outage_costs_a_lease_two_writes(harness, owner):
     held = harness.index.view.index_of("id/" + lease_id)
     await run_until(harness, start + 30 * MINUTE)
     assert harness.index.view.index_of("id/" + lease_id) == held
-    outage.away.clear()
+    outage.unreachable.clear()
     await run_until(harness, start + 31 * MINUTE + 1)
     assert harness.leases.get_stored(lease_id) is None
 

@@ -18,13 +18,13 @@ class FakeEngine:
     """Returns the prepared results in order, and records the task names in `done`."""
 
     def __init__(self, harness, *results):
-        self.harness, self.answers, self.done = harness, list(results), []
+        self.harness, self.results, self.done = harness, list(results), []
         harness.run_task = self.run
 
     async def run(self, accessor, kind, name):
         assert (accessor, kind) == ("fake_1234", "rotate")
         self.done.append(name)
-        result = self.answers.pop(0) if self.answers else None
+        result = self.results.pop(0) if self.results else None
         if isinstance(result, Exception):
             raise result
         return None if result is None else self.harness.clock() + result

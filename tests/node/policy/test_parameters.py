@@ -56,7 +56,7 @@ def test_values_that_are_not_denied_pass():
     assert is_allowed("policies", ["dev", "ops"], denied=["boss"])
     assert is_allowed("policies", [], denied=["boss"])
     assert is_allowed("unknown", "BOSS", denied=["boss"]), (
-        "what has no type counts as it was sent: a secret's own fields"
+        "an undeclared field, such as a secret's key, is compared as sent"
     )
 
 

@@ -17,8 +17,8 @@ async def test_login_combines_the_role_and_secret_id_settings(roles):
     result = await roles.login("web", secret_id)
     assert (result.token.policies, result.token.ttl, result.token.type) == (("dev",), 60, "batch")
     assert result.token.bound_cidrs == ("127.0.0.1/32",)
-    assert result.metadata == {"host": "h1", "role_name": "web"}, "no secret id speaks for another role"
-    assert result.alias_metadata == {"role_name": "web"}, "policies have templates for it"
+    assert result.metadata == {"host": "h1", "role_name": "web"}, "secret ID metadata cannot override the role name"
+    assert result.alias_metadata == {"role_name": "web"}, "policy templates use the alias metadata"
     assert (result.alias, result.records) == ("web", ("role/web",))
 
 

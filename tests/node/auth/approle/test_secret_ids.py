@@ -9,7 +9,7 @@ async def test_secret_id_can_be_looked_up_and_destroyed_by_its_accessor(roles):
     await roles.role(secret_id_num_uses=5, secret_id_ttl="1h")
     response = await roles.request("update", "role/web/secret-id", {"ttl": 90, "metadata": {"k": "v"}})
     secret_id, accessor = response.data["secret_id"], response.data["secret_id_accessor"]
-    assert response.accessor == accessor, "told beside the wrapping token"
+    assert response.accessor == accessor, "the accessor is returned with the wrapping token"
     data = await roles.body("update", "role/web/secret-id/lookup", {"secret_id": secret_id})
     assert data == {
         "cidr_list": [],

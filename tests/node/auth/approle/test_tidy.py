@@ -22,7 +22,7 @@ async def test_tidy_deletes_only_expired_secret_ids(roles):
     roles.clock.advance(10)
     await ENGINE.periodic(roles.engine)
     assert len(list_secret_id_records(roles)) == 5, (
-        "three records of the one that still lives, two of the one that lives for ever"
+        "three records for the unexpired secret ID, two for the one without a TTL"
     )
     assert await roles.login("web", forever)
 

@@ -96,9 +96,9 @@ async def test_ocsp_servers_are_tried_in_order_or_must_all_agree(authority, can_
     ann, good, revoked = issue()
     assert await can_log_in(ann, good, revoked, ocsp_query_all_servers=True) is False
     ann, good, revoked = issue()
-    assert await can_log_in(ann, good, b"", ocsp_query_all_servers=True) is False, "one did not agree"
+    assert await can_log_in(ann, good, b"", ocsp_query_all_servers=True) is False, "one server gave no valid response"
     ann, good, revoked = issue()
-    assert await can_log_in(ann, b"", b"", b"", b"", good) is False, "four are asked"
+    assert await can_log_in(ann, b"", b"", b"", b"", good) is False, "at most four servers are queried"
 
 
 async def test_ocsp_response_is_cached_for_an_hour(authority, cert, server):

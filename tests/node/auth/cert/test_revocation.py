@@ -54,7 +54,7 @@ async def test_pending_mfa_login_is_invalidated_by_revocation_or_role_deletion(c
     login = await cert.login(ann)
     before = cert.standing(login)
     await cert.request("update", "crls/one", {"crl": to_pem(authority.revoke(bob, days=3))})
-    assert cert.standing(login) == before, "each list has a successor, which seldom names more"
+    assert cert.standing(login) == before, "a newer CRL without new entries keeps the login valid"
     for name, revoked in (("one", (ann,)), ("two", (ann, bob))):
         await cert.request("update", f"crls/{name}", {"crl": to_pem(authority.revoke(*revoked))})
         assert cert.standing(login) != before

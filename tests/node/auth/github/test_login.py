@@ -74,7 +74,7 @@ async def test_non_member_and_unknown_token_are_denied(mount, github):
         await login(mount, github.token("eve", ["other"], {"other": ["dev"]}))
     with pytest.raises(PermissionDenied, match="rejected the token"):
         await login(mount, "ghp_unknown")
-    assert github.asked[-1].path == "/user", "a bad token costs one question"
+    assert github.asked[-1].path == "/user", "an invalid token costs one request"
 
 
 async def test_organization_is_identified_by_its_id(mount, github):

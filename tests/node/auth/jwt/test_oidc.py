@@ -40,7 +40,7 @@ async def test_oidc_login_uses_pkce_and_userinfo_claims(oidc_mount, provider):
     assert (query["scope"], query["max_age"], query["code_challenge_method"]) == ("openid email", "60", "S256")
     result = await oidc_mount.finish(provider.browse(url), client_nonce="mine")
     assert (result.alias, result.groups) == ("ann@example.org", ["dev", "ops"])
-    assert result.metadata == {"role": "people", "dep": "vaults"}, "what only /userinfo tells is used too"
+    assert result.metadata == {"role": "people", "dep": "vaults"}, "claims from /userinfo are used too"
 
 
 @pytest.mark.parametrize("accepts_code_reuse", [False, True])
@@ -54,7 +54,7 @@ async def test_state_can_complete_only_one_login(oidc_mount, provider, accepts_c
     for code in (callback["code"], "another"):
         with pytest.raises(BadRequest, match="Expired or missing OAuth state"):
             await oidc_mount.finish({**callback, "code": code})
-    assert len(provider.asked) == request_count, "nobody was asked about it"
+    assert len(provider.asked) == request_count, "the provider must not be called"
 
 
 async def test_login_fails_if_the_role_is_deleted_during_the_callback(oidc_mount, provider, monkeypatch):

@@ -117,7 +117,7 @@ async def test_only_bound_service_accounts_log_in(mount, cluster):
     await expect_denial(mount, cluster.token(name="job"), message="service account name not authorized")
     await expect_denial(mount, cluster.token(name="WEB"))
     await expect_denial(mount, cluster.token(namespace="test"), message="namespace not authorized")
-    assert not cluster.asked, "refused before anybody was asked"
+    assert not cluster.asked, "the login is denied before the token review"
     bound = {"bound_service_account_names": ["web-*", "api"], "bound_service_account_namespaces": "team-*"}
     await mount.request("update", "role/teams", bound)
     assert await login(mount, cluster.token("team-a", "web-1"), "teams")

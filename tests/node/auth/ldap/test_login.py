@@ -57,7 +57,7 @@ async def test_wrong_password_and_unknown_user_are_indistinguishable(ldap, monke
         with pytest.raises(CredentialsInvalid) as raised:
             await ldap.login(name, password)
         assert raised.value.messages == (WRONG,)
-        assert len(binds) == 2, "the account that searches, and somebody"
+        assert len(binds) == 2, "one bind for the search, and one as a user"
 
 
 @pytest.mark.parametrize(
@@ -198,7 +198,7 @@ async def test_lockout_alias_is_derived_from_valid_usernames_only():
 
     assert alias("Ann") == "ann"
     for invalid_name in ("x" * 257, "ann ", "\ud800"):
-        assert alias(invalid_name) == "", "strangers cannot fill the memory that counts failures"
+        assert alias(invalid_name) == "", "invalid names must not fill the lockout counters"
 
 
 async def test_a_negative_page_size_disables_paging_and_reads_back(ldap):

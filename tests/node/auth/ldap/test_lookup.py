@@ -73,12 +73,12 @@ async def test_upn_login_resolves_token_groups():
     user = await authenticate(directory, config, "Ann", "right")
     assert directory.binds == ["Ann@example.org"]
     user = await authenticate(directory, config, "ann", "right")
-    assert (user.name, user.groups) == ("ann@example.org", ["group 1", "group 2"]), "one group is not for our eyes"
+    assert (user.name, user.groups) == ("ann@example.org", ["group 1", "group 2"]), "an unreadable group is skipped"
     assert user.former_names == ("Ann Lee",)
     assert await authenticate(directory, config, "ann", "wrong") is None
     with pytest.raises(BadRequest) as raised:
         await authenticate(directory, config, "ann", "busy")
-    assert not isinstance(raised.value, CredentialsInvalid), "a busy directory locks nobody out"
+    assert not isinstance(raised.value, CredentialsInvalid), "a busy directory must not cause a lockout"
 
 
 async def test_user_without_an_explicit_upn_logs_in():
@@ -106,10 +106,10 @@ async def test_users_with_the_same_cn_get_distinct_aliases():
     assert (user.name, user.former_names) == ("Operator", (first.dn,))
     silent = ActiveDirectory((b"op2", second))
     user = await authenticate(silent, config, "op2", "right")
-    assert user.name == second.dn, "where the directory does not say who else has a name, nobody has it alone"
+    assert user.name == second.dn, "a name is not unique unless the directory confirms it"
     impostor = Entry("CN=Eve,DC=a", {"cn": [first.dn.encode()]})
     user = await authenticate(ActiveDirectory((b"eve", impostor), (b"Operator", impostor)), config, "eve", "right")
-    assert user.name == impostor.dn, "nobody gets another's entity by taking a distinguished name for a name"
+    assert user.name == impostor.dn, "a cn that equals another user's DN must not select that entity"
 
 
 async def test_user_entry_does_not_count_as_its_own_group():
@@ -201,10 +201,10 @@ async def test_both_lowercase_sigmas_match_the_same_mapping(node):
         assert (await node.request("read", f"auth/ldap/users/{name}")).data["policies"] == ["deny"]
 
     await node.request("update", "auth/ldap/config", case_sensitive_names=True)
-    assert set(await policies("νικοσ.παππας")) == {"default"}, "where case counts, so does this"
+    assert set(await policies("νικοσ.παππας")) == {"default"}, "case-sensitive names also distinguish the sigmas"
     await node.request("update", "auth/ldap/users/νικοσ.παππας", policies="other")
     await node.request("update", "auth/ldap/config", case_sensitive_names=False)
-    assert set(await policies("ΝΙΚΟΣ.ΠΑΠΠΑΣ")) == {"default", "deny", "friend", "other"}, "both count"
+    assert set(await policies("ΝΙΚΟΣ.ΠΑΠΠΑΣ")) == {"default", "deny", "friend", "other"}, "both mappings apply"
     for remaining in (["νικος.παππας"], []):
         await node.request("delete", "auth/ldap/users/νικοσ.παππας")
         assert node.core.components.router.find("auth/ldap/").engine.view.list_page("user/") == [

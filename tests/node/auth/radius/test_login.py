@@ -65,7 +65,9 @@ async def test_case_variants_share_one_entity(monkeypatch):
         assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "Νικος", "νικοσ")} == {before}
         for names in (("Ann", "ann", "ANN"), ("STRAẞE", "straße")):
             assert len({await entity(name) for name in names}) == 1
-        assert len({await entity(name) for name in ("José", "jose", "strasse", "straße")}) == 4, "these may be others"
+        assert len({await entity(name) for name in ("José", "jose", "strasse", "straße")}) == 4, (
+            "these can be different users"
+        )
 
 
 async def test_both_lowercase_sigmas_match_the_same_mapping(radius, fake, monkeypatch):
@@ -109,7 +111,7 @@ async def test_login_failures_map_to_distinct_errors(radius, fake, monkeypatch):
     for name, password in (("ann", "wrong"), ("nobody", "ann-pw"), ("ann ", "ann-pw"), ("ａｎｎ", "ann-pw")):
         with pytest.raises(CredentialsInvalid, match="access denied by the authentication server"):
             await radius.login(name, password)
-    assert len(fake.asked) == 2, "other spellings of a name are not even asked for"
+    assert len(fake.asked) == 2, "alternative spellings never reach the server"
     with pytest.raises(PermissionDenied):
         await radius.login("ann", "ann-pw")
     for fields in ({"password": "x"}, {"username": "ann"}, {"username": "ann", "password": ""}):

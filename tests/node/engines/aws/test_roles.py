@@ -14,7 +14,7 @@ async def test_role_update_keeps_omitted_fields(node):
         "update", "aws/roles/r", credential_type="iam_user", policy_arns=ARN, policy_document='{ "a": 1 }'
     )
     assert (await node.request("read", "aws/roles/r")).data["user_path"] == "", (
-        "what nobody gave is a change to Terraform"
+        "a filled-in default would be a diff in Terraform"
     )
     await node.request("update", "aws/roles/r", user_path="/apps/", iam_groups="b,c")
     data = (await node.request("read", "aws/roles/r")).data

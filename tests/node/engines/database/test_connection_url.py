@@ -167,7 +167,7 @@ async def test_changing_the_host_requires_the_hidden_password_again():
         changes = {"connection_url": f"{SAFE}?sslmode=require", "max_connection_lifetime": "90s"}
         await node.request("update", "database/config/pg", **changes, **kind)
         details = (await node.request("read", "database/config/pg")).data["connection_details"]
-        assert details["max_connection_lifetime"] == "1m30s", "Terraform takes a text only"
+        assert details["max_connection_lifetime"] == "1m30s", "Terraform accepts only a string"
         other_url = SAFE.replace("@one", "@other")
         assert "provide the password too" in str(
             await node.expect_error("update", "database/config/pg", connection_url=other_url, **kind)

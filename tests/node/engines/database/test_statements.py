@@ -149,7 +149,7 @@ def test_unterminated_comments_are_scanned_in_linear_time():
 def test_schema_wide_grant_is_detected():
     assert is_schema_wide_grant("GRANT SELECT ON ALL TABLES IN SCHEMA public TO a")
     assert not is_schema_wide_grant("REVOKE SELECT ON ALL TABLES IN SCHEMA public FROM a")
-    assert not is_schema_wide_grant("ON ALL a IN SCHEMA " * 20_000), "and that is found at once"
+    assert not is_schema_wide_grant("ON ALL a IN SCHEMA " * 20_000), "the search must take linear time"
 
 
 @pytest.mark.parametrize(

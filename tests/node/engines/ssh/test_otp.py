@@ -63,7 +63,9 @@ async def test_templated_role_is_identified_by_its_own_name(ssh, role):
         await ssh.request("update", "creds/o", {"ip": "11.0.0.1", "username": "ann"})
     await role(cidr_list="10.0.0.0/8", allowed_users="{{identity.entity.name}}", allowed_users_template=True)
     data = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
-    assert (await ssh.body("update", "verify", {"otp": data["key"]}))["role_name"] == "o", "who has no such name"
+    assert (await ssh.body("update", "verify", {"otp": data["key"]}))["role_name"] == "o", (
+        "the template has no value for this caller"
+    )
 
 
 async def test_otp_is_not_stored_in_plaintext(ssh, role):
@@ -125,7 +127,7 @@ async def test_otp_from_an_earlier_release_verifies_once(ssh, role):
     """Earlier releases generated random UUIDs, and stored them under their SHA-256 hash."""
     data = await ssh.body("update", "creds/o", {"ip": "10.1.1.1"})
     (record,) = ssh.view.walk("otp/")
-    assert record.startswith(data["key"][:13].replace("-", "")), "those of one time stand together"
+    assert record.startswith(data["key"][:13].replace("-", "")), "storage keys sort by creation time"
     for password in ("0c5bbd1e-92b5-4ff5-a3b1-2f1c5f1c9e60", "a/../b"):
         with ssh.view.transaction() as tx:
             tx.put("otp/" + hashlib.sha256(password.encode()).hexdigest(), ssh.view.get("otp/" + record))

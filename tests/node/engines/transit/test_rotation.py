@@ -98,7 +98,7 @@ async def test_key_that_cannot_rotate_does_not_block_others(transit, clock, monk
     clock.advance(HOUR)
     calls_before = transit.system.blocking_calls
     await run_periodic(transit)
-    assert transit.system.blocking_calls == calls_before, "a key was made for nothing"
+    assert transit.system.blocking_calls == calls_before, "a key was generated needlessly"
     assert await read_latest_version(transit, "full") == 2
     assert await read_latest_version(transit, "other") == 2
     assert [name for name, _ in await list_due(transit)] == ["full", "other"]

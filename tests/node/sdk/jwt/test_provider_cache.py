@@ -17,15 +17,15 @@ from strongroom_node.sdk.web import WebFailed
 
 class Provider:
     def __init__(self):
-        self.clock, self.asked, self.is_away = Clock(), 0, False
-        self.known = ProviderCache(self.answer, self.clock)
+        self.clock, self.fetch_count, self.is_unreachable = Clock(), 0, False
+        self.cache = ProviderCache(self.fetch, self.clock)
 
-    async def answer(self):
-        self.asked += 1
+    async def fetch(self):
+        self.fetch_count += 1
         await asyncio.sleep(0)
-        if self.is_away:
+        if self.is_unreachable:
             raise WebFailed("cannot connect")
-        return self.asked
+        return self.fetch_count
 
 
 @pytest.fixture
@@ -34,33 +34,33 @@ def provider():
 
 
 async def test_concurrent_misses_share_one_fetch(provider):
-    assert await asyncio.gather(*(provider.known.get(lambda _: False) for _ in range(50))) == [1] * 50
+    assert await asyncio.gather(*(provider.cache.get(lambda _: False) for _ in range(50))) == [1] * 50
     provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
-    assert await asyncio.gather(*(provider.known.get(lambda _: False) for _ in range(50))) == [2] * 50
+    assert await asyncio.gather(*(provider.cache.get(lambda _: False) for _ in range(50))) == [2] * 50
 
 
 async def test_value_is_cached_for_its_ttl(provider):
     for seconds, expected in ((0, 1), (CACHE_TTL_SECONDS - 1, 1), (1, 2)):
         provider.clock.advance(seconds)
-        assert await provider.known.get() == expected
+        assert await provider.cache.get() == expected
 
 
 async def test_concurrent_callers_wait_for_one_fetch_of_a_stale_value(provider):
-    await provider.known.get()
+    await provider.cache.get()
     provider.clock.advance(STALE_SECONDS_MAX)
-    assert await asyncio.gather(*(provider.known.get() for _ in range(50))) == [2] * 50
+    assert await asyncio.gather(*(provider.cache.get() for _ in range(50))) == [2] * 50
 
 
 async def test_stale_value_is_served_for_a_limited_time_during_an_outage(provider):
-    await provider.known.get()
-    provider.is_away = True
+    await provider.cache.get()
+    provider.is_unreachable = True
     provider.clock.advance(STALE_SECONDS_MAX - 1)
-    assert await provider.known.get() == 1
+    assert await provider.cache.get() == 1
     provider.clock.advance(1)
     with pytest.raises(UpstreamFailed, match="cannot connect"):
-        await provider.known.get()
-    provider.is_away = False
+        await provider.cache.get()
+    provider.is_unreachable = False
     with pytest.raises(UpstreamFailed):
-        await provider.known.get()
+        await provider.cache.get()
     provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
-    assert await provider.known.get()
+    assert await provider.cache.get()

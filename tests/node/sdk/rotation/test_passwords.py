@@ -16,39 +16,39 @@ class Users:
     """An external system with users, and a node that crashes according to a script."""
 
     def __init__(self, passwords, script=()):
-        self.stored, self.there, self.made, self._script = passwords, {}, 0, iter(script)
+        self.stored, self.external, self.generated_count, self._script = passwords, {}, 0, iter(script)
 
-    def _happens(self):
+    def _next_event(self):
         return next(self._script, "")
 
     def make_password(self):
-        self.made += 1
-        return f"p{self.made}"
+        self.generated_count += 1
+        return f"p{self.generated_count}"
 
     async def store(self, before, after):
         assert before == self.stored
-        if self._happens() == "stop":
+        if self._next_event() == "stop":
             raise Stopped
         self.stored = after
 
     async def set_password(self, username, password):
-        event = self._happens()
+        event = self._next_event()
         if event == "stop":
             raise Stopped
         if event == "refuse":
             raise PasswordRefused
-        self.there[username] = password
+        self.external[username] = password
         if event == "stop after":
             raise Stopped
 
     async def log_in(self, username, password):
-        if self._happens().startswith("stop"):
+        if self._next_event().startswith("stop"):
             raise Stopped
-        if self.there.get(username) != password:
+        if self.external.get(username) != password:
             raise PasswordRefused
 
-    def lets_in(self, account, *other_passwords):
-        return self.there.get(account.username) in (account.password, *other_passwords)
+    def accepts(self, account, *other_passwords):
+        return self.external.get(account.username) in (account.password, *other_passwords)
 
 
 async def run(users, times):
@@ -70,12 +70,12 @@ async def test_the_password_of_one_user_is_never_lost(script):
     users = Users(ONE, script)
     for _ in range(8):
         await run(users, 1)
-        if users.there:
-            assert users.lets_in(users.stored.given, users.stored.next)
+        if users.external:
+            assert users.accepts(users.stored.given, users.stored.next)
     users._script = iter(())
     before = users.stored.given.password
     await run(users, 1)
-    assert users.lets_in(users.stored.given)
+    assert users.accepts(users.stored.given)
     assert users.stored.given.password != before
     assert (users.stored.next, users.stored.changed_at) == ("", 7.0)
 
@@ -89,9 +89,9 @@ async def test_alternating_user_stays_valid_until_the_second_rotation(script):
         await run(users, 1)
         if users.stored.given != read[-1]:
             read.append(users.stored.given)
-        assert all(users.lets_in(account) for account in read[-1:] if account.password)
+        assert all(users.accepts(account) for account in read[-1:] if account.password)
         if len(read) > 2 and not users.stored.next:
-            assert users.lets_in(read[-2])
+            assert users.accepts(read[-2])
     assert {account.username for account in read[1:]} <= {"app_a", "app_b"}
 
 
@@ -116,7 +116,7 @@ async def test_a_password_that_was_set_is_kept_however_often_the_login_fails():
     users = Unverifiable(ONE)
     for _ in range(4):
         await run(users, 1)
-        assert users.lets_in(users.stored.given, users.stored.next)
+        assert users.accepts(users.stored.given, users.stored.next)
 
 
 def test_a_rotation_stamped_in_the_future_does_not_postpone_the_next_one():

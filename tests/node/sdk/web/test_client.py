@@ -99,7 +99,7 @@ async def test_url_from_a_document_cannot_reach_internal_addresses(server, url, 
     reach_only(monkeypatch)
     with pytest.raises(web.WebFailed) as failed:
         await web.send_request("GET", url, named_by=f"{server.address}/v1/x")
-    assert "connect" not in str(failed.value), "nobody was asked"
+    assert "connect" not in str(failed.value), "no connection must be attempted"
     assert server.asked == []
 
 

@@ -36,7 +36,7 @@ class TestAWSKMS(SealSuite):
     stranger = pytest.fixture(lambda _self: ForeignSeal())
 
     @pytest.fixture
-    def given(self, moto, settings):
+    def settings(self, moto, settings):
         moto.make_key("alias/unseal")
         return {**settings, "kms_key_id": "alias/unseal"}
 

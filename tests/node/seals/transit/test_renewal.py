@@ -20,12 +20,12 @@ class FakeClient:
     """Returns prepared responses in order."""
 
     def __init__(self, *responses):
-        self.answers = list(responses)
-        self.asked = []
+        self.responses = list(responses)
+        self.requests = []
 
     async def post(self, path, body):
-        self.asked.append((path, body))
-        response = self.answers.pop(0)
+        self.requests.append((path, body))
+        response = self.responses.pop(0)
         if isinstance(response, Exception):
             raise response
         return TransitResponse(auth=response)
@@ -43,8 +43,8 @@ async def run_renewer(*responses):
 
     with capture_logs() as logs:
         await TransitTokenRenewer(client, sleep).run()
-    assert not client.answers
-    assert {path for path, _ in client.asked} == {"auth/token/renew-self"}
+    assert not client.responses
+    assert {path for path, _ in client.requests} == {"auth/token/renew-self"}
     return sleeps, [(entry["log_level"], entry["event"]) for entry in logs]
 
 

@@ -11,7 +11,7 @@ class ProviderHarness:
     def __init__(self, node):
         self.node = node
 
-    async def move_in(self):
+    async def set_up(self):
         node = self.node
         await node.policy("user", 'path "identity/oidc/*" { capabilities = ["read", "update"] }')
         await node.request("update", "sys/auth/userpass", type="userpass")
@@ -42,5 +42,5 @@ class ProviderHarness:
 async def harness():
     async with running_node(api_addr="http://127.0.0.1:8200") as node:
         harness = ProviderHarness(node)
-        await harness.move_in()
+        await harness.set_up()
         yield harness

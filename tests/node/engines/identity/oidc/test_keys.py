@@ -31,7 +31,7 @@ async def test_old_key_is_published_until_its_verification_ttl_expires(key):
     key.node.time += 1
     assert first not in await key.key_ids()
     await key.write("key/k/rotate", verification_ttl=0)
-    assert len(await key.key_ids()) == 2, "who says 0 means at once"
+    assert len(await key.key_ids()) == 2, "a TTL of 0 unpublishes the key immediately"
 
 
 async def test_key_rotates_automatically_after_its_rotation_period(key):
@@ -46,7 +46,7 @@ async def test_key_rotates_automatically_after_its_rotation_period(key):
     key.node.time += 10 * 3600
     await sweep()
     await sweep()
-    assert len(await key.key_ids()) == 3, "once after a long time away"
+    assert len(await key.key_ids()) == 3, "an overdue key rotates only once"
     await key.node.request("delete", "identity/oidc/key/k")
     key.node.time += 10 * 3600
     await sweep()
@@ -65,7 +65,7 @@ async def test_changing_the_algorithm_replaces_the_keys_immediately(key):
     keys = (await key.plain("read", ".well-known/keys"))[1]["keys"]
     assert [jwk["alg"] for jwk in keys] == ["EdDSA", "EdDSA", "ES256"]
     assert keys[2]["kid"] == first
-    assert (await key.read("key/k"))["rotation_period"] == 3600, "what was not given stays"
+    assert (await key.read("key/k"))["rotation_period"] == 3600, "an omitted field keeps its value"
 
 
 async def test_jwks_contains_no_private_key_parameters(harness):

@@ -78,10 +78,10 @@ async def test_codes_access_tokens_and_vault_tokens_are_not_interchangeable(app)
     access = (await app.tokens(code))[1]["access_token"]
     assert (await app.claims(access)) == (200, {"sub": app.harness.ann_id})
     assert (await app.tokens(access))[0] == 400
-    assert (await app.claims(app.harness.ann))[0] == 401, "a token of ours is no access token"
+    assert (await app.claims(app.harness.ann))[0] == 401, "a Vault token is not an access token"
     assert (await app.claims(access, "default"))[0] == 401
     error = await app.harness.node.expect_error("read", "identity/oidc/token/r", access)
-    assert "invalid token" in error.messages[0], "nor is an access token one of ours"
+    assert "invalid token" in error.messages[0], "an access token is not a Vault token"
 
 
 async def test_access_token_is_invalid_after_unassignment_expiry_or_client_deletion(app):

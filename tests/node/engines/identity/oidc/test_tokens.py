@@ -58,10 +58,10 @@ async def test_introspection_checks_audience_issuer_and_expiry(role):
     assert await is_active(role, id_token, client_id="app")
     assert not await is_active(role, id_token, client_id="other")
     await role.write("config", issuer="https://id.example")
-    assert not await is_active(role, id_token), "of another issuer"
+    assert not await is_active(role, id_token), "the issuer changed"
     await role.write("config", issuer="")
     role.node.time += 600
-    assert not await is_active(role, id_token), "at its end"
+    assert not await is_active(role, id_token), "the token has expired"
 
 
 async def test_token_is_inactive_once_its_entity_is_disabled(role):

@@ -575,7 +575,7 @@ async def test_external_account_binding_is_required_and_single_use(acme):
     assert (await client.register(externalAccountBinding=client.bind(binding)))[0] == 201
     second_client = Client(acme, BASE)
     assert (await second_client.register(externalAccountBinding=second_client.bind(binding)))[0] == 403, (
-        "it is good once"
+        "a binding is single-use"
     )
     assert (await client.post("orders"))[0] == 200
 
@@ -658,7 +658,7 @@ async def test_expired_orders_and_unused_accounts_are_deleted(acme, client):
     await run_periodic_work(acme.engine)
     assert [key.partition("/")[0] for key in acme.view.walk("acme")] == ["account", "owner", "secret"]
     assert (await client.post("orders"))[1]["type"].endswith("accountDoesNotExist"), "it never got a certificate"
-    assert (await client.register())[0] == 201, "and may begin anew"
+    assert (await client.register())[0] == 201, "the key can register again"
     other.nonce = ""
     assert (await other.post("orders"))[0] == 200
 

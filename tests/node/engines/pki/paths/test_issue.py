@@ -156,7 +156,7 @@ async def test_issue_returns_a_matching_key_certificate_and_chain(authority, rol
     assert certificate.serial_number.bit_length() <= 159
     minute, second = divmod(int(authority.clock()), 60)
     time_prefix = minute << 8 | second
-    assert certificate.serial_number >> 120 == time_prefix, "certificates of one time stand together in the store"
+    assert certificate.serial_number >> 120 == time_prefix, "serial numbers sort by issue time"
 
 
 async def test_issue_supports_pem_bundle_der_and_removing_roots(authority, role):

@@ -115,7 +115,7 @@ async def test_bundle_import_is_atomic_and_idempotent(pki, authority):
     assert list(imported["mapping"].values()) == imported["imported_keys"]
     reimported = await pki.body("update", "config/ca", {"pem_bundle": exported["certificate"]})
     assert reimported["existing_issuers"] == imported["imported_issuers"]
-    assert (await pki.request("read", "crl")).raw.status == 200, "its first revocation list is there"
+    assert (await pki.request("read", "crl")).raw.status == 200, "the import publishes a CRL"
 
 
 @pytest.mark.filterwarnings("ignore:Parsed a serial number")

@@ -72,7 +72,7 @@ async def test_revoke_returns_after_the_crl_contains_the_entry(authority, issue)
     assert await read_revoked_serials(authority) == {parse_serial(first)}
     authority.clock.advance(5)
     assert await authority.body("update", "revoke", {"serial_number": first["serial_number"]}) == revocation, (
-        "twice is once"
+        "revocation is idempotent"
     )
     await authority.body("update", "revoke", {"serial_number": second["serial_number"].replace(":", "-").upper()})
     assert await read_revoked_serials(authority) == {parse_serial(first), parse_serial(second)}
@@ -193,7 +193,7 @@ async def test_lease_revocation_revokes_only_an_unexpired_certificate(authority,
     later = await authority.request("update", "issue/r", {"common_name": "a.test"})
     authority.clock.advance(DAY + 1)
     await secret.revoke(authority.engine, Request(Operation.REVOKE, "", secret_data=later.secret.internal))
-    assert await read_revoked_serials(authority) == {parse_serial(response.data)}, "it had ended by itself"
+    assert await read_revoked_serials(authority) == {parse_serial(response.data)}, "the certificate had already expired"
 
 
 async def test_the_lease_of_a_deleted_ca_can_be_revoked(authority, issue):
@@ -261,7 +261,7 @@ async def test_delta_crl_lists_revocations_until_the_next_complete_crl(authority
     await authority.request("update", "revoke", {"serial_number": data["serial_number"]})
     assert await read_revoked_serials(authority) == await read_revoked_serials(authority, "crl/delta") == set()
     await run_periodic_work(authority.engine)
-    assert await read_revoked_serials(authority, "crl/delta") == set(), "it is not time yet"
+    assert await read_revoked_serials(authority, "crl/delta") == set(), "the rebuild interval has not passed"
     authority.clock.advance(601)
     await run_periodic_work(authority.engine)
     assert (await read_revoked_serials(authority), await read_revoked_serials(authority, "crl/delta")) == (

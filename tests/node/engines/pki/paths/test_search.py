@@ -38,7 +38,7 @@ async def test_inventory_filters_by_name_role_issuer_and_expiry(authority, issue
     assert await search_inventory(authority, name="X.org") == [second]
     assert await search_inventory(authority, role="s") == [second]
     assert await search_inventory(authority, name="le.com") == []
-    assert (await search_inventory(authority))[:3] == [third, second, first], "in the order in which they end"
+    assert (await search_inventory(authority))[:3] == [third, second, first], "results are ordered by expiry"
     soon = format_timestamp(int(authority.clock()) + int(2.5 * DAY))
     assert await search_inventory(authority, ends_before=soon) == [third, second]
     issuer = (await authority.body("read", "config/issuers"))["default"]

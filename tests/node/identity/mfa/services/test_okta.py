@@ -17,7 +17,7 @@ def okta(clock):
 
 async def test_push_is_polled_until_it_is_approved(environment, caller, okta):
     await confirm(environment(okta), SETTINGS, caller("ann@x.example"))
-    assert okta.asked[-1].endswith("/factors/f-push/transactions/t-1"), "and not where the answer would lead the token"
+    assert okta.asked[-1].endswith("/factors/f-push/transactions/t-1"), "the URL in the response must not be followed"
     assert okta.asked[0] == "/api/v1/users/ann%40x.example"
 
 
