@@ -69,6 +69,8 @@ class LoginProcessor:
                 await self._require_mfa(enforcements, entity_id, factors, request.remote_address)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
+            if not self._components.identity.is_active(entity_id):  # it may have been disabled during a push
+                raise PermissionDenied
             require_unchanged(changes, self._get_record_indexes(mount, changes))
         await self._issue_token(login, entity_id, mount, request.path, response)
 

@@ -171,3 +171,40 @@ async def test_a_payload_in_base64_is_short(node):
     short = base64.b64encode(b'{"a":["1"]}').decode()
     refusal = await node.expect_error("update", "sys/mfa/validate", "", mfa_request_id="x", mfa_payload=short)
     assert refusal.messages == ("invalid request ID",)
+
+
+async def test_enforcement_on_a_parent_group_applies_to_members_of_its_subgroups(node, guarded):
+    method, _ = guarded
+    await node.request("delete", "identity/mfa/login-enforcement/all")
+    members = [(await log_in(node, alias="ann")).entity_id]
+    team = (await node.request("update", "identity/group", name="team", member_entity_ids=members)).data["id"]
+    parent = (await node.request("update", "identity/group", name="parent", member_group_ids=[team])).data["id"]
+    for group in (team, parent):
+        await node.request(
+            "update", "identity/mfa/login-enforcement/group", mfa_method_ids=[method], identity_group_ids=[group]
+        )
+        assert not (await log_in(node, alias="ann")).client_token
+        assert (await log_in(node, alias="bob")).client_token
+
+
+async def test_concurrent_validations_of_one_login_issue_one_token(node, guarded, monkeypatch):
+    auth = await log_in(node, alias="ann")
+
+    async def validate_concurrently(*_arguments):
+        monkeypatch.undo()
+        assert (await validate(node, auth, **{guarded[0]: [guarded[1].passcode()]})).client_token
+
+    monkeypatch.setattr(node.core.logins.gate, "validate", validate_concurrently)
+    with pytest.raises(BadRequest, match="invalid request ID"):
+        await validate(node, auth, phone=["1"])
+
+
+@pytest.mark.parametrize("is_two_phase", [True, False])
+async def test_entity_disabled_during_the_validation_gets_no_token(node, guarded, monkeypatch, is_two_phase):
+    async def disable_entity(_enforcements, user, _factors):
+        await node.request("update", f"identity/entity/id/{user.identity.id}", disabled=True)
+
+    auth = await log_in(node, alias="ann")
+    monkeypatch.setattr(node.core.logins.gate, "validate", disable_entity)
+    with pytest.raises(PermissionDenied):
+        await (validate(node, auth, phone=["1"]) if is_two_phase else with_header(node, "phone"))
