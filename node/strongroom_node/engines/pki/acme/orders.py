@@ -237,6 +237,8 @@ async def finalize_order(call: ACMERequest) -> Response:
         account = ACCOUNTS.get(tx, call.account_id)
         if ORDERS.get(tx, key) != order or account is None or store is None:
             raise ACMEProblem("orderNotReady", "the order was finalized by another request")
+        if account.status != "valid":
+            raise ACMEProblem("unauthorized", f"the account is {account.status}")
         store(tx)
         ORDERS.put(tx, key, order, done)
         untrack_open_order(tx, key, order.expires)

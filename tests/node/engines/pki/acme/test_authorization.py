@@ -1,0 +1,122 @@
+"""An ACME account reaches only its own resources, and only while they and the account are valid."""
+
+import json
+
+import msgspec
+import pytest
+from joserfc.jwk import ECKey
+from support.fakes.acme import Client, jws, make_csr
+
+from strongroom_node.engines.pki.acme import orders
+from strongroom_node.engines.pki.acme.records import AUTHORIZATIONS
+
+BASE = "https://pki.example/v1/pki"
+
+
+@pytest.fixture
+async def client(authority):
+    await authority.request("update", "config/cluster", {"path": BASE})
+    await authority.request("update", "config/acme", {"enabled": True})
+    return await register(authority)
+
+
+async def register(mount):
+    client = Client(mount, BASE)
+    assert (await client.register())[0] == 201
+    return client
+
+
+async def create_ready_order(client):
+    """Create an order for `a.test` whose authorization is valid, without running a challenge."""
+    _, order, _ = await client.order("a.test")
+    name = order["authorizations"][0].rpartition("/")[2]
+    with client.mounted.engine.view.transaction() as tx:
+        pending = AUTHORIZATIONS.get(tx, name)
+        AUTHORIZATIONS.put(tx, name, pending, msgspec.structs.replace(pending, status="valid", tried="http-01"))
+    await tx.commit()
+    return order
+
+
+async def expect_problem(client, url, payload=None):
+    status, problem, _ = await client.post(url, payload)
+    assert status >= 400
+    return problem["type"].rpartition(":")[2]
+
+
+async def test_account_url_of_another_account_is_rejected(authority, client):
+    assert await expect_problem(await register(authority), client.kid, {"status": "deactivated"}) == "unauthorized"
+
+
+async def test_authorization_and_order_of_another_account_are_not_found(authority, client):
+    order = await create_ready_order(client)
+    other = await register(authority)
+    assert (await other.post(order["authorizations"][0], {"status": "deactivated"}))[0] == 404
+    assert (await other.post(order["finalize"], {"csr": make_csr(["a.test"])}))[0] == 404
+
+
+async def test_account_is_unknown_at_another_directory(authority, client):
+    await authority.request("update", "roles/web", {"allow_any_name": True})
+    client.directory = "roles/web/acme"
+    client.kid = client.kid.replace("/acme/", "/roles/web/acme/")
+    assert await expect_problem(client, "orders") == "accountDoesNotExist"
+
+
+async def test_deactivated_account_cannot_register_again(client):
+    await client.post(client.kid, {"status": "deactivated"})
+    assert (await client.register())[0] == 403
+
+
+async def test_wildcard_cannot_be_validated_over_http(client):
+    _, order, _ = await client.order("*.a.test")
+    _, authorization, _ = await client.post(order["authorizations"][0])
+    url = authorization["challenges"][0]["url"].replace("dns-01", "http-01")
+    assert (await client.post(url))[0] == 404
+
+
+async def test_expired_order_is_not_finalized(authority, client):
+    order = await create_ready_order(client)
+    authority.clock.advance(orders.ORDER_TTL_SECONDS)
+    client.nonce = ""
+    assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "orderNotReady"
+
+
+async def test_order_with_a_deactivated_authorization_is_not_finalized(client):
+    order = await create_ready_order(client)
+    await client.post(order["authorizations"][0], {"status": "deactivated"})
+    assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "orderNotReady"
+
+
+async def test_account_revoked_during_the_signing_gets_no_certificate(authority, client, monkeypatch):
+    order = await create_ready_order(client)
+    run_steps = authority.engine.run_steps
+
+    async def revoke_account(*arguments):
+        key_id = client.kid.rpartition("/")[2]
+        await authority.request("update", f"acme/mgmt/account/keyid/{key_id}", {"status": "revoked"})
+        return await run_steps(*arguments)
+
+    monkeypatch.setattr(authority.engine, "run_steps", revoke_account)
+    assert await expect_problem(client, order["finalize"], {"csr": make_csr(["a.test"])}) == "unauthorized"
+
+
+@pytest.mark.parametrize("fault", ["account", "url", "old key", "signature", "key in use"])
+async def test_invalid_key_change_keeps_the_old_key(authority, client, fault):
+    other = await register(authority)
+    key = other.key if fault == "key in use" else ECKey.generate_key("P-256")
+    header = {
+        "alg": "ES256",
+        "jwk": key.as_dict(private=False),
+        "url": f"{BASE}/acme/{'orders' if fault == 'url' else 'key-change'}",
+    }
+    payload = {
+        "account": (other if fault == "account" else client).kid,
+        "oldKey": (other if fault == "old key" else client).key.as_dict(private=False),
+    }
+    inner = jws(header, json.dumps(payload).encode(), client.key if fault == "signature" else key)
+    assert await expect_problem(client, "key-change", inner) == "malformed"
+    assert (await client.post("orders"))[0] == 200
+
+
+async def test_external_binding_for_another_key_is_rejected(authority, client):
+    binding = client.bind(await authority.body("update", "acme/new-eab"))
+    assert (await Client(authority, BASE).register(externalAccountBinding=binding))[0] == 403
