@@ -129,3 +129,19 @@ def test_oversized_role_id_is_not_tracked_for_lockout():
 
     assert alias("web") == "web"
     assert alias("x" * 257) == ""
+
+
+async def test_login_outside_the_token_cidrs_of_the_role_is_denied_and_consumes_no_use(roles):
+    await roles.role(token_bound_cidrs="10.0.0.0/24", secret_id_num_uses=1)
+    secret_id = await roles.secret_id()
+    with pytest.raises(PermissionDenied):
+        await roles.login("web", secret_id, "10.0.1.0")
+    assert await roles.login("web", secret_id, "10.0.0.255")
+
+
+async def test_secret_id_is_denied_once_none_of_its_token_cidrs_is_within_those_of_the_role(roles):
+    await roles.role(token_bound_cidrs="10.0.0.0/8")
+    secret_id = await roles.secret_id(token_bound_cidrs="10.1.0.0/16")
+    await roles.role(token_bound_cidrs="10.2.0.0/16")
+    with pytest.raises(PermissionDenied):  # an empty list of CIDRs would bind the token to nothing
+        await roles.login("web", secret_id, "10.2.0.1")

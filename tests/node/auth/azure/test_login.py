@@ -6,6 +6,7 @@ import pytest
 from joserfc.jwk import RSAKey
 from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
 
+from strongroom_node.auth.azure import login
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
 
 VM, SCALE_SET = "Microsoft.Compute/virtualMachines", "Microsoft.Compute/virtualMachineScaleSets"
@@ -277,3 +278,25 @@ async def test_variables_supply_missing_settings(node, azure, vm, monkeypatch):
 async def test_invalid_settings_are_rejected(node, path, fields, message):
     with pytest.raises(BadRequest, match=message):
         await node.request("update", f"auth/azure/{path}", **fields)
+
+
+@pytest.mark.parametrize(("path", "fields"), [("role/app", {"policies": "less"}), ("config", {"resource": "api://b"})])
+async def test_login_fails_if_its_settings_change_while_azure_is_queried(node, azure, vm, monkeypatch, path, fields):
+    async def change_settings(_engine, _role, _claims, named):
+        await node.request("update", f"auth/azure/{path}", **fields)
+        return named
+
+    await write_role(node, bound_resource_groups="web")
+    monkeypatch.setattr(login, "verify_resource", change_settings)
+    with pytest.raises(BadRequest, match="changed during the login"):
+        await log_in(node, azure.issue_token(vm), vm_name="web")
+
+
+async def test_a_workload_identity_does_not_satisfy_a_scale_set_binding(node, azure, permit):
+    permit(READ_SCALE_SETS, READ_IDENTITIES)
+    await write_role(node, bound_scale_sets="web")
+    azure.add_resource("web", SCALE_SET, "web")
+    unassigned = azure.add_user_identity("web", "identity")
+    token = azure.issue_token(unassigned, xms_az_rid=azure.arm.build_id("web", SCALE_SET, "web"))
+    with pytest.raises(BadRequest, match="neither token object id"):
+        await log_in(node, token, vmss_name="web")

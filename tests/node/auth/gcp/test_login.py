@@ -6,6 +6,7 @@ from support.fakes.gcp import PROJECT
 from support.fakes.gcp.iam import SigningKey
 from support.fakes.gcp.mounts import running_gcp_node
 
+from strongroom_node.auth.gcp import login
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
 
 pytestmark = pytest.mark.integration
@@ -244,3 +245,23 @@ async def test_custom_endpoints_replace_those_of_google(node, gcp, web):
         )
         gcp.inject(f"{service}-vpc", status=403)
         assert "injected" in await explain_rejection(node, sign(node, web), Exception)
+
+
+async def test_login_fails_if_the_role_changes_while_gcp_is_queried(node, web, monkeypatch):
+    verify_token = login.verify_token
+
+    async def change_role(*arguments):
+        await write_role(node, token_policies="less")
+        return await verify_token(*arguments)
+
+    await write_role(node, type="iam", bound_service_accounts=web.email)
+    monkeypatch.setattr(login, "verify_token", change_role)
+    assert "changed during the login" in await explain_rejection(node, sign(node, web))
+
+
+async def test_an_account_token_is_not_renewed_by_a_role_recreated_for_instances(node, web):
+    await write_role(node, type="iam", bound_service_accounts=web.email)
+    auth = await log_in(node, sign(node, web))
+    await node.request("delete", "auth/gcp/role/web")
+    await write_role(node, type="gce", bound_zones="us-east1-b")
+    assert "no longer exists" in await explain_failed_renewal(node, auth)

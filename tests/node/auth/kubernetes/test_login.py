@@ -353,3 +353,12 @@ async def test_renewal_survives_an_outage_of_the_api(mount, cluster, monkeypatch
         for host in (f"http://127.0.0.1:{free_port()}", failing.address, f"http://127.0.0.1:{silent.getsockname()[1]}"):
             await mount.request("update", "config", {"kubernetes_host": host})
             assert (await ENGINE.renew_login(mount.engine, request)).login.token.policies == ("p",)
+
+
+async def test_login_fails_if_the_config_changes_during_the_token_review(mount, cluster, monkeypatch):
+    async def change_config(*_arguments):
+        await mount.request("update", "config", {"kubernetes_host": "https://other.test"})
+
+    monkeypatch.setattr(login_module, "review_token", change_config)
+    with pytest.raises(BadRequest, match="changed during the login"):
+        await login(mount, cluster.token())

@@ -10,7 +10,7 @@ from support.harness.node import running_node
 from support.servers.server import BINARY, clean_environment, running_dev
 
 from strongroom_node.auth.okta import login
-from strongroom_node.sdk.errors import CredentialsInvalid, Unavailable, UpstreamFailed
+from strongroom_node.sdk.errors import CredentialsInvalid, PermissionDenied, Unavailable, UpstreamFailed
 
 pytestmark = pytest.mark.integration
 
@@ -139,3 +139,39 @@ def test_hvac_configures_the_method_and_the_cli_shows_a_number_challenge(okta, p
             assert "shop" in cli.stdout.read()
         assert cli.returncode == 0
         assert PASSWORD not in server.log
+
+
+async def test_password_is_not_sent_to_okta_from_outside_the_bound_cidrs(node, okta):
+    await node.request("update", "auth/okta/config", token_bound_cidrs="10.0.0.0/8")
+    assert isinstance(await node.expect_error(*LOGIN, password=PASSWORD), PermissionDenied)
+    assert not okta.requests
+
+
+async def test_empty_password_and_padded_username_are_not_sent_to_okta(node, okta):
+    assert "missing password" in str(await node.expect_error(*LOGIN, password=""))
+    padded = await node.expect_error("update", "auth/okta/login/a\N{SOFT HYPHEN}nn", "", password=PASSWORD)
+    assert isinstance(padded, CredentialsInvalid)
+    assert not okta.requests
+
+
+async def test_login_fails_if_the_config_changes_while_okta_is_queried(node, monkeypatch):
+    async def change_config(_api, _user_id):
+        await node.request("update", "auth/okta/config", token_policies="less")
+        return []
+
+    monkeypatch.setattr(login.OktaAPI, "list_groups", change_config)
+    assert "changed during the login" in str(await node.expect_error(*LOGIN, password=PASSWORD))
+
+
+async def test_logins_in_flight_are_limited_and_a_failed_one_frees_its_slot(node, monkeypatch):
+    errors = []
+
+    async def log_in_concurrently(_api, _user_id):
+        errors.append(await node.expect_error(*LOGIN, password="wrong"))
+        return []
+
+    monkeypatch.setattr(login, "LOGINS_IN_FLIGHT_MAX", 1)
+    monkeypatch.setattr(login.OktaAPI, "list_groups", log_in_concurrently)
+    await node.expect_error(*LOGIN, password="wrong")
+    assert (await node.request(*LOGIN, password=PASSWORD)).auth
+    assert "too many logins" in str(errors[0])
