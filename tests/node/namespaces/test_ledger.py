@@ -1,14 +1,17 @@
 """Usage is exact, and limits apply to a whole subtree."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from random import Random
 
 import pytest
 from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.harness.node import running_node
 
 from strongroom_node.namespaces import descendants, ledger
+from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import RequestError, TooManyRequests
+from strongroom_node.sdk.path import Path
 
 COUNTS = ("bytes", "leases", "mounts", "namespaces")
 
@@ -130,6 +133,39 @@ async def test_a_tenant_at_its_byte_limit_can_shrink_and_revoke_but_not_grow(nod
     await node.request("read", "a/accounts/creds", admin)
     await node.request("update", "a/auth/token/revoke-self", admin)
     await node.request("update", "b/kv/y", v="1")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "frees_storage", "is_exempt"),
+    [
+        ("revoke", None, True),
+        ("revoke-all", None, True),
+        ("delete/x", None, True),
+        ("destroy/x", None, True),
+        ("keys/revoke", None, True),
+        ("deleted", None, False),
+        ("keys/revoked", None, False),
+        ("revoke", False, False),
+        ("withdraw", True, True),
+    ],
+)
+async def test_the_pattern_exempts_a_plugin_path_from_the_byte_limit_unless_it_declares_otherwise(
+    pattern, frees_storage, is_exempt
+):
+    async def store_record(engine, _request):
+        with engine.view.transaction() as tx:
+            tx.put("record", b"x" * 100)
+        await tx.commit()
+
+    path = Path(pattern, update=store_record, frees_storage=frees_storage)
+    plugin = EngineType(name="recorder", summary="Stores a record.", create=Engine, paths=(path,))
+    async with running_node() as node:
+        node.core.namespaces.register(lambda _runtime: plugin)
+        await create_namespaces(node, "a")
+        await node.request("update", "a/sys/mounts/plugin", type="recorder")
+        await node.request("update", "sys/quotas/namespace/a", max_bytes=1)
+        with nullcontext() if is_exempt else pytest.raises(TooManyRequests, match="max_bytes"):
+            await node.request("update", f"a/plugin/{pattern}")
 
 
 async def test_only_stored_certificates_can_be_revoked_beyond_the_reserve(node, monkeypatch):
