@@ -134,3 +134,37 @@ async def test_deletion_unlinks_the_shadow_tokens_from_their_homes(node):
     await node.request("delete", "sys/namespaces/b")
     await run_due_work(node)
     assert not [key for key in list_keys(node) if node.ids["b"] in key]
+
+
+async def test_corrupt_lease_is_abandoned_only_by_a_forced_deletion(node):
+    await node.request("read", "b/accounts/creds")
+    with node.core.namespaces.keep_open(node.ids["b"]) as runtime:
+        leases = runtime.components.scope.view("lease/id/")
+        [key] = leases.walk()
+        with leases.transaction() as tx:
+            tx.put(key, b"corrupt")
+        await tx.commit()
+    await node.request("delete", "sys/namespaces/b")
+    await run_due_work(node)
+    assert (await node.request("read", "sys/namespaces/b")).data["tainted"]
+    await node.request("delete", "sys/namespaces/b", force=True)
+    await run_due_work(node)
+    assert isinstance(await node.expect_error("read", "sys/namespaces/b"), NotFound)
+
+
+async def test_forced_deletion_removes_abandoned_leases_before_the_data_of_their_mounts(node, monkeypatch):
+    """After a failover, a remaining lease would be revoked by a mount that has lost its configuration."""
+    monkeypatch.setattr(deletion, "BATCH_KEYS", 1)
+    await node.request("read", "b/accounts/creds")
+    node.accounts.is_down = True
+    delete_tokens, remaining_leases = deletion._delete_tokens, []
+
+    def record_leases(tree, components, tx):
+        remaining_leases.append(tx.walk("lease"))
+        return delete_tokens(tree, components, tx)
+
+    monkeypatch.setattr(deletion, "_delete_tokens", record_leases)
+    await node.request("delete", "sys/namespaces/b", force=True)
+    await run_due_work(node)
+    assert remaining_leases
+    assert not any(remaining_leases)

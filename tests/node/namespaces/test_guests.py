@@ -160,3 +160,10 @@ async def test_self_path_of_a_descendant_needs_a_rule_in_the_home_and_no_denial(
     created = await node.request("update", "auth/token/create", policies=["guest"], no_default_policy=not denial)
     error = await node.expect_error("update", "a/sys/capabilities-self", created.auth.client_token, paths=["kv/x"])
     assert isinstance(error, PermissionDenied)
+
+
+async def test_engine_sees_the_entities_of_its_namespace_and_its_ancestors_but_not_of_a_sibling(node):
+    entity_ids = {prefix: (await log_in(node, prefix)).entity_id for prefix in ("", "a/", "a/c/", "b/")}
+    with node.core.namespaces.keep_open(node.ids["a/c"]) as runtime:
+        system = runtime.components.router.find("kv/").engine.system
+        assert [prefix for prefix, each in entity_ids.items() if system.entity_info(each)] == ["", "a/", "a/c/"]
