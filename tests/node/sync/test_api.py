@@ -5,6 +5,7 @@ import math
 from dataclasses import replace
 
 import pytest
+from support.harness.kv_tools import create_token
 from support.harness.namespaces import create_namespaces
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
@@ -165,7 +166,12 @@ async def test_a_moved_mount_keeps_its_remote_names_and_a_moved_secret_is_unsync
     assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
 
 
-async def test_everything_is_sent_again_after_a_restore(synced, node, store):
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_everything_is_sent_again_after_a_restore(sync, node, store, prefix):
+    await create_namespaces(node, "team")
+    synced = await replace(sync, prefix=prefix).create() if prefix else sync
+    await synced.write("app", n=1)
+    await synced.associate("app")
     store.vault.secrets["app"].versions[-1]["value"] = "newer than the snapshot"
     node.core.on_state_replaced()
     async with asyncio.timeout(60):
@@ -257,3 +263,29 @@ async def test_null_leaves_a_setting_of_sync_unchanged(node):
     settings = {"disabled": True, "queue_capacity": 5}
     await node.request("update", "sys/sync/config", **settings)
     assert (await node.request("update", "sys/sync/config", **dict.fromkeys(settings))).data == settings
+
+
+async def test_secret_of_a_kv_v1_mount_cannot_be_associated(sync, node):
+    await node.request("update", "sys/mounts/v1", type="kv")
+    await node.request("update", "v1/app", n=1)
+    with pytest.raises(BadRequest, match="v1/ is not a KV v2 mount"):
+        await node.request("update", f"{sync.path}/associations/set", mount="v1", secret_name="app")
+
+
+async def test_secret_of_a_mount_in_the_trash_is_not_synced_again_after_its_removal(synced, node, store):
+    await node.request("delete", "sys/mounts/kv")
+    await synced.associate("app", "remove")
+    await node.request("update", "sys/trash/mounts/kv")
+    assert (await synced.settle(60), store.read_values()) == ([], {})
+
+
+async def test_change_of_the_aws_account_needs_read_at_the_current_path_of_a_moved_mount(sync, node):
+    destination = f"{BASE}/aws-sm/x"
+    await node.request("update", "sys/sync/config", disabled=True)
+    await node.request("update", destination, **KEYS)
+    await sync.write("app", n=1)
+    await node.request("update", f"{destination}/associations/set", mount="kv", secret_name="app")
+    await node.request("update", "sys/remount", to="moved", **{"from": "kv"})
+    token = await create_token(node, {destination: "patch", "kv/data/*": "read"})
+    with pytest.raises(PermissionDenied):
+        await node.request("patch", destination, token, access_key_id="AKIAI44QH8DHBEXAMPLE")
