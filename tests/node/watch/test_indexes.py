@@ -7,6 +7,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.harness.namespaces import Accounts
 from support.harness.node import running_node
 
 from strongroom_node.system import watch as endpoint
@@ -171,3 +172,31 @@ async def test_an_ssh_ca_can_be_watched(node):
     task = await start_watch(node, await node.token("default"), paths={"ssh/public_key": 0})
     await node.request("update", "ssh/config/ca", generate_signing_key=True, key_type="ed25519")
     assert (await task)["changed"]["ssh/public_key"] > 0
+
+
+async def test_expired_lease_has_index_0_before_it_is_revoked(node):
+    Accounts().install(node).is_down = True
+    await node.request("update", "sys/mounts/accounts", type="accounts")
+    lease_id = (await node.request("read", "accounts/creds")).secret.lease_id
+    node.time += 599
+    assert (await watch(node, leases={lease_id: 0}))["changed"] == {lease_id: 1}
+    node.time += 2
+    assert (await watch(node, leases={lease_id: 1}))["changed"] == {lease_id: 0}
+
+
+async def test_path_that_needs_sudo_is_watched_only_with_sudo(node):
+    path, results = "sys/config/cors", []
+    for capabilities in ('["read"]', '["read", "sudo"]'):
+        await node.policy("watcher", f'path "{path}" {{ capabilities = {capabilities} }}')
+        results.append(await get_index(node, path, await node.token("watcher")))
+    assert [result == "permission denied" for result in results] == [True, False]
+
+
+async def test_waiting_watch_is_denied_once_the_entity_of_its_token_is_disabled(node):
+    await node.request("update", "v1/a", x="1")
+    await node.policy("watcher", 'path "v1/*" { capabilities = ["read"] }')
+    await node.request("update", "auth/token/roles/app", allowed_entity_aliases=["ann"])
+    auth = (await node.request("update", "auth/token/create/app", policies=["watcher"], entity_alias="ann")).auth
+    task = await start_watch(node, auth.client_token, paths={"v1/a": await get_index(node, "v1/a")})
+    await node.request("update", f"identity/entity/id/{auth.entity_id}", disabled=True)
+    assert (await task)["refused"] == {"v1/a": "permission denied"}

@@ -304,3 +304,20 @@ async def test_cursor_does_not_reveal_where_a_hidden_name_sorts(node, team, smal
     for _ in range(3):  # the two probes, and "empty"
         cursor = (await move(node, token=token, batched=True, after=cursor))["next"]
     assert "every secret below" in await reject(node, PermissionDenied, token=token, batched=True, after=cursor)
+
+
+@pytest.mark.parametrize(
+    ("limit", "message"),
+    [(MoveSize(100, 2, 1 << 20), "use -batched"), (MoveSize(100, 100, 20), "versions of secret/team/db exceed")],
+)
+async def test_copy_that_exceeds_one_limit_of_a_transaction_is_rejected(node, team, monkeypatch, limit, message):
+    monkeypatch.setattr(move_module, "ATOMIC_MAX", limit)
+    assert message in await reject(node, BadRequest, copy=True)
+
+
+async def test_copy_whose_secrets_are_too_large_only_together_needs_batches(node, monkeypatch):
+    await node.request("update", "sys/mounts/other", type="kv-v2")
+    monkeypatch.setattr(move_module, "ATOMIC_MAX", MoveSize(100, 100, 15_000))
+    for name in ("a", "b"):
+        await put(node, f"secret/team/{name}", "x" * 10_000)
+    assert "use -batched" in await reject(node, BadRequest, copy=True)
