@@ -118,3 +118,16 @@ async def test_requests_carry_the_latest_index_and_the_configured_namespace(app,
         (each.get_header("X-Vault-Index"), each.get_header("X-Vault-Namespace")) for each in upstream.sent_to("read")
     ]
     assert sent == [(newer, "org/team")] * 2
+
+
+async def test_clients_own_index_is_kept_and_an_inconsistent_read_is_left_to_the_active_node(app, upstream):
+    latest, own = (base64.b64encode(b"v1:cluster:%d:0:00" % index).decode() for index in (10, 11))
+    upstream.script("write", respond(X_Vault_Index=latest))
+    upstream.script("read", fail(412), respond())
+    block = 'api_proxy {\n enforce_consistency = "always"\n when_inconsistent = "forward"\n}'
+    async with running_proxy(app, block, address=upstream.address) as proxy:
+        await proxy.call("PUT", "write")
+        assert (await proxy.get("read", X_Vault_Index=own)).status == 412
+    (request,) = upstream.sent_to("read")
+    assert request.get_header("X-Vault-Index") == own
+    assert request.get_header("X-Vault-Inconsistent") == "forward-active-node"

@@ -213,3 +213,18 @@ async def test_cache_clear_finds_every_spelling_of_a_namespace(proxy, header, cl
         "PUT", "/agent/v1/cache-clear", {"type": "request_path", "value": "/v1/auth", "namespace": cleared}
     )
     assert not is_hit(await proxy.call(*REQUESTS["parent"], X_Vault_Namespace=header))
+
+
+@pytest.mark.parametrize(
+    ("lookup", "is_kept"),
+    [(fail(403, "permission denied", "invalid token"), False), (fail(400), True)],
+    ids=["revoked", "other error"],
+)
+async def test_denied_request_evicts_its_token_only_if_a_lookup_shows_that_it_is_invalid(
+    proxy, upstream, lookup, is_kept
+):
+    upstream.script("denied", fail(403))
+    upstream.script("auth/token/lookup-self", lookup)
+    await proxy.call(*REQUESTS["parent"])
+    await proxy.get("denied", "parent")
+    assert is_hit(await proxy.call(*REQUESTS["parent"])) == is_kept
