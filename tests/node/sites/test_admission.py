@@ -20,6 +20,7 @@ from strongroom_node.sdk.errors import (
     RedirectToActive,
     RequestError,
 )
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sites import admission, gate
 from strongroom_node.sites.messages import Pull
 from strongroom_node.usage.totals import decode_chunk
@@ -279,3 +280,13 @@ async def test_pulls_from_a_demoted_primary_do_not_keep_a_secondary_fresh(pair):
     west.core.replication.context.current_at -= 3600
     await wait_for_pulls()
     assert isinstance(await west.expect_error("read", "kv/config", token=""), NoActiveNode)
+
+
+async def test_write_that_is_fenced_after_an_effect_is_not_redirected(pair):
+    """The client would repeat the effect on the primary."""
+    await pair.link()
+    site_gate = pair.west.core.replication.gate
+    request = Request(Operation.UPDATE, "kv/data/a")
+    assert isinstance(site_gate.translate_fenced(request, WriteFenced()), RedirectToActive)
+    request.has_effect = True
+    assert "may have had an effect" in str(site_gate.translate_fenced(request, WriteFenced()))

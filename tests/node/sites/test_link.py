@@ -140,3 +140,22 @@ async def test_recorded_response_is_not_accepted_for_a_later_request(peer, monke
     await peer.send(Announce())
     with pytest.raises(LinkFailed, match="belongs to another request"):
         await peer.send(Announce())
+
+
+async def test_truncated_full_copy_is_not_installed(pair, monkeypatch):
+    client = pair.west.core.replication.client
+    call = client.call
+
+    async def drop_last_byte(*arguments):
+        body, view = await call(*arguments)
+        is_last_part = isinstance(body, CopyPart) and body.position is not None
+        return replace(body, data=body.data[:-1]) if is_last_part else body, view
+
+    monkeypatch.setattr(client, "call", drop_last_byte)
+    monkeypatch.setattr(sender, "COPY_PART_BYTES", 1 << 30)
+    await pair.east.dr("primary/enable")
+    await pair.follow("enable", pair.west, await pair.issue_token(pair.east))
+    context = pair.west.core.replication.context
+    await pair.until(lambda: context.problem or pair.west.phase != "copying")
+    assert pair.west.phase == "copying"
+    assert "truncated" in context.problem
