@@ -139,9 +139,11 @@ async def renew(engine: AWSAuthEngine, request: Request) -> Response | None:
     """Renew a token if the caller still satisfies the role. Raise BadRequest if the role no longer exists."""
     known = request.secret_data
     role = engine.get_role(known.get("role", ""))
-    if role is None or request.auth is None:
+    is_ec2 = "instance_id" in known
+    # A role that was recreated with the other auth type has no bindings for this caller.
+    if role is None or request.auth is None or is_ec2 == (role.auth_type == IAM):
         raise BadRequest("failed to renew entry: the role no longer exists")
-    if "instance_id" in known:
+    if is_ec2:
         return await ec2.renew(engine, request, role, known)
     await _check_principal(engine, role, parse_arn(known["arn"]), known["arn"], known["user_id"])
     return Response(login=Renewal(token=role.token))

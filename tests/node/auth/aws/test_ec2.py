@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, pkcs7
 from cryptography.x509.oid import NameOID
 
 from strongroom_node.auth.aws import ENGINE
+from strongroom_node.auth.aws import ec2 as ec2_module
 from strongroom_node.auth.aws.tags import RoleTag
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
@@ -205,3 +206,33 @@ async def test_renewal_extends_the_access_list_entry(ec2, instance):
 
 def _fields(request):
     return {"operation": request.operation, "path": request.path, "auth": request.auth}
+
+
+async def test_iam_role_neither_admits_nor_renews_an_instance(ec2, instance):
+    """An iam role need not bind an instance, so any instance would satisfy it."""
+    proof = sign_pkcs7(build_document(instance))
+    internal = (await login(ec2, proof, nonce="n")).internal
+    await ec2.request("delete", "role/dev")
+    await ec2.request("update", "role/dev", {"bound_iam_principal_arn": "arn:aws:iam::999999999999:*"})
+    with pytest.raises(BadRequest, match="auth method ec2 not allowed"):
+        await login(ec2, proof, nonce="n")
+    request = Request(Operation.RENEW, "auth/token/renew-self", auth=TokenEntry(key="h"), secret_data=internal)
+    with pytest.raises(BadRequest, match="no longer exists"):
+        await ENGINE.renew_login(ec2.engine, request)
+
+
+async def test_instance_outside_the_bound_cidrs_is_denied(ec2, instance):
+    await ec2.request("update", "role/dev", {"token_bound_cidrs": "10.0.0.0/8"})
+    with pytest.raises(PermissionDenied):
+        await ec2.request(
+            "update", "login", {"role": "dev", **sign_pkcs7(build_document(instance))}, address="192.0.2.1"
+        )
+
+
+async def test_instance_login_fails_if_the_role_changes_during_the_aws_call(ec2, instance, monkeypatch):
+    async def change_role(*_arguments):
+        await ec2.request("update", "role/dev", {"token_policies": "a"})
+
+    monkeypatch.setattr(ec2_module, "check_instance", change_role)
+    with pytest.raises(BadRequest, match="changed during the login"):
+        await login(ec2, sign_pkcs7(build_document(instance)))

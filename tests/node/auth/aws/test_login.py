@@ -157,3 +157,26 @@ async def test_sts_role_is_assumed_for_its_account(mount, aws):
     aws.make_user("hugo")
     with pytest.raises(BadRequest, match="AccessDenied"):  # the assumed role has no IAM permissions
         await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/hugo")
+
+
+async def test_ec2_role_neither_admits_nor_renews_an_iam_principal(mount, aws):
+    """An ec2 role binds no principal, so any AWS account would satisfy it."""
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/*")
+    keys = aws.make_user("ivy")
+    internal = (await login(mount, keys)).internal
+    await mount.request("delete", "role/r")
+    await write_role(mount, auth_type="ec2", bound_ami_id="ami-1")
+    with pytest.raises(BadRequest, match="auth method iam not allowed"):
+        await login(mount, keys)
+    request = Request(Operation.RENEW, "auth/token/renew-self", auth=TokenEntry(key="h"), secret_data=internal)
+    with pytest.raises(BadRequest, match="no longer exists"):
+        await ENGINE.renew_login(mount.engine, request)
+
+
+async def test_session_of_a_deleted_iam_role_does_not_get_the_path_of_its_successor(mount, aws):
+    await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:role/apps/*")
+    internal = (await login(mount, aws.make_session("replaced", "one", "/apps/"))).internal
+    predecessor = {**internal, "user_id": "AROAPREDECESSOR"}
+    request = Request(Operation.RENEW, "auth/token/renew-self", auth=TokenEntry(key="h"), secret_data=predecessor)
+    with pytest.raises(PermissionDenied, match="principal no longer exists"):
+        await ENGINE.renew_login(mount.engine, request)
