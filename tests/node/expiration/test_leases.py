@@ -304,3 +304,16 @@ async def test_secret_never_expires_before_its_lease_under_concurrent_renewals(h
     await asyncio.gather(*(renew(ttl) for ttl in (50, 900, 130, 905, 300)))
     assert external_expiry == harness.clock() + 905
     assert harness.leases.get(lease_id).expire_time == harness.clock() + 300
+
+
+@pytest.mark.parametrize(("method", "message"), [("revoke", "lease not found"), ("schedule_revocation", "expired")])
+async def test_renewal_does_not_revive_a_lease_that_is_revoked_meanwhile(harness, method, message):
+    _, entry = await harness.token()
+    lease_id = (await harness.lease(entry)).secret.lease_id
+
+    async def revoke_first(lease, increment):
+        await getattr(harness.leases, method)(lease_id)
+        return await renew_secret(lease, increment)
+
+    with pytest.raises(BadRequest, match=message):
+        await harness.leases.renew(lease_id, 0, revoke_first, lambda _path: LIMITS)

@@ -14,6 +14,7 @@ from strongroom_node.tokens.creation import (
     parse_token_request,
     require_alias,
     require_parent,
+    restrict_to_namespace,
 )
 from strongroom_node.tokens.roles import TokenRole
 from strongroom_node.tokens.ttl import TTLLimits
@@ -275,3 +276,12 @@ def test_without_sudo_no_child_has_more_than_its_parent(parent_policies, request
     assert set(entry.policies) <= set(parent.policies) or "root" in parent.policies
     assert not set(entry.policies) & {"response-wrapping"}
     assert "root" not in entry.policies or "root" in parent.policies
+
+
+def test_token_of_an_ancestor_namespace_needs_sudo_and_passes_on_neither_policies_nor_entity():
+    with pytest.raises(BadRequest, match="sudo privileges required to directly generate"):
+        restrict_to_namespace(TokenRequest(), PARENT, "child", is_sudo=False)
+    with pytest.raises(BadRequest, match="root tokens may not be created from a parent namespace"):
+        restrict_to_namespace(TokenRequest(policies=("Root",)), ROOT, "child", is_sudo=True)
+    parent = restrict_to_namespace(TokenRequest(), PARENT, "child", is_sudo=True)
+    assert (parent.policies, parent.entity_id) == (("default",), "")

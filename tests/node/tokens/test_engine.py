@@ -233,3 +233,18 @@ def test_every_path_is_declared_with_help():
     with pytest.raises(TypeError):
         token_engine.ENGINE.create(type("Context", (), {"mount": type("Mount", (), {"path": "auth/token/"})}))
     assert {path.pattern for path in token_engine.PATHS if path.sudo} >= {"accessors"}
+
+
+async def test_revoke_orphan_requires_sudo(node):
+    await node.policy("self", SELF)
+    target = (await create_token(node, policies=["default"])).client_token
+    await node.expect_error("update", "auth/token/revoke-orphan", await node.token("self"), token=target)
+    assert await node.request("read", "auth/token/lookup-self", target)
+
+
+@pytest.mark.parametrize("path", ["revoke", "revoke-orphan", "revoke-self"])
+async def test_revoking_a_batch_token_fails_instead_of_appearing_to_succeed(node, path):
+    token = (await create_token(node, policies=["default"], type="batch")).client_token
+    caller = token if path == "revoke-self" else "root"
+    error = await node.expect_error("update", f"auth/token/{path}", caller, token=token)
+    assert error.messages == ("batch tokens cannot be revoked",)

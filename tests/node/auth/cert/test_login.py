@@ -113,3 +113,27 @@ async def test_renewal_requires_the_same_key_and_an_unchanged_role(cert, authori
     await cert.request("delete", "certs/web")
     with pytest.raises(BadRequest, match="no longer exists"):
         await renew(cert, result, ann)
+
+
+async def test_login_fails_if_the_role_is_narrowed_during_verification(cert, authority, monkeypatch):
+    await cert.role("web", authority)
+    run_blocking = cert.system.run_blocking
+
+    async def narrow_role(*arguments):
+        monkeypatch.undo()
+        await cert.role("web", authority, allowed_common_names="bob")
+        return await run_blocking(*arguments)
+
+    monkeypatch.setattr(cert.system, "run_blocking", narrow_role)
+    with pytest.raises(BadRequest, match=NO_ROLE):
+        await cert.login(authority.issue("ann"))
+
+
+async def test_renewal_must_satisfy_the_role_of_the_login_and_no_other(cert, authority):
+    await cert.role("web", authority, token_policies="dev")
+    ann = authority.issue("ann")
+    login = await cert.login(ann)
+    await cert.role("web", authority, token_policies="dev", allowed_common_names="bob")
+    await cert.role("other", authority)
+    with pytest.raises(BadRequest, match=NO_ROLE):
+        await renew(cert, login, ann)

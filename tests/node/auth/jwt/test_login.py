@@ -125,3 +125,17 @@ async def test_jwks_ca_pem_is_ignored_with_static_public_keys(mount, provider):
     await mount.request("update", "config", {"jwt_validation_pubkeys": keys, "jwks_ca_pem": "no certificate"})
     await mount.request("update", "role/dev", {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault"})
     assert (await mount.login(provider.sign())).alias == "ann"
+
+
+async def test_login_fails_if_the_config_changes_while_the_token_is_verified(jwt_mount, provider, monkeypatch):
+    verify_token = TokenIssuer.verify_token
+
+    async def change_config(*arguments):
+        claims = await verify_token(*arguments)
+        keys = [provider.keys[-1].as_pem(private=False).decode()]
+        await jwt_mount.request("update", "config", {"jwt_validation_pubkeys": keys, "bound_issuer": "other"})
+        return claims
+
+    monkeypatch.setattr(TokenIssuer, "verify_token", change_config)
+    with pytest.raises(BadRequest, match="changed during the login"):
+        await jwt_mount.login(provider.sign())

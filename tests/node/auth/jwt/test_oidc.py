@@ -251,3 +251,11 @@ async def test_callback_post_and_empty_redirect_uri_are_rejected(oidc_mount):
         await oidc_mount.request("update", "oidc/callback", {"state": "x"})
     with pytest.raises(BadRequest, match="missing redirect_uri"):
         await oidc_mount.begin("")
+
+
+async def test_jwt_role_neither_starts_nor_completes_an_oidc_login(oidc_mount, provider):
+    callback = provider.browse(await oidc_mount.begin())
+    await oidc_mount.request("update", "role/people", {"role_type": "jwt", "bound_audiences": "strongroom"})
+    assert await oidc_mount.begin() == ""
+    with pytest.raises(BadRequest, match="Role could not be found"):
+        await oidc_mount.finish(callback)

@@ -231,3 +231,45 @@ async def test_a_role_may_allow_empty_principals(ssh, role, cert_type):
     assert (await ssh.body("read", "roles/r"))["allow_empty_principals"] is True
     assert (await sign_key(ssh, cert_type=cert_type)).valid_principals == []
     await expect_rejection(ssh, "not configured to allow any principals", cert_type=cert_type, valid_principals="root")
+
+
+@pytest.mark.parametrize(
+    ("restriction", "fields", "message"),
+    [
+        ({"allowed_domains": "*"}, {"cert_type": "host", "valid_principals": "a"}, "'host' is not allowed by role"),
+        ({"allow_user_certificates": False, "allow_host_certificates": True}, {}, "'user' is not allowed by role"),
+        ({}, {"key_id": "admin"}, "setting key_id is not allowed"),
+        (
+            {"allowed_critical_options": "force-command"},
+            {"critical_options": {"force": "x"}},
+            "critical options not on",
+        ),
+        ({}, {"extensions": {"permit-pty": ""}}, r"\[permit-pty\] are not on"),
+        ({"allowed_extensions": "permit-pty"}, {"extensions": {"permit-pty": "", "permit": ""}}, r"\[permit\] are not"),
+        ({"allowed_users": "ann"}, {}, "u is not a valid value"),
+    ],
+)
+async def test_request_beyond_the_permissions_of_the_role_is_rejected(ssh, role, restriction, fields, message):
+    await role(**{"allowed_users": "*", "default_user": "u", **restriction})
+    await expect_rejection(ssh, message, **fields)
+
+
+async def test_bare_domain_does_not_allow_its_subdomains(ssh, role):
+    await role(allow_host_certificates=True, allowed_domains="example.com", allow_bare_domains=True)
+    assert await sign_key(ssh, cert_type="host", valid_principals="example.com")
+    await expect_rejection(ssh, "not a valid value", cert_type="host", valid_principals="a.example.com")
+
+
+async def test_generated_key_must_have_an_allowed_length(ssh, role):
+    await role(allowed_users="*", default_user="u", allowed_user_key_lengths={"ec": 384})
+    assert await ssh.request("update", "issue/r", {"key_type": "ec", "key_bits": 384})
+    with pytest.raises(BadRequest, match="key requirements"):
+        await ssh.request("update", "issue/r", {"key_type": "ec", "key_bits": 256})
+
+
+async def test_ca_and_otp_roles_are_not_interchangeable(ssh, role):
+    await role(allowed_users="*", default_user="u")
+    with pytest.raises(BadRequest, match="cannot generate OTPs"):
+        await ssh.request("update", "creds/r", {"ip": "10.0.0.1"})
+    await ssh.request("update", "roles/r", {"key_type": "otp", "default_user": "u"})
+    await expect_rejection(ssh, "cannot sign keys")

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, padding,
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.harness.transit import b64
 
-from strongroom_node.engines.transit import versions, wrapping
+from strongroom_node.engines.transit import key_import, versions, wrapping
 from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_storage.crypto.entropy import random_bytes
 
@@ -416,3 +416,30 @@ async def test_invalid_key_agreement_is_rejected(transit):
     await transit.request("update", "derive-key/new", good)
     error = await transit.expect_error("update", "derive-key/new", **good, derived_key_type="aes128-gcm96")
     assert error == "key new is of type aes256-gcm96, not aes128-gcm96"
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "message"),
+    [
+        ("import", {"type": "ed25519"}, "created concurrently"),
+        ("import_version", {}, "imported"),
+        ("import_version", {"version": 1}, "no such key version"),
+    ],
+)
+async def test_import_leaves_a_key_alone_that_was_created_meanwhile(transit, wrap, monkeypatch, path, fields, message):
+    private = ed25519.Ed25519PrivateKey.generate()
+    public_only = {"type": "ed25519", "public_key": to_public_pem(private)}
+    read_version = key_import._read_imported_version
+
+    async def replace_key(*arguments):
+        monkeypatch.undo()
+        if path == "import_version":
+            await transit.post("keys/k/config", deletion_allowed=True)
+            await transit.request("delete", "keys/k")
+        await transit.request("update", "keys/k/import", public_only)
+        return await read_version(*arguments)
+
+    if path == "import_version":
+        await transit.request("update", "keys/k/import", public_only)
+    monkeypatch.setattr(key_import, "_read_imported_version", replace_key)
+    assert message in await transit.expect_error("update", f"keys/k/{path}", ciphertext=wrap(to_der(private)), **fields)

@@ -281,3 +281,21 @@ async def test_random_and_hash_endpoints_return_their_output(transit):
     assert (await transit.post("hash/sha2-256", input="aGk="))["sum"].startswith("8f434346648f6b96")
     with pytest.raises(BadRequest):
         await transit.request("update", "random/0")
+
+
+@pytest.mark.parametrize(("change", "message"), [("replace", "key not found"), ("soft-delete", "soft-deleted")])
+async def test_rotation_fails_if_the_key_is_replaced_or_soft_deleted_meanwhile(transit, monkeypatch, change, message):
+    await transit.key()
+    await transit.post("keys/k/config", deletion_allowed=True)
+    generate_material = transit.engine.generate_material
+
+    async def change_key(*arguments):
+        monkeypatch.undo()
+        await transit.request("delete", "keys/k" if change == "replace" else "keys/k/soft-delete")
+        if change == "replace":
+            await transit.key(type="ed25519")
+        return await generate_material(*arguments)
+
+    monkeypatch.setattr(transit.engine, "generate_material", change_key)
+    with pytest.raises(BadRequest, match=message):
+        await transit.post("keys/k/rotate")

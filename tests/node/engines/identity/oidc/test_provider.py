@@ -255,3 +255,20 @@ async def test_scope_that_the_provider_does_not_support_adds_no_claims(shop):
 
 async def test_code_is_not_exchanged_under_another_grant_type(shop):
     assert (await shop.tokens(await shop.code(), grant_type="refresh_token"))[1]["error"] == "unsupported_grant_type"
+
+
+async def test_built_in_key_provider_and_assignment_are_protected(harness):
+    await harness.write("role/r", key="default")
+    await harness.node.request("delete", "identity/oidc/role/r")
+    for operation, path in (
+        ("delete", "key/default"),
+        ("delete", "provider/default"),
+        ("delete", "assignment/allow_all"),
+        ("update", "assignment/allow_all"),
+    ):
+        assert "not allowed" in str(await harness.node.expect_error(operation, f"identity/oidc/{path}"))
+
+
+async def test_id_token_cannot_outlast_the_publication_of_its_key(app):
+    error = await app.harness.node.expect_error("update", "identity/oidc/client/app", id_token_ttl=86401)
+    assert "greater than the verification_ttl" in str(error)

@@ -4,8 +4,11 @@ import json
 
 import msgspec
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding
 from joserfc.jwk import ECKey
-from support.fakes.acme import Client, jws, make_csr
+from support.fakes.acme import Client, b64, jws, make_csr
 
 from strongroom_node.engines.pki.acme import orders
 from strongroom_node.engines.pki.acme.records import AUTHORIZATIONS
@@ -120,3 +123,16 @@ async def test_invalid_key_change_keeps_the_old_key(authority, client, fault):
 async def test_external_binding_for_another_key_is_rejected(authority, client):
     binding = client.bind(await authority.body("update", "acme/new-eab"))
     assert (await Client(authority, BASE).register(externalAccountBinding=binding))[0] == 403
+
+
+async def test_key_revokes_its_own_certificate_but_not_another_with_the_same_serial_number(authority, client):
+    owner, other = Client(authority, BASE), Client(authority, BASE)
+    order = await create_ready_order(client)
+    _, order, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"], owner.key.get_op_key("sign"))})
+    issued = x509.load_pem_x509_certificate((await client.post(order["certificate"]))[1])
+    key = other.key.get_op_key("sign")
+    validity = (issued.not_valid_before_utc, issued.not_valid_after_utc)
+    copy = x509.CertificateBuilder(issued.issuer, issued.subject, key.public_key(), issued.serial_number, *validity)
+    for sender, certificate, status in ((other, copy.sign(key, SHA256()), 400), (owner, issued, 200)):
+        payload = {"certificate": b64(certificate.public_bytes(Encoding.DER))}
+        assert (await sender.post("revoke-cert", payload))[0] == status

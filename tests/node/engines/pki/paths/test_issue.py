@@ -1,12 +1,14 @@
 """Issuing certificates and signing CSRs through roles."""
 
 import asyncio
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key, load_pem_private_key
+from support.harness.node import running_node
 
 from strongroom_node.engines.pki import issuance
 from strongroom_node.engines.pki.inventory import build_index_keys, extract_indexed_names
@@ -17,7 +19,7 @@ from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints
 from strongroom_node.engines.pki.x509.signer import CASigner
 from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.sdk.path import Where
 
@@ -317,3 +319,31 @@ async def test_rsa_issuer_rejects_unsupported_signature_bits(pki):
         await expect_rejection(pki, "unsupported hash signature algorithm: 100", path, **sent)
     await pki.request("update", "roles/r", {**ROLE, "signature_bits": 100})
     await expect_rejection(pki, "unsupported hash", common_name="a.example.com")
+
+
+async def test_role_in_the_body_of_sign_verbatim_needs_a_policy_for_its_path():
+    builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string("CN=a.test"))
+    csr = builder.sign(ec.generate_private_key(ec.SECP256R1()), SHA256()).public_bytes(Encoding.PEM).decode()
+    async with running_node() as node:
+        await node.request("update", "sys/mounts/pki", type="pki")
+        await node.request("update", "pki/root/generate/internal", common_name="Root", key_type="ec")
+        for name in ("web", "web2"):
+            await node.request("update", f"pki/roles/{name}", ttl="1h")
+        rules = (f'path "pki/sign-verbatim{suffix}" {{ capabilities = ["update"] }}' for suffix in ("", "/web"))
+        await node.policy("signer", "\n".join(rules))
+        request = ("update", "pki/sign-verbatim", await node.token("signer"))
+        assert (await node.request(*request, csr=csr, role="web")).data["certificate"]
+        assert isinstance(await node.expect_error(*request, csr=csr, role="web2"), PermissionDenied)
+
+
+async def test_sign_self_issued_rejects_a_leaf_and_an_intermediate(authority):
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject, other = (x509.Name.from_rfc4514_string(name) for name in ("CN=a", "CN=b"))
+    now = datetime.fromtimestamp(authority.clock(), UTC)
+    for issuer, is_ca, message in ((subject, False, "not a CA certificate"), (other, True, "not self-issued")):
+        builder = x509.CertificateBuilder(issuer, subject, key.public_key(), 1, now, now + timedelta(1))
+        certificate = builder.add_extension(x509.BasicConstraints(is_ca, None), critical=True).sign(key, SHA256())
+        with pytest.raises(BadRequest, match=message):
+            await authority.request(
+                "update", "root/sign-self-issued", {"certificate": certificate.public_bytes(Encoding.PEM).decode()}
+            )
