@@ -14,7 +14,7 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item, Section
-from strongroom_node.takeover.records import Outcome, Record, SourceStore
+from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report, SourceInfo
 from strongroom_node.takeover.scratch import JoinIndex, ScratchDirectory
 from strongroom_node.takeover.target import TargetStore
@@ -137,30 +137,12 @@ class SourceMount(Section):
         self.converter = MountConverter(lambda _mount: None)
         self.omission = ""
         """Why the mount is omitted; empty if it is carried."""
-        self.omitted_leases = 0
-        self.omitted_tokens = 0
 
     @cached_property
     def engine(self) -> Engine:
         """Return an instance of our engine over the target. It must not contact an external system."""
         return self.namespace.components.plugins.create_engine(self.entry)[1]
 
-    def omit_lease(self, *records: Record) -> None:
-        """Omit the records of one lease under the entry of this omitted mount."""
-        self.omitted_leases += 1
-        self._omit_records(records)
-
-    def omit_token(self, *records: Record) -> None:
-        """Omit the records of one token under the entry of this omitted mount."""
-        self.omitted_tokens += 1
-        self._omit_records(records)
-
     def report_expired_lease(self) -> None:
         """Count a carried lease that is due for revocation."""
         self.report.expired_leases[self.path] += 1
-
-    def _omit_records(self, records: tuple[Record, ...]) -> None:
-        if not self.omission:
-            raise ValueError("the mount is carried, so the omission would not be reported")
-        for record in records:
-            self.store.settle(record.number, Outcome.OMITTED)

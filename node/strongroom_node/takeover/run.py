@@ -14,6 +14,7 @@ from strongroom_cluster.transfer import ExportedState
 from strongroom_node.config.load import load_config
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.config.storage import DATABASE_LOGINS
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
@@ -22,7 +23,6 @@ from strongroom_node.storages.transfers import TRANSFERS
 from strongroom_node.takeover.context import Conversion
 from strongroom_node.takeover.converters import registry
 from strongroom_node.takeover.converters.core.leftovers import omit_unknown_records
-from strongroom_node.takeover.converters.core.mounts import report_omitted_credentials
 from strongroom_node.takeover.converters.core.namespaces import convert_namespaces
 from strongroom_node.takeover.errors import TakeoverFailed, describe_item_error, is_item_error
 from strongroom_node.takeover.keys import initialize_target
@@ -38,6 +38,8 @@ from strongroom_node.verification.scratch import ScratchStore
 from strongroom_storage.errors import StorageError
 
 _PROGRESS_RECORDS: Final = 2048
+_INDEX_MIN: Final = 1000
+"""The state must be ahead of an empty database, whose log grows by an entry with each attempt."""
 
 
 class ShowProgress(Protocol):
@@ -98,7 +100,8 @@ def _run_steps(
     options: TakeoverOptions, config: ServerConfig, storage_type: str, scratch: ScratchDirectory, runner: asyncio.Runner
 ) -> TakeoverResult:
     transfer = TRANSFERS[storage_type]
-    runner.run(transfer.require_empty(config))
+    if options.writes or storage_type not in DATABASE_LOGINS:  # checking a database writes to it
+        runner.run(transfer.require_empty(config))
     seal = create_seals(config.seals, Metrics())[0]
     report = Report()
     store = SourceStore(scratch, report)
@@ -128,7 +131,11 @@ def _run_steps(
         check_store(state, Verdict(), lambda phase, done: options.on_progress(phase, int(done * total), total), True)
         result = TakeoverResult(document, missing_consents, scratch.measure_bytes(), state.backend.size_bytes())
         if options.writes and not missing_consents:
-            runner.run(transfer.fill(config, ExportedState(_StateView(state, options.on_progress), target.index, 1)))
+            runner.run(
+                transfer.fill(
+                    config, ExportedState(_StateView(state, options.on_progress), max(target.index, _INDEX_MIN), 1)
+                )
+            )
     return result
 
 
@@ -136,7 +143,7 @@ def _convert(conversion: Conversion) -> dict[str, Any]:
     """Run all converters, and return the report."""
     try:
         convert_namespaces(conversion)
-        for step in (*map(registry.load_attribute, registry.STEPS), report_omitted_credentials):
+        for step in map(registry.load_attribute, registry.STEPS):
             for namespace in conversion.namespaces.values():
                 step(namespace)
         omit_unknown_records(conversion)

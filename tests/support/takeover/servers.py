@@ -9,7 +9,6 @@ import sys
 import time
 import urllib.error
 import urllib.request
-from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -19,8 +18,8 @@ from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment, create_offline_environment, free_port, stop
 from support.servers.transit_server import running_transit_server
 
-SOURCES = ("vault_raft", "vault_postgresql", "vault_file", "openbao_raft", "openbao_namespace")
-"""Vault 2.0.1 with Shamir; with a transit seal; 1.19 after 1.1.3; OpenBao with a static seal; inside a namespace."""
+SOURCES = ("vault_raft", "vault_postgresql", "openbao_raft", "openbao_namespace")
+"""Vault 2.0.1 with Shamir; with a transit seal; OpenBao with a static seal; inside a namespace."""
 
 TIMEOUT_SECONDS = 300
 
@@ -113,24 +112,13 @@ class Source(API):
             find_program("vault", "vault") if self.product == "vault" else Path(sys.executable).with_name("bao")
         )
         self.seal = self.storage = self.settings = ""
-        self._observers = []
         if self.product == "openbao":
             self.seal = f'seal "static" {{\ncurrent_key_id = "one"\ncurrent_key = "{"11" * 32}"\n}}'
             self.settings = "unsafe_allow_api_audit_creation = true"
-        elif name == "vault_file":
-            self.storage, self.program = (
-                f'storage "file" {{ path = "{directory}/old" }}',
-                find_program("vault-1.1", "vault"),
-            )
         elif name == "vault_postgresql":
             self._use_postgresql_and_transit()
         self._start("old", self.program, self.storage, self.settings)
         self.keys, self.token = self._initialize()
-        if name == "vault_file":
-            stop(self._process)
-            self.program = find_program("vault-1.19", "vault")
-            self._start("old", self.program, self.storage)
-            self._unseal(self.keys)
         if name == "openbao_namespace":
             self.post("sys/namespaces/team")
             self.post("team/sys/namespaces/app")
@@ -187,11 +175,6 @@ class Source(API):
             self._root.post("sys/unseal", key=key)
         retry(lambda: self._root.call("GET", "sys/health"))
 
-    def observe_on_hold(self, observe):
-        """Return a Future of `observe(server)`, which runs before the activation."""
-        self._observers.append((observe, Future()))
-        return self._observers[-1][1]
-
     def freeze(self):
         """Take the snapshot if the storage is Raft, stop the server, and return the command's flags for the source."""
         flags = [f"-from-config={self.directory}/old.hcl"] if self.seal or self.storage else []
@@ -219,16 +202,14 @@ class Source(API):
         return self._hand_over(self.token, {"omitted": [], "changed": []}, is_reference=True)
 
     def take_over(self):
-        """Convert the backup with consent to every omission, start Strongroom, and activate it."""
+        """Convert the backup with consent to every omission, and start Strongroom."""
         flags = [f"-config={self.directory}/new.hcl", "-format=json", *self.freeze()]
         self._configure("new", "", f'audit_file_dirs = ["{self.directory}"]\nunsafe_allow_api_audit_creation = true')
         consents = [f"-omit={entry['path']}" for entry in self._run_command(2, *flags)["omitted"]]
         report = self._run_command(0, *flags, *consents, "-yes")
         self._start("new", BINARY)
         self._unseal(self.keys)
-        server = self._hand_over(self._generate_root(), report, is_reference=False)
-        assert server.with_token(server.token, "").status("POST", "sys/takeover/activate") in {200, 404}
-        return server
+        return self._hand_over(self._generate_root(), report, is_reference=False)
 
     def _run_command(self, code, *flags):
         command = [BINARY, "operator", "takeover", *flags]
@@ -249,8 +230,6 @@ class Source(API):
     def _hand_over(self, token, report, is_reference):
         server = self.with_token(token)
         server.report, server.is_reference = report, is_reference
-        for observe, future in self._observers:
-            settle(future, observe, server)
         return server
 
 

@@ -10,14 +10,13 @@ import os
 import tarfile
 import tempfile
 import uuid
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.harness.node import START, Node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
-from strongroom_node.sdk.errors import NotFound
 from strongroom_node.takeover.run import TakeoverOptions, take_over
 from strongroom_storage.seal.shares import SharePlan, split_key
 
@@ -154,7 +153,7 @@ def list_reasons(report, section="omitted"):
 
 
 @asynccontextmanager
-async def taken_over(storage, tmp_path, configuration="", hold=False, **options):
+async def taken_over(storage, tmp_path, configuration="", **options):
     """Yield an unsealed node over the result, with its `report` and the extra root token `root`."""
     options |= {"writes": True, "consents": _ConsentToAll()}
     report, data = await asyncio.to_thread(_take_over, storage, tmp_path, configuration, **options)
@@ -165,9 +164,6 @@ async def taken_over(storage, tmp_path, configuration="", hold=False, **options)
         for share in storage.shares[1:]:
             await node.core.seal_manager.unseal(UnsealBody(key=share))
         await node.core.components.tokens.create_root(token_id="root", path="auth/token/create", display_name="token")
-        if not hold:
-            with suppress(NotFound):
-                await node.request("update", "sys/takeover/activate")
         yield node
     finally:
         await node.core.stop()

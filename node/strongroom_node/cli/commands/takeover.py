@@ -50,8 +50,8 @@ def _run_takeover(context: Context) -> int:
         paths = "".join(f"\n  {path}" for path in result.missing_consents)
         raise CommandFailed(f"Nothing was written. These omissions need consent with -omit:{paths}", FAILED)
     print_note(
-        f"\nSuccess! The storage was written in {duration}. Start the server, unseal it with the old keys, and test "
-        'it.\nIt changes no external system until you run "write -f sys/takeover/activate".'
+        f"\nSuccess! The storage was written in {duration}. Start the server, unseal it with the old keys, "
+        'and create a root token with "operator generate-root".'
     )
     return OK
 
@@ -139,9 +139,9 @@ def _join_counts(counts: dict[str, int], infix: str = "") -> str:
 
 TAKEOVER: Final = Command(
     "[options] -config=PATH -from-snapshot=FILE",
-    """Converts the backup of a Vault or OpenBao cluster into the empty storage of a new node. Tokens,
-passwords, keys, leases and unseal keys stay valid. The source is only read. Unseal keys are
-prompted for, or read one per line from standard input.
+    """Converts the backup of a Vault or OpenBao cluster into the empty storage of a new node. It carries
+namespaces, policies and KV mounts, and the unseal keys stay valid. Everything else is omitted,
+which needs consent. Unseal keys are prompted for, or read one per line from standard input.
 
 Print the plan, which writes nothing:
 

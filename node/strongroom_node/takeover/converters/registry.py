@@ -14,6 +14,7 @@ STEPS: Final = (
     "core.mounts:convert_mount_tables",
     "core.policies:convert_policies",
     "core.mounts:convert_mounts",
+    "core.unconverted:omit_unconverted_tables",
     "core.leftovers:discard_node_state",
 )
 """Functions that take a `SourceNamespace`. Each runs for all namespaces, parents first, before the next one starts."""

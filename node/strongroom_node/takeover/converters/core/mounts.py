@@ -194,15 +194,3 @@ def _omit_mount(mount: SourceMount, reason: str) -> None:
     mount.report.add_omission(mount.path, reason)
     for record in mount.scan(include_settled=True):
         mount.store.settle(record.number, Outcome.OMITTED)
-
-
-def report_omitted_credentials(namespace: SourceNamespace) -> None:
-    """Add the numbers of its leases and tokens to the entry of each omitted mount."""
-    for mount in namespace.mounts.values():
-        if mount.omission:
-            loss = (
-                f"tokens that end: {mount.omitted_tokens}"
-                if mount.entry.is_auth
-                else f"leases that will not be revoked: {mount.omitted_leases}"
-            )
-            namespace.report.omitted[escape_path(mount.path)] = escape_path(f"{mount.omission}; {loss}")
