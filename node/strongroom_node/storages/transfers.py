@@ -1,10 +1,10 @@
 """Offline storage migration: read the full state of a stopped storage, and fill an empty one."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import import_state_into_database, open_database_state, require_empty_database
@@ -33,8 +33,8 @@ class StorageTransfer:
     """Export and import for one storage type. All raise StorageError or ConfigInvalid without changing anything."""
 
     state: Callable[[ServerConfig], AbstractAsyncContextManager[ExportedState]]
-    fill: Callable[[ServerConfig, ExportedState], Awaitable[None]]
-    require_empty: Callable[[ServerConfig], Awaitable[None]]
+    fill: Callable[[ServerConfig, ExportedState], Coroutine[Any, Any, None]]
+    require_empty: Callable[[ServerConfig], Coroutine[Any, Any, None]]
 
 
 def _require_directory(config: ServerConfig) -> Path:

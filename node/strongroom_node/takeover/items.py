@@ -165,7 +165,7 @@ class Item:
     ) -> bool:
         """Store or drop the writes, account for the records, and suppress an error that concerns only this item."""
         error = error or self._find_unread_fields()
-        self.tx.__exit__(error and type(error), error, trace)
+        self.tx.__exit__(None if error is None else type(error), error, trace)
         if error is None:
             self._settle(Outcome.CARRIED)
             self._complete()

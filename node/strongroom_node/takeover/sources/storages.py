@@ -54,6 +54,7 @@ def _read_postgresql(settings: Mapping[str, Any], _environ: Mapping[str, str], r
     try:
         query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
         query("SET LOCAL idle_in_transaction_session_timeout = 0")  # the key holders may take their time
+        query("SET LOCAL search_path TO DEFAULT")  # find the table as the old server did
         table = settings.get("table")
         if not table:
             tables = [
