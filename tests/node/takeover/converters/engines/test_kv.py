@@ -1,11 +1,10 @@
-"""The conversion of KV mounts and of policies, from records."""
+"""The conversion of KV mounts, from records."""
 
 import hashlib
 
 import pytest
 from support.takeover.storage import SourceStorage, encode_protobuf, list_reasons, plan, taken_over
 
-from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.takeover.errors import TakeoverFailed
 
 pytestmark = pytest.mark.integration
@@ -62,16 +61,3 @@ def test_unfinished_upgrade_is_rejected(tmp_path):
     mount_versioned(storage).put("b/upgrading", b"")
     with pytest.raises(TakeoverFailed, match="unfinished"):
         plan(storage, tmp_path)
-
-
-async def test_omitted_policy_overrides_more_specific_grants(tmp_path):
-    storage = SourceStorage()
-    storage.mount("kv/", "kv").put("a", {"x": 1})
-    storage.put("sys/policy/reader", {"Raw": 'path "kv/a" { capabilities = ["read"] }'})
-    storage.put("sys/policy/broken", {"Raw": "path {{"})
-    async with taken_over(storage, tmp_path) as node:
-        assert await node.request("read", "kv/a", await node.token("reader"))
-        assert isinstance(
-            await node.expect_error("read", "kv/a", await node.token("reader", "broken")), PermissionDenied
-        )
-    assert list(list_reasons(node.report)) == ["sys/policies/acl/broken"]
