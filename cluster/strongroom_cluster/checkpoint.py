@@ -45,7 +45,7 @@ class Checkpointer:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         backend: LMDBBackend,
         journal: FileJournal,
         machine: StateMachine,
@@ -54,7 +54,7 @@ class Checkpointer:
         pace: SyncSpeed | None = None,
         decode_entry: Callable[[int, int, bytes], CommittedEntry] = CommittedEntry,
     ) -> None:
-        self._folder = folder
+        self._directory = directory
         self._backend = backend
         self._journal = journal
         self._machine = machine
@@ -66,14 +66,14 @@ class Checkpointer:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
         self._running: asyncio.Future[bool] | None = None
         self._is_stopping = False
-        self._again_at = 0.0
+        self._retry_at = 0.0
         self.history = LogHistory(machine, JournalReader(journal, decode_entry))
         """The entries of the journal. Compaction leaves what it retains."""
 
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
         is_due = self._journal.written_bytes >= self._due and index >= self._due_index
-        if is_due and self._running is None and not self._is_stopping and _get_loop_time() >= self._again_at:
+        if is_due and self._running is None and not self._is_stopping and _get_loop_time() >= self._retry_at:
             self.start_checkpoint()
 
     def start_checkpoint(self) -> None:
@@ -83,7 +83,7 @@ class Checkpointer:
         snapshot = self._backend.snapshot()
         index = self._machine.applied_index
         written = self._journal.written_bytes
-        work = self._executor.submit(create_checkpoint, self._folder, snapshot, index, lambda: self._is_stopping)
+        work = self._executor.submit(create_checkpoint, self._directory, snapshot, index, lambda: self._is_stopping)
         self._running = asyncio.wrap_future(work)
         self._pace.is_shared = True
         self._running.add_done_callback(lambda checkpoint: self._finish(snapshot, index, written, checkpoint))
@@ -103,7 +103,7 @@ class Checkpointer:
         error = outcome.exception()
         if error is not None:
             _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_SECONDS)
-            self._again_at = _get_loop_time() + RETRY_SECONDS
+            self._retry_at = _get_loop_time() + RETRY_SECONDS
         elif outcome.result():
             _log.info("checkpoint created", index=index)
             self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
@@ -115,7 +115,7 @@ class Checkpointer:
         """Return how much of the journal to retain: at most half of the space that it and free space take together."""
         if not self.history.keep_bytes:
             return 0
-        return min(self.history.keep_bytes, (free_bytes(self._folder) + self._journal.size_bytes) // 2)
+        return min(self.history.keep_bytes, (free_bytes(self._directory) + self._journal.size_bytes) // 2)
 
 
 def create_checkpoint(directory: Path, snapshot: LMDBSnapshot, index: int, is_stopping: Callable[[], bool]) -> bool:

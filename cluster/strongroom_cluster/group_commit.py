@@ -29,7 +29,7 @@ QUEUE_BYTES_MAX: Final = 64 << 20
 
 # A client that has just received a response often writes again at once, and a command costs far more than one write in
 # it. So a batch waits to reach its recent size, but at most this multiple of the previous command's latency.
-_PATIENCE: Final = 2.0
+_BATCH_WAIT_FACTOR: Final = 2.0
 GATHER_SECONDS_MAX: Final = 0.01
 
 
@@ -58,7 +58,7 @@ class GroupCommit:
         self._is_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
         self._expected = 0  # writes in flight or queued when the last command completed
-        self._patience = 0.0  # how long the next batch may wait to reach that size
+        self._batch_wait_seconds = 0.0  # how long the next batch may wait to reach that size
         self._failure: BaseException | None = None
         self._newest = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
         self._newest.resolve(0)
@@ -142,7 +142,7 @@ class GroupCommit:
             self._is_scheduled = True
             asyncio.get_running_loop().call_soon(self._pump)
         elif self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(self._patience, self._pump)
+            self._timer = asyncio.get_running_loop().call_later(self._batch_wait_seconds, self._pump)
 
     def _pump(self) -> None:
         self._is_scheduled = False
@@ -178,7 +178,7 @@ class GroupCommit:
     def _resolve_batch(self, batch: list[_QueuedWrite], proposed: asyncio.Future[int]) -> None:
         self._is_proposed = False
         self._expected = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
-        self._patience = min((self._clock() - self._proposed_at) * _PATIENCE, GATHER_SECONDS_MAX)
+        self._batch_wait_seconds = min((self._clock() - self._proposed_at) * _BATCH_WAIT_FACTOR, GATHER_SECONDS_MAX)
         error = proposed.exception()
         if error is None:
             index = proposed.result()
@@ -199,26 +199,28 @@ class GroupCommit:
         is_certain = isinstance(error, ProposalRejected)
         if not is_certain and not isinstance(error, ProposalTimedOut):
             self._failure = error
-        refusal = _choose_error_type(error) if is_certain and self._log.is_active else NotActive
+        error_type = _choose_error_type(error) if is_certain and self._log.is_active else NotActive
         for waiting in batch:
             _fail_write(
-                waiting, self._build_rejection(refusal, str(error)) if is_certain else CommitUnknown(str(error)), error
+                waiting,
+                self._build_rejection(error_type, str(error)) if is_certain else CommitUnknown(str(error)),
+                error,
             )
-        self._reject_queued(refusal, error)
+        self._reject_queued(error_type, error)
 
-    def _reject_queued(self, refusal: type[LogBusy | NotActive], error: BaseException) -> None:
+    def _reject_queued(self, error_type: type[LogBusy | NotActive], error: BaseException) -> None:
         while self._queue:
             _fail_write(
                 self._queue.popleft(),
-                self._build_rejection(refusal, "an earlier write was rejected or lost"),
+                self._build_rejection(error_type, "an earlier write was rejected or lost"),
                 error,
             )
         self._queued_bytes = 0
         self._wake_drain_waiters()
 
-    def _build_rejection(self, refusal: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
+    def _build_rejection(self, error_type: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
         """Build the error for a rejected write. LogFull states how much space is needed."""
-        return refusal(self._shortage() if refusal is LogFull else reason)
+        return error_type(self._shortage() if error_type is LogFull else reason)
 
 
 def _choose_error_type(error: BaseException) -> type[LogBusy]:

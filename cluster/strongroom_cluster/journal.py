@@ -117,7 +117,7 @@ class FileJournal:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         *,
         trusted_index: int = 0,
         rewrite: bool = False,
@@ -125,7 +125,7 @@ class FileJournal:
         segment_bytes: int = SEGMENT_BYTES,
         sync: Callable[[int], None] = os.fdatasync,
     ) -> None:
-        self._folder = folder
+        self._directory = directory
         self._segment_bytes = segment_bytes
         self._fdatasync = sync
         self._segments: list[Segment] = []
@@ -134,7 +134,7 @@ class FileJournal:
         self._buffered = 0
         self.last_index = 0
         self._durable = 0
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._recover_segments(trusted_index)
         if rewrite and self._segments:
             self._rewrite_segment(self._segments[-1])
@@ -248,7 +248,7 @@ class FileJournal:
         self.close()
         while len(self._segments) > 1 and self._segments[-1].first > index + 1:
             self._segments.pop().path.unlink()
-            sync_directory(self._folder)
+            sync_directory(self._directory)
         segment = self._segments[-1]
         segment.end = self._find_offset_after(segment, index)
         segment.size = zero_segment_tail(segment.path, segment.end, segment.size)
@@ -277,7 +277,7 @@ class FileJournal:
         self.close()
         while self._segments:
             self._segments.pop().path.unlink()
-        sync_directory(self._folder)
+        sync_directory(self._directory)
         self.last_index = self._durable = index
         self._begin_segment(index + 1, 0)
 
@@ -290,11 +290,11 @@ class FileJournal:
         self._buffer.clear()
         self._buffered = 0
         self.close()
-        self._folder.rename(old)
-        prepared.rename(self._folder)
-        sync_directory(self._folder.parent)
+        self._directory.rename(old)
+        prepared.rename(self._directory)
+        sync_directory(self._directory.parent)
         self.last_index = self._durable = index
-        path = segment_path(self._folder, index + 1)
+        path = segment_path(self._directory, index + 1)
         self._segments = [Segment(path, index + 1, HEADER_BYTES, path.stat().st_size)]
         self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
 
@@ -306,7 +306,7 @@ class FileJournal:
 
     def _begin_segment(self, first: int, room: int) -> None:
         """Create the next segment. The file gets its final name only when it is complete and durable."""
-        path = segment_path(self._folder, first)
+        path = segment_path(self._directory, first)
         draft = path.with_suffix(".new")
         replaces = bool(self._segments) and self._segments[-1].path == path  # an empty segment that ran out of space
         size = max(self._segment_bytes, HEADER_BYTES + room)
@@ -317,7 +317,7 @@ class FileJournal:
                 write_all(file, build_segment_header(first), 0)
                 os.fsync(file)
                 draft.rename(path)
-                sync_directory(self._folder)
+                sync_directory(self._directory)
             except OSError:
                 os.close(file)
                 raise
@@ -327,7 +327,7 @@ class FileJournal:
             draft.unlink(missing_ok=True)
             if not replaces:
                 path.unlink(missing_ok=True)
-            raise JournalFull(f"no space for another segment in {self._folder}") from error
+            raise JournalFull(f"no space for another segment in {self._directory}") from error
         self.close()
         if replaces:
             self._segments.pop()
@@ -337,9 +337,9 @@ class FileJournal:
     # Recovery
 
     def _recover_segments(self, trusted_index: int) -> None:
-        for draft in self._folder.glob("*.new"):
+        for draft in self._directory.glob("*.new"):
             draft.unlink()
-        paths = sorted(self._folder.glob("*.log"))
+        paths = sorted(self._directory.glob("*.log"))
         for path, following in zip_longest(paths, paths[1:]):
             last = parse_name_index(following) - 1 if following else 0
             if following is not None and last <= trusted_index:
@@ -383,16 +383,16 @@ class FileJournal:
             raise self._build_corruption_error(path, at, self.last_index + 1, "is corrupt")
         witness = record.find_durability_witness(buffer, at, self.last_index + 1)
         if witness is not None:
-            what = f"is corrupt (a valid record with index {witness[1].index} follows at {witness[0]})"
-            raise self._build_corruption_error(path, at, self.last_index + 1, what)
+            reason = f"is corrupt (a valid record with index {witness[1].index} follows at {witness[0]})"
+            raise self._build_corruption_error(path, at, self.last_index + 1, reason)
         size = len(buffer)
         if record.count_written_bytes(buffer) > at:
             size = zero_segment_tail(path, at, size)
             _log.warning("torn journal tail truncated", file=str(path), offset=at, last_index=self.last_index)
         self._segments.append(Segment(path, first, at, size))
 
-    def _build_corruption_error(self, path: Path, at: int, index: int, what: str) -> JournalCorrupt:
-        return JournalCorrupt(f"{path}: the record at offset {at}, index {index}, {what}: {CORRUPTION_ADVICE}")
+    def _build_corruption_error(self, path: Path, at: int, index: int, reason: str) -> JournalCorrupt:
+        return JournalCorrupt(f"{path}: the record at offset {at}, index {index}, {reason}: {CORRUPTION_ADVICE}")
 
     def _rewrite_segment(self, segment: Segment) -> None:
         data = os.pread(self._file, segment.end, 0)

@@ -208,11 +208,11 @@ class LocalLog:
         self._on_failure(error)
 
     def _reject_proposals(
-        self, proposals: list[_Proposal], reason: str, refusal: type[ProposalRejected] = ProposalRejected
+        self, proposals: list[_Proposal], reason: str, error_type: type[ProposalRejected] = ProposalRejected
     ) -> None:
         for proposal in proposals:
             if not proposal.acknowledged.done():
-                proposal.acknowledged.set_exception(refusal(reason))
+                proposal.acknowledged.set_exception(error_type(reason))
 
     def _record_sync_duration(self, seconds: float) -> None:
         self.pace.record_sync(seconds)
@@ -228,6 +228,6 @@ class LocalLog:
 
 def _measure_seconds(work: Callable[[], None]) -> float:
     """Call `work` and return its duration in seconds."""
-    began = time.perf_counter()
+    started_at = time.perf_counter()
     work()
-    return time.perf_counter() - began
+    return time.perf_counter() - started_at

@@ -31,7 +31,9 @@ class MirrorLog:
     is_blocked_by_full_disk = False
     is_behind = False
 
-    def __init__(self, backend: LMDBBackend, ask: Callable[[], Awaitable[int]], standing: Callable[[], int]) -> None:
+    def __init__(
+        self, backend: LMDBBackend, request_index: Callable[[], Awaitable[int]], standing: Callable[[], int]
+    ) -> None:
         self.era = -1
         self.on_applied: list[Callable[[], None]] = []
         self.on_replaced: list[Callable[[], None]] = []
@@ -39,7 +41,7 @@ class MirrorLog:
         self._machine = StateMachine(backend)
         self._epoch = backend.epoch
         self._reopening = asyncio.Lock()
-        self._ask = ask
+        self._request_index = request_index
         self._standing = standing
 
     @property
@@ -59,14 +61,14 @@ class MirrorLog:
 
     async def _confirm_era(self) -> None:
         """Confirm freshness with the writer. A reopened file needs the same era before and after it was opened."""
-        read_index = await self._ask()
+        read_index = await self._request_index()
         if read_index == self.era:
             return
         async with self._reopening:
             while read_index != self.era:
                 self.era = -1  # requests in progress may mix two states
                 self._backend.reopen()
-                before, read_index = read_index, await self._ask()
+                before, read_index = read_index, await self._request_index()
                 if read_index == before:
                     self.era = read_index
                     self.poll_changes()
@@ -116,14 +118,14 @@ class MirrorStore:
 
     def __init__(
         self,
-        folder: Path,
-        ask: Callable[[], Awaitable[int]],
+        directory: Path,
+        request_index: Callable[[], Awaitable[int]],
         standing: Callable[[], int],
         clock: Callable[[], float] = time.time,
     ) -> None:
         """Map the live store in `folder`. Raises StoreCorrupt."""
-        self.backend = LMDBBackend(folder, read_only=True)
-        self.log = MirrorLog(self.backend, ask, standing)
+        self.backend = LMDBBackend(directory, read_only=True)
+        self.log = MirrorLog(self.backend, request_index, standing)
         self.barrier = Barrier(self.backend, GroupCommit(self.log), clock)
 
     @property

@@ -56,16 +56,16 @@ class ArchiveReader:
             is_filled = len(plain) == _INFLATED_BYTES
 
     def _process_decompressed(self, plain: bytes) -> None:
-        for name, piece in self._tar.feed(plain):
+        for name, chunk in self._tar.feed(plain):
             digest = self._digests.get(name)
             if digest is not None:
-                digest.update(piece)
+                digest.update(chunk)
             if name == layout.STATE_FILE:
-                self._state_bytes += len(piece)
-                if piece:
-                    self._take_state(piece)
+                self._state_bytes += len(chunk)
+                if chunk:
+                    self._take_state(chunk)
             else:
-                self._files[name] += piece
+                self._files[name] += chunk
 
     def finish(self) -> ArchiveContents:
         """Verify completeness and checksums, and return the contents. Raises ArchiveInvalid."""

@@ -65,10 +65,10 @@ class TarReader:
             if self.has_ended:
                 self._require_zeros()
             elif self._missing:
-                piece = bytes(buffer[: self._missing])
-                del buffer[: len(piece)]
-                self._missing -= len(piece)
-                yield self._name, piece
+                chunk = bytes(buffer[: self._missing])
+                del buffer[: len(chunk)]
+                self._missing -= len(chunk)
+                yield self._name, chunk
             elif self._padding:
                 skipped = bytes(buffer[: self._padding])
                 if any(skipped):

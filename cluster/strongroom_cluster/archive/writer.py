@@ -18,7 +18,7 @@ _MEAN_BYTES_COMPRESSED: Final = 400
 _RAW: Final = -15
 _HEAD: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: deflate, no name, no time, any system
 _TAIL: Final = Struct("<II")
-_PIECE_BYTES: Final = 64 << 10
+_CHUNK_BYTES: Final = 64 << 10
 
 # Bytes measured between keepalives: half a second on a slow disk, far below any client's timeout.
 _MEASURED_BYTES: Final = 32 << 20
@@ -43,7 +43,7 @@ class ArchiveWriter:
         facts: ArchiveOrigin,
         seal: SumsSealer,
     ) -> None:
-        self._moment = read_view
+        self._read_view = read_view
         self._position = position
         self._members = members
         self._facts = facts
@@ -64,7 +64,7 @@ class ArchiveWriter:
         for part in self._iter_tar_chunks():
             crc, size = zlib.crc32(part, crc), size + len(part)
             ready += packer.compress(part)
-            if len(ready) >= _PIECE_BYTES:
+            if len(ready) >= _CHUNK_BYTES:
                 yield bytes(ready)
                 ready.clear()
         yield bytes(ready) + packer.flush() + _TAIL.pack(crc, size & 0xFFFFFFFF)
@@ -98,11 +98,11 @@ class ArchiveWriter:
         counts, name = self._counts, prefix.decode("utf-8", "replace")
         if name not in counts and len(counts) >= _PREFIXES_MAX:
             name = "other"
-        known = counts.get(name, RecordCount())
-        counts[name] = RecordCount(known.records + records, known.size + size)
+        count = counts.get(name, RecordCount())
+        counts[name] = RecordCount(count.records + records, count.size + size)
 
     def _iter_records(self) -> Iterator[tuple[bytes, bytes]]:
-        return (item for item in self._moment.items() if item[0] >= _FIRST or layout.is_archived(item[0]))
+        return (item for item in self._read_view.items() if item[0] >= _FIRST or layout.is_archived(item[0]))
 
     def _iter_tar_chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed tar in chunks."""

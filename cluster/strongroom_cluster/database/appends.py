@@ -112,7 +112,7 @@ class AppendQueue:
 
     async def _append_batch(self) -> None:
         batch = self._in_flight = self._dequeue_batch()
-        began = self._renewed_at = time.monotonic()
+        started_at = self._renewed_at = time.monotonic()
         first = self._copy.machine.applied_index + 1
         if batch[0].state is not None:
             await self._restore_snapshot(batch[0], batch[0].state, first)
@@ -128,7 +128,7 @@ class AppendQueue:
         else:
             if term:
                 await self._acknowledge_batch(batch, first, term)
-                self.seconds.observe(time.monotonic() - began)
+                self.seconds.observe(time.monotonic() - started_at)
             else:
                 _fail_proposals(batch, ProposalRejected("another node has become active"))
         self._in_flight = []

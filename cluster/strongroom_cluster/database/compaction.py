@@ -20,7 +20,7 @@ LOG_BYTES_MIN: Final = 64 << 20
 TRAILING_ENTRIES: Final = 10_000
 """Entries retained after compaction, up to `LOG_BYTES_MIN`, for nodes that were briefly unreachable."""
 
-_LOOK_SECONDS: Final = 5.0
+_POLL_INTERVAL_SECONDS: Final = 5.0
 _RETRY_SECONDS: Final = 60.0  # long, because each failed attempt writes parts in vain
 
 
@@ -64,7 +64,7 @@ class LogCompactor:
         self._is_stopping = False
         self._begins_at = None
         while not self._is_stopping and self._get_term():
-            pause = _LOOK_SECONDS
+            pause = _POLL_INTERVAL_SECONDS
             try:
                 await self._compact_if_due()
             except LocalCopyDiverged as error:

@@ -38,7 +38,7 @@ class DatabaseConnector:
     """Opens sessions for the node `node_id`. `place` returns the position of its local copy in `folder`."""
 
     def __init__(
-        self, dialect: DatabaseDialect, get_position: Callable[[], CopyPosition], folder: Path, node_id: str
+        self, dialect: DatabaseDialect, get_position: Callable[[], CopyPosition], directory: Path, node_id: str
     ) -> None:
         self.format = OLDEST_FORMAT
         """The latest format that all nodes can read, as last seen. It never decreases."""
@@ -48,7 +48,7 @@ class DatabaseConnector:
         self.audible.set()
         self._dialect = dialect
         self._get_position = get_position
-        self._folder = folder
+        self._directory = directory
         self._node_id = node_id
         self._first = 0  # the server that responded last is tried first
         self.knows_place = True
@@ -160,7 +160,7 @@ class DatabaseConnector:
         copy_position = self._get_position()
         extent = await session.register(copy_position.index, LATEST_FORMAT)
         self.record_format(extent.format)
-        if reason := describe_divergence(copy_position, extent, str(self._folder)):
+        if reason := describe_divergence(copy_position, extent, str(self._directory)):
             raise LocalCopyDiverged(reason)
         self.history = extent.history
         self.knows_place = not copy_position.index or extent.term is not None

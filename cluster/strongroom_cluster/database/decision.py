@@ -71,24 +71,24 @@ class LogExtent:
     format: int = OLDEST_FORMAT
 
 
-def describe_divergence(position: CopyPosition, extent: LogExtent, folder: str) -> str:
+def describe_divergence(position: CopyPosition, extent: LogExtent, directory: str) -> str:
     """Explain how a copy diverges from the database and how to fix it, or return an empty string if it matches.
 
     A diverged copy must not serve requests.
     """
     if position.history and position.history != extent.history:
-        what = "this node's local copy was created from a different database"
+        reason = "this node's local copy was created from a different database"
     elif position.index > extent.last_index:
-        what = (
+        reason = (
             f"this node has applied entry {position.index}, and the database ends at"
             f" {extent.last_index}: it was restored"
             " from a backup, or lost what it had acknowledged when another server took over"
         )
     elif position.index and extent.term not in {None, position.term}:
-        what = (
+        reason = (
             f"entry {position.index} is another one in the database, which ends at {extent.last_index}, than in this"
             " node's copy: the database was restored from a backup, or lost entries when another server took over"
         )
     else:
         return ""
-    return f"{what}. If the database is right, stop the node, empty {folder} and start it again"
+    return f"{reason}. If the database is right, stop the node, empty {directory} and start it again"

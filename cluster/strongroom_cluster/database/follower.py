@@ -38,23 +38,23 @@ class DatabaseFollower:
         self._session: DatabaseSession | None = None
         self._fits = True  # the log continues the copy
         self._readers: list[asyncio.Future[int | None]] = []
-        self._asked = asyncio.Event()
+        self._fetch_requested = asyncio.Event()
 
     def request_read_index(self) -> "asyncio.Future[int | None]":
         """Request a read index. The future resolves once this node has applied it, or to None if it is unavailable."""
         answered: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
         self._readers.append(answered)
-        self._asked.set()
+        self._fetch_requested.set()
         return answered
 
     def wake(self) -> None:
         """Trigger a poll immediately."""
-        self._asked.set()
+        self._fetch_requested.set()
 
     async def wait(self) -> "list[asyncio.Future[int | None]]":
         """Wait for readers or the poll interval, and return the waiting readers. The caller must resolve them all."""
         if not self._readers:
-            await sleep_unless_woken(self._asked, POLL_INTERVAL_SECONDS)
+            await sleep_unless_woken(self._fetch_requested, POLL_INTERVAL_SECONDS)
         readers, self._readers = self._readers, []
         return readers
 

@@ -180,13 +180,13 @@ class DatabaseLog(NotifyingLog):
         """Start proving that only this node has been active since the start of `term`."""
         proved: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
 
-        def answered(confirmation: "asyncio.Future[int | None]") -> None:
+        def on_confirmed(confirmation: "asyncio.Future[int | None]") -> None:
             # A node that lost leadership has since followed the new leader, which proves nothing about its earlier
             # reads.
             resolve_readers([proved], confirmation.result() if self.active_term == term else None)
 
         if self.active_term == term and self._running is not None and not self._running.done():
-            self._follower.request_read_index().add_done_callback(answered)
+            self._follower.request_read_index().add_done_callback(on_confirmed)
         else:
             proved.set_result(None)
         return proved

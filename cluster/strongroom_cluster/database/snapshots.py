@@ -42,11 +42,11 @@ class DatabaseSnapshots:
 
         The parts are protected from `clean` until `end_upload`.
         """
-        pieces = _split_into_parts(stream_snapshot(records, at, term))
+        chunks = _split_into_parts(stream_snapshot(records, at, term))
         state = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
         self._unfinished.add(state.id)
         try:
-            while (part := await self._run(next, pieces, None)) is not None:
+            while (part := await self._run(next, chunks, None)) is not None:
                 await session.put_part(state.id, state.parts, part)
                 state = state._replace(parts=state.parts + 1)
         except BaseException:
@@ -83,7 +83,7 @@ class DatabaseSnapshots:
         while await session.delete_orphaned_parts(term, self._unfinished):
             pass
 
-    async def load(self, session: DatabaseSession, folder: Path, above: int) -> Path:
+    async def load(self, session: DatabaseSession, directory: Path, above: int) -> Path:
         """Download the latest snapshot into a new store in `folder`, and return the path of its data file.
 
         Raises DatabaseUnreachable, DatabaseRejected, or LocalCopyDiverged if there is no complete snapshot after index
@@ -96,9 +96,9 @@ class DatabaseSnapshots:
                 raise LocalCopyDiverged(f"the database lacks parts of the state of entry {state.at}: restore a backup")
             if state is None or state.at <= above:
                 raise LocalCopyDiverged(f"the database lacks entry {above + 1}, and has no state of a later one")
-            if await self._fetch(session, state, folder):
+            if await self._fetch(session, state, directory):
                 _log.info("snapshot loaded from the database", index=state.at)
-                return folder / DATA_FILE
+                return directory / DATA_FILE
             missed = state
 
     async def _fetch(self, session: DatabaseSession, state: StoredSnapshot, directory: Path) -> bool:
@@ -138,11 +138,11 @@ def _append_records(parser: SnapshotParser, draft: LMDBBackend, data: bytes) -> 
         draft.append(records)
 
 
-def _split_into_parts(pieces: Iterator[bytes]) -> Iterator[bytes]:
+def _split_into_parts(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Regroup a byte stream into parts of `PART_BYTES`."""
     gathered = bytearray()
-    for piece in pieces:
-        gathered += piece
+    for chunk in chunks:
+        gathered += chunk
         while len(gathered) >= PART_BYTES:
             yield bytes(gathered[:PART_BYTES])
             del gathered[:PART_BYTES]

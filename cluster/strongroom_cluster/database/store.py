@@ -174,7 +174,7 @@ class DatabaseStore:
         self._states.close()
         await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
 
-    async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
+    async def forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
         """Forward a request to the active node.
 
         Raises ForwardRejected if it had no effect, or ForwardOutcomeUnknown.
@@ -182,7 +182,7 @@ class DatabaseStore:
         leader = self.log.leader
         if leader is None or leader == self.settings.node_id:
             raise ForwardRejected("no other node is known to be active")
-        return await self.peering.forward(leader, self.log.leader_address, header, payload, patience_seconds)
+        return await self.peering.forward(leader, self.log.leader_address, header, payload, timeout_seconds)
 
 
 def open_database_store(

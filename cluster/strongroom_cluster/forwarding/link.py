@@ -37,7 +37,7 @@ class ForwardLink(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
         self._unsent: list[bytes] = []
-        self._is_ended = False
+        self._is_closed = False
 
     # Hooks for subclasses
 
@@ -64,7 +64,7 @@ class ForwardLink(asyncio.Protocol):
     @property
     def is_open(self) -> bool:
         """Return whether frames can be sent."""
-        return self._transport is not None and not self._transport.is_closing() and not self._is_ended
+        return self._transport is not None and not self._transport.is_closing() and not self._is_closed
 
     def is_trusted(self, trusted: bytes) -> bool:
         """Return whether the peer's certificate was issued by one of these CAs (PEM)."""
@@ -82,7 +82,7 @@ class ForwardLink(asyncio.Protocol):
 
     def abort(self) -> None:
         """Abort the connection and ignore any data already received."""
-        self._is_ended = True
+        self._is_closed = True
         if self._transport is not None:
             self._transport.abort()
 
@@ -126,7 +126,7 @@ class ForwardLink(asyncio.Protocol):
         buffer += data
         at = 0
         try:
-            while len(buffer) - at >= LENGTH_BYTES and not self._is_ended:
+            while len(buffer) - at >= LENGTH_BYTES and not self._is_closed:
                 size = int.from_bytes(buffer[at : at + LENGTH_BYTES], "big")
                 if size > FRAME_BYTES_MAX:
                     self._reject_peer("a frame is too large")
@@ -144,7 +144,7 @@ class ForwardLink(asyncio.Protocol):
                 self.on_frame(frame)
         except ForwardFrameInvalid as error:
             self._reject_peer(str(error))
-        if self._is_ended:
+        if self._is_closed:
             buffer.clear()
         else:
             del buffer[:at]
@@ -172,7 +172,7 @@ class ForwardLink(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- however it ended
         """Mark the link as closed and notify the subclass."""
         self._transport = None
-        self._is_ended = True
+        self._is_closed = True
         self.is_writable = True
         self.on_close()
 

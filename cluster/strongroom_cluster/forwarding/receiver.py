@@ -188,47 +188,47 @@ class _ReceiverLink(ForwardLink):
             case _:
                 raise ForwardFrameInvalid("received a response frame on a connection for requests")
 
-    def _start_request(self, ask: RequestFrame) -> None:
-        if ask.number <= self._last:
+    def _start_request(self, request_frame: RequestFrame) -> None:
+        if request_frame.number <= self._last:
             raise ForwardFrameInvalid("a request came twice")
         owner = self._owner
         if self._is_leaving:
             return  # the Leave frame has already told the peer
-        self._last = ask.number
+        self._last = request_frame.number
         if not owner.is_member(self.peer):
-            self.send_frame(RejectFrame(ask.number, "this node is no member of the cluster any more"))
-        elif not owner.reserve_capacity(len(ask.payload)):
-            self.send_frame(RejectFrame(ask.number, "the active node is busy"))
+            self.send_frame(RejectFrame(request_frame.number, "this node is no member of the cluster any more"))
+        elif not owner.reserve_capacity(len(request_frame.payload)):
+            self.send_frame(RejectFrame(request_frame.number, "the active node is busy"))
         else:
-            task = owner.start_task(self._handle_request(ask))
-            self._running[ask.number] = task
-            task.add_done_callback(lambda _: self._finish_request(ask.number, len(ask.payload)))
+            task = owner.start_task(self._handle_request(request_frame))
+            self._running[request_frame.number] = task
+            task.add_done_callback(lambda _: self._finish_request(request_frame.number, len(request_frame.payload)))
 
     def _finish_request(self, number: int, size: int) -> None:
         self._running.pop(number, None)
         self._owner.release_capacity(size)
 
-    async def _handle_request(self, ask: RequestFrame) -> None:
-        timeout_seconds = min(ask.patience_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
+    async def _handle_request(self, request_frame: RequestFrame) -> None:
+        timeout_seconds = min(request_frame.patience_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
         try:
             async with asyncio.timeout(timeout_seconds):
                 header, payload = await self._owner.handler(
-                    ForwardedRequest(self.peer, ask.header, ask.payload, timeout_seconds)
+                    ForwardedRequest(self.peer, request_frame.header, request_frame.payload, timeout_seconds)
                 )
-            response_frame = encode(ResponseFrame(ask.number, header, payload), self.reads)
+            response_frame = encode(ResponseFrame(request_frame.number, header, payload), self.reads)
         except ForwardRejected as error:
-            response_frame = encode(RejectFrame(ask.number, truncate_reason(str(error))), self.reads)
+            response_frame = encode(RejectFrame(request_frame.number, truncate_reason(str(error))), self.reads)
         except ForwardOutcomeUnknown as error:
-            response_frame = encode(OutcomeUnknownFrame(ask.number, truncate_reason(str(error))), self.reads)
+            response_frame = encode(OutcomeUnknownFrame(request_frame.number, truncate_reason(str(error))), self.reads)
         except TimeoutError:
             response_frame = encode(
-                OutcomeUnknownFrame(ask.number, "the active node did not finish in time"), self.reads
+                OutcomeUnknownFrame(request_frame.number, "the active node did not finish in time"), self.reads
             )
         except ForwardFrameInvalid as error:
             response_frame = encode(
-                OutcomeUnknownFrame(ask.number, f"the response was too large to forward: {error}"), self.reads
+                OutcomeUnknownFrame(request_frame.number, f"the response was too large to forward: {error}"), self.reads
             )
         except Exception as error:  # noqa: BLE001  -- the border: what it did, only the log may know
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)
-            response_frame = encode(OutcomeUnknownFrame(ask.number, "the active node failed"), self.reads)
+            response_frame = encode(OutcomeUnknownFrame(request_frame.number, "the active node failed"), self.reads)
         self.send(response_frame)

@@ -45,7 +45,7 @@ class ForwardSender:
         self._flight = _InFlightLimit()
         self._links: dict[tuple[str, str], _SenderLink] = {}
         self._dials: dict[tuple[str, str], asyncio.Task[_SenderLink]] = {}
-        self._wanted: list[tuple[str, str]] = []  # the target of each request that waits for a link
+        self._waiting_targets: list[tuple[str, str]] = []  # the target of each request that waits for a link
         self._open: set[_SenderLink] = set()
         self._is_closed = False
         if credentials is not None:
@@ -69,7 +69,7 @@ class ForwardSender:
             self._dial((peer, address))
 
     async def forward(
-        self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float
+        self, peer: str, address: str, header: Mapping[str, str], payload: bytes, timeout_seconds: float
     ) -> ForwardedResponse:
         """Forward a request to `peer` at `address` (host:port) and return its response.
 
@@ -77,13 +77,13 @@ class ForwardSender:
         ForwardOutcomeUnknown if it was sent but no response arrived.
         """
         link: _SenderLink | None = None
-        begun = asyncio.get_running_loop().time()
+        started_at = asyncio.get_running_loop().time()
         try:
-            async with asyncio.timeout(patience_seconds):
+            async with asyncio.timeout(timeout_seconds):
                 await self._flight.acquire(len(payload))
                 try:
                     ready = await self._acquire_link((peer, address))
-                    left = patience_seconds - (asyncio.get_running_loop().time() - begun)
+                    left = timeout_seconds - (asyncio.get_running_loop().time() - started_at)
                     pending_response = ready.send_request(header, payload, max(1, int(left * 1000)))
                     link = ready
                     return await link.wait_for_response(pending_response)
@@ -124,11 +124,11 @@ class ForwardSender:
         link = self._find_usable_link(target)
         if link is None:
             dial = self._dial(target)
-            self._wanted.append(target)
+            self._waiting_targets.append(target)
             try:
                 await asyncio.wait([dial])  # the dial is shared, so it must survive the cancellation of one waiter
             finally:
-                self._wanted.remove(target)
+                self._waiting_targets.remove(target)
             if dial.cancelled():
                 raise ForwardRejected("this node stops")
             if dial.exception() is not None:
@@ -157,7 +157,7 @@ class ForwardSender:
             self.refusals.report_rejection(str(error), target[0])
         elif error is None:
             # A link to another node may have opened just now, for a request that has not been sent yet.
-            for other in [other for other in self._links if other == target or other not in self._wanted]:
+            for other in [other for other in self._links if other == target or other not in self._waiting_targets]:
                 self._links.pop(other).retire()
             self._links[target] = dial.result()
 
@@ -209,7 +209,7 @@ class _SenderLink(ForwardLink):
     def __init__(self, owner: ForwardSender) -> None:
         super().__init__()
         self._owner = owner
-        self._asked: dict[int, asyncio.Future[ForwardedResponse]] = {}
+        self._in_flight: dict[int, asyncio.Future[ForwardedResponse]] = {}
         self._last = 0
         self._is_retired = False
         self._welcome = asyncio.Event()
@@ -224,7 +224,7 @@ class _SenderLink(ForwardLink):
     def retire(self) -> None:
         """Stop using the link, and close it once no request is pending."""
         self._is_retired = True
-        if not self._asked:
+        if not self._in_flight:
             self.flush_and_close()
 
     async def wait_for_welcome(self) -> None:
@@ -237,29 +237,29 @@ class _SenderLink(ForwardLink):
         """Wait until the write buffer has drained or the connection is closed."""
         await self._writable.wait()
 
-    def send_request(self, header: Mapping[str, str], payload: bytes, patience_ms: int) -> int:
+    def send_request(self, header: Mapping[str, str], payload: bytes, timeout_ms: int) -> int:
         """Send a request and return its number. Raises ForwardRejected if it was not sent."""
         if not self.is_usable:
             raise ForwardRejected("the connection to the active node has just closed")
         number = self._last + 1
         try:
-            data = encode(RequestFrame(number, patience_ms, header, payload), self.reads)
+            data = encode(RequestFrame(number, timeout_ms, header, payload), self.reads)
         except ForwardFrameInvalid as error:
             raise ForwardRejected(str(error)) from error
         self._last = number
-        self._asked[number] = asyncio.get_running_loop().create_future()
+        self._in_flight[number] = asyncio.get_running_loop().create_future()
         self.send(data)
         return number
 
     async def wait_for_response(self, number: int) -> ForwardedResponse:
         """Wait for the response to a request. If the wait is canceled, send the peer a Cancel frame."""
-        answered = self._asked[number]
+        answered = self._in_flight[number]
         try:
             return await answered
         finally:
-            if self._asked.pop(number, None) is not None and self.is_open:
+            if self._in_flight.pop(number, None) is not None and self.is_open:
                 self.send_frame(CancelFrame(number))
-            if self._is_retired and not self._asked:
+            if self._is_retired and not self._in_flight:
                 self.flush_and_close()
 
     # Called by the connection
@@ -299,7 +299,7 @@ class _SenderLink(ForwardLink):
                 self._fail_requests_above(
                     last_taken, ForwardRejected("the active node is shutting down and did not start this request")
                 )
-                if not self._asked:
+                if not self._in_flight:
                     self.flush_and_close()
             case ResponseFrame(number, header, payload):
                 self._resolve_request(number, ForwardedResponse(header, payload))
@@ -315,7 +315,7 @@ class _SenderLink(ForwardLink):
     ) -> None:
         if not 0 < number <= self._last:
             raise ForwardFrameInvalid("received a response without a matching request")
-        waiting = self._asked.pop(number, None)
+        waiting = self._in_flight.pop(number, None)
         if waiting is None or waiting.done():
             return
         if isinstance(outcome, ForwardedResponse):
@@ -324,8 +324,8 @@ class _SenderLink(ForwardLink):
             waiting.set_exception(outcome)
 
     def _fail_requests_above(self, above: int, error: Exception) -> None:
-        for number in [number for number in self._asked if number > above]:
-            waiting = self._asked.pop(number)
+        for number in [number for number in self._in_flight if number > above]:
+            waiting = self._in_flight.pop(number)
             if not waiting.done():
                 waiting.set_exception(error)
 

@@ -141,10 +141,10 @@ def require_admissible(members: Members, candidate: JoinCandidate, peers: Iterab
         raise JoinRejected("the node is of an older version than the cluster: install the version of the other nodes")
     if candidate.node_id in members.voters:
         require_replaceable(peers, candidate.node_id)
-    taken = {address: name for name, address in members.addresses.items()}.get(candidate.address)
-    if taken is not None and taken != candidate.node_id:
+    owner = {address: name for name, address in members.addresses.items()}.get(candidate.address)
+    if owner is not None and owner != candidate.node_id:
         raise JoinRejected(
-            f'the member "{taken}", a node of another id, has the cluster_addr {candidate.address}: give this one'
+            f'the member "{owner}", a node of another id, has the cluster_addr {candidate.address}: give this one'
             " its own, or remove that one"
         )
     if candidate.node_id not in members and len(members.addresses) >= MEMBERS_MAX:

@@ -19,7 +19,7 @@ HANDSHAKES_PER_ADDRESS_MAX: Final = 8
 HANDSHAKE_TIMEOUT_SECONDS: Final = 2.0
 CONNECTIONS_MAX: Final = 256
 _BACKLOG: Final = 128
-_ACCEPT_AGAIN_SECONDS: Final = 0.1
+_ACCEPT_RETRY_SECONDS: Final = 0.1
 
 LinkFactory = Callable[[], asyncio.Protocol]
 
@@ -89,7 +89,7 @@ class ClusterListener:
             self.refusals.report_rejection(f"cannot accept: {error}", "")
             loop = asyncio.get_running_loop()
             loop.remove_reader(listening)
-            loop.call_later(_ACCEPT_AGAIN_SECONDS, self._listen)
+            loop.call_later(_ACCEPT_RETRY_SECONDS, self._listen)
             return
         call.setblocking(False)
         who = f"{address[0]}:{address[1]}"

@@ -139,14 +139,14 @@ class PeerConnections:
             self._outgoing.abandon_peer(peer)
 
     async def forward(
-        self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float
+        self, peer: str, address: str, header: Mapping[str, str], payload: bytes, timeout_seconds: float
     ) -> ForwardedResponse:
         """Forward a request; see `ForwardSender.forward`."""
         if self._outgoing is None:
             raise ForwardRejected("this node is not participating in its cluster")
         if not self._audible.is_set():
             raise ForwardRejected("this node is silent for a drill")
-        return await self._outgoing.forward(peer, address, header, payload, patience_seconds)
+        return await self._outgoing.forward(peer, address, header, payload, timeout_seconds)
 
     async def probe(self, peer: str, address: str, header: Mapping[str, str], timeout_seconds: float) -> bool:
         """Check whether a peer responds to an empty request, on a new connection. Works while this node is silent."""

@@ -113,8 +113,8 @@ class PostgresqlConnection:
                     await self._connection.execute(create)
         except (asyncpg.PostgresError, *_BROKEN) as error:
             self.terminate()
-            refusal = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
-            raise refusal(f"{self.server}: {str(error) or type(error).__name__}") from error
+            error_type = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
+            raise error_type(f"{self.server}: {str(error) or type(error).__name__}") from error
 
     def terminate(self) -> None:
         """Terminate the connection. Idempotent."""
@@ -167,7 +167,7 @@ async def _log_in(
 ) -> PostgresqlConnection:
     host, port = server
     where = f"{host}:{port}"
-    began = time.monotonic()
+    started_at = time.monotonic()
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
             connection = await asyncpg.connect(
@@ -182,7 +182,7 @@ async def _log_in(
     except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
         raise DatabaseRejected(f"{where}: {error}") from error
     except TimeoutError as error:
-        raise DatabaseUnreachable(f"{where} did not respond within {time.monotonic() - began:.0f} s") from error
+        raise DatabaseUnreachable(f"{where} did not respond within {time.monotonic() - started_at:.0f} s") from error
     except asyncpg.TargetServerAttributeNotMatched as error:
         raise DatabaseUnreachable(f"{where} is read-only") from error
     except (asyncpg.PostgresError, *_BROKEN, ValueError) as error:

@@ -46,7 +46,7 @@ class RaftCore:
         self.stats = context.stats
         self.wake = wake
         self.failure: BaseException | None = None
-        self._asked = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
+        self._follower_reads = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
         self.owed = owed = DeferredAck()
         self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
         self.configuration = members = ClusterConfiguration(context, raft)
@@ -310,7 +310,7 @@ class RaftCore:
         self.entries.pending.clear()
         self.configuration.end_quorum_recovery()
         self.configuration.force_adopt_latest()
-        self._asked.complete_ready(index)
+        self._follower_reads.complete_ready(index)
         self.restoration.delete_unreferenced()
 
     # Messages

@@ -231,8 +231,8 @@ class Elections:
 
         If both nodes are running a pre-vote, the one with the lower ID continues.
         """
-        is_asking = self._pre_votes is not None or self._is_pre_elected
-        if (is_asking and self._context.name < peer) or self._raft.is_successor:
+        is_in_pre_vote = self._pre_votes is not None or self._is_pre_elected
+        if (is_in_pre_vote and self._context.name < peer) or self._raft.is_successor:
             return
         self._cancel_pre_vote()
         pause = self._context.timings.compute_pre_vote_delay(self._context.random())

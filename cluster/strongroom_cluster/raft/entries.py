@@ -17,7 +17,7 @@ from strongroom_cluster.record import KIND_MEMBERS, KIND_RESTORE
 from strongroom_storage.errors import StoreFull
 
 # Entries applied between two network polls, so that heartbeats are still sent during a long catch-up.
-_APPLIED_AT_ONCE: Final = 64
+_APPLY_BATCH_ENTRIES: Final = 64
 
 
 class _Pending(NamedTuple):
@@ -70,11 +70,11 @@ class EntryPipeline:
         After a crash, a store ahead of its journal looks corrupt.
         """
         raft, journal, space = self._raft, self._context.journal, self._context.space
-        end = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLIED_AT_ONCE)
+        end = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLY_BATCH_ENTRIES)
         if end > raft.applied_index and not space.may_try(DiskConsumer.STORE, now()):
             return
         first = raft.applied_index + 1
-        began = time.perf_counter() if end >= first else 0.0
+        started_at = time.perf_counter() if end >= first else 0.0
         for index in range(first, end + 1):
             try:
                 term = self._apply_entry(index)
@@ -85,7 +85,7 @@ class EntryPipeline:
             if pending is not None:
                 pending.settled(index if pending.term == term else None)
         if raft.applied_index >= first:
-            self._record_apply_stats(raft.applied_index + 1 - first, time.perf_counter() - began)
+            self._record_apply_stats(raft.applied_index + 1 - first, time.perf_counter() - started_at)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
             self._disks.record_write_result(DiskConsumer.STORE, is_full=False)
         self._reads.complete_ready(raft.applied_index)

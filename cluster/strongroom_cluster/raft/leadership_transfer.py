@@ -18,7 +18,7 @@ class LeadershipTransfer:
         self._raft = raft
         self._configuration = configuration
         self.successor: str | None = None
-        self._began = 0.0
+        self._started_at = 0.0
 
     def begin(self, target: str | None, reason: str) -> str:
         """Choose and return the target, by default the most up-to-date voter. Raises ProposalRejected."""
@@ -35,7 +35,7 @@ class LeadershipTransfer:
         chosen = max(candidates, key=lambda name: voters[name].acked)
         self._context.events.log(RaftEvent.HANDS_OVER, peer=chosen, term=self._raft.term, reason=reason)
         self.successor = chosen
-        self._began = now()
+        self._started_at = now()
         return chosen
 
     def send_timeout_now_if_ready(self, current_time: float) -> None:
@@ -47,7 +47,7 @@ class LeadershipTransfer:
         if successor is None:
             return
         progress = self._configuration.progress.get(successor)
-        deadline = self._began + self._context.timings.transfer_seconds_max
+        deadline = self._started_at + self._context.timings.transfer_seconds_max
         if progress is None or progress.is_full or current_time >= deadline:
             self.successor = None
             self._context.events.log(RaftEvent.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
@@ -61,4 +61,4 @@ class LeadershipTransfer:
     def on_lost_leadership(self) -> None:
         """Record the duration of the transfer when this node loses leadership."""
         if self.successor is not None:
-            self._context.stats.transfer_seconds.observe(now() - self._began)
+            self._context.stats.transfer_seconds.observe(now() - self._started_at)

@@ -46,7 +46,7 @@ class RaftLog(NotifyingLog):
         self._machine = context.machine
         self._on_failure = on_failure
         self._free_bytes = free_bytes
-        self._look_at = 0.0
+        self._next_check_at = 0.0
         self._is_woken = False
         self._is_running = False
         self._loop: asyncio.AbstractEventLoop
@@ -157,15 +157,15 @@ class RaftLog(NotifyingLog):
             self.stats.refused += 1
             acknowledged.set_exception(ProposalRejected("too many proposals are in flight, or the log is closed"))
             return acknowledged
-        began = now()
+        started_at = now()
 
-        def settled(index: int | None) -> None:
+        def on_settled(index: int | None) -> None:
             if index is not None:
-                self.stats.commit_seconds.observe(now() - began)
+                self.stats.commit_seconds.observe(now() - started_at)
             resolve_proposal(acknowledged, index)
 
         try:
-            index = self.core.propose(command, settled)
+            index = self.core.propose(command, on_settled)
         except ProposalRejected as error:
             self.stats.refused += 1
             acknowledged.set_exception(error)
@@ -240,14 +240,14 @@ class RaftLog(NotifyingLog):
         """
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
-        def appended(index: int) -> None:
+        def on_appended(index: int) -> None:
             self._proposals.add(index, acknowledged)
 
-        def failed(reason: str) -> None:
+        def on_failed(reason: str) -> None:
             if not acknowledged.done():
                 acknowledged.set_exception(ProposalRejected(reason))
 
-        self.core.restoration.begin(stage, lambda at: resolve_proposal(acknowledged, at), appended, failed)
+        self.core.restoration.begin(stage, lambda at: resolve_proposal(acknowledged, at), on_appended, on_failed)
         return await acknowledged
 
     async def transfer_leadership(self, target: str | None = None) -> bool:
@@ -316,8 +316,8 @@ class RaftLog(NotifyingLog):
     def _tick(self) -> None:
         if self._is_running:
             current_time = now()
-            if current_time >= self._look_at:
-                self._look_at = current_time + RETRY_SECONDS
+            if current_time >= self._next_check_at:
+                self._next_check_at = current_time + RETRY_SECONDS
                 self._record_free_space()
                 if self.core.raft.is_leader:
                     self.core.followers.record_last_contact()

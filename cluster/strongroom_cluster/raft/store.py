@@ -125,7 +125,7 @@ class RaftStore:
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
         self._copies = copies
-        self._known: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_commit_index`
+        self._saved_records: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
@@ -198,7 +198,7 @@ class RaftStore:
         self.stages.close()
         await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
 
-    async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
+    async def forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
         """Forward a request to the active node.
 
         Raises ForwardRejected if the request certainly had no effect, or ForwardOutcomeUnknown if its outcome is
@@ -208,14 +208,14 @@ class RaftStore:
         address = self.log.members.addresses.get(leader or "")
         if leader is None or address is None or leader == self.settings.node_id:
             raise ForwardRejected("no other node is known to be active")
-        began, stats = time.perf_counter(), self.log.stats
+        started_at, stats = time.perf_counter(), self.log.stats
         try:
-            return await self.peering.forward(leader, address, header, payload, patience_seconds)
+            return await self.peering.forward(leader, address, header, payload, timeout_seconds)
         except (ForwardRejected, ForwardOutcomeUnknown):
             stats.forwards_failed += 1
             raise
         finally:
-            stats.forward_seconds.observe(time.perf_counter() - began)
+            stats.forward_seconds.observe(time.perf_counter() - started_at)
 
     def set_silent(self, *, is_silent: bool) -> None:
         """Start or stop ignoring the other nodes, for a drill."""
@@ -244,14 +244,14 @@ class RaftStore:
             # A removed node may still be waiting for the response to its removal request.
             asyncio.get_running_loop().call_later(_FAREWELL_SECONDS, self.peering.disconnect_non_members)
         needed = [self.backend.get(key) for key in _NEEDED_FIRST]
-        if needed != self._known:
+        if needed != self._saved_records:
             try:
                 save_commit_index(self._files.folder.path, index)
             except OSError as error:
                 if not is_disk_full_error(error):
                     raise
                 return  # retried after every applied entry until it succeeds
-            self._known = needed
+            self._saved_records = needed
 
 
 def open_raft_store(
@@ -360,9 +360,9 @@ def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_recoveri
     acknowledged, end = journal.acknowledged, journal.end
     if not acknowledged.is_missing:
         return
-    ends = {"last_index": end.last_index, "acknowledged_index": acknowledged.newest.last_index}
+    indexes = {"last_index": end.last_index, "acknowledged_index": acknowledged.newest.last_index}
     if is_recovering_quorum:
-        _log.warning("quorum recovery: continuing without the missing acknowledged entries", **ends)
+        _log.warning("quorum recovery: continuing without the missing acknowledged entries", **indexes)
         acknowledged.accept_loss(end)
     elif is_alone:
         raise LogDiverged(
@@ -371,7 +371,7 @@ def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_recoveri
             " peers.json"
         )
     else:
-        _log.warning("acknowledged entries are missing; this node does not vote until a leader resends them", **ends)
+        _log.warning("acknowledged entries are missing; this node does not vote until a leader resends them", **indexes)
 
 
 def random_fraction() -> float:

@@ -108,14 +108,14 @@ class StageDraft:
         (self.folder / _LIVE).mkdir(mode=0o700, parents=True)
         (self.folder / _CHECKPOINT).mkdir(mode=0o700)
         self.store = LMDBBackend(self.folder / _CHECKPOINT)
-        self._since_look = _STRIDE_BYTES
+        self._bytes_since_check = _STRIDE_BYTES
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
         """Append records, which must be in key order. Raises StagingRejected if the disk fills up."""
         self._check_space_if_due()
         with _translate_store_full():
             self.store.append(records)
-        self._since_look += sum([len(key) + len(record) for key, record in records])
+        self._bytes_since_check += sum([len(key) + len(record) for key, record in records])
 
     def put(self, changes: Iterable[Change]) -> None:
         """Write a few records in any key order. Raises StagingRejected if the disk fills up."""
@@ -124,8 +124,8 @@ class StageDraft:
             self.store.apply(list(changes))
 
     def _check_space_if_due(self) -> None:
-        if self._since_look >= _STRIDE_BYTES:
-            self._since_look = 0
+        if self._bytes_since_check >= _STRIDE_BYTES:
+            self._bytes_since_check = 0
             self.store.sync()
             require_space(self.folder)
 
@@ -260,14 +260,14 @@ class _SharedStore:
 
 class _SharedReadView:
     def __init__(self, store: LMDBBackend, release: Callable[[], None]) -> None:
-        self._moment = store.open_read_view()
-        self.items = self._moment.items
+        self._read_view = store.open_read_view()
+        self.items = self._read_view.items
         self._release: Callable[[], None] | None = release
 
     def close(self) -> None:
         release, self._release = self._release, None
         if release is not None:
-            self._moment.close()
+            self._read_view.close()
             release()
 
 

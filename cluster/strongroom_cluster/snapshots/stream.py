@@ -180,34 +180,34 @@ class SnapshotStreamReader:
 
     def __init__(self, read_view: ReadView, index: int, term: int, window_bytes: int) -> None:
         self.index, self.term = index, term
-        self._moment = read_view
+        self._read_view = read_view
         self._window_bytes = window_bytes
         self._restart_stream()
 
     def _restart_stream(self) -> None:
-        self._pieces = stream_snapshot(self._moment.items(), self.index, self.term)
-        self._kept = bytearray()
-        self._kept_from = 0
+        self._chunks = stream_snapshot(self._read_view.items(), self.index, self.term)
+        self._buffer = bytearray()
+        self._buffer_offset = 0
         self._is_done = False
 
     def read(self, offset: int, size: int) -> tuple[bytes, bool]:
         """Return up to `size` bytes at `offset`, and whether they are the last."""
-        if offset < self._kept_from:
+        if offset < self._buffer_offset:
             self._restart_stream()
-        while not self._is_done and self._kept_from + len(self._kept) <= offset + size:
-            piece = next(self._pieces, None)
-            if piece is None:
+        while not self._is_done and self._buffer_offset + len(self._buffer) <= offset + size:
+            chunk = next(self._chunks, None)
+            if chunk is None:
                 self._is_done = True
             else:
-                self._kept += piece
-            spare = offset - self._window_bytes - self._kept_from
+                self._buffer += chunk
+            spare = offset - self._window_bytes - self._buffer_offset
             if spare > 0:
-                del self._kept[:spare]
-                self._kept_from += spare
-        start = offset - self._kept_from
-        data = bytes(self._kept[start : start + size])
-        return data, self._is_done and start + size >= len(self._kept)
+                del self._buffer[:spare]
+                self._buffer_offset += spare
+        start = offset - self._buffer_offset
+        data = bytes(self._buffer[start : start + size])
+        return data, self._is_done and start + size >= len(self._buffer)
 
     def close(self) -> None:
         """Release the underlying view."""
-        self._moment.close()
+        self._read_view.close()

@@ -108,12 +108,12 @@ class ReporterSupervisor:
             status = os.open("/proc/self/stat", os.O_RDONLY)
             stack.callback(os.close, status)
             # Not a pipe, which other processes of this user could open through /proc while the reporter starts.
-            self._input, theirs = socket.socketpair()
-            stack.enter_context(theirs)
+            self._input, child_socket = socket.socketpair()
+            stack.enter_context(child_socket)
             inherited = (self._pulse.descriptor, status)
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, a constant and numbers
                 (sys.executable, "-P", "-m", reporter.__name__, *map(str, inherited)),
-                stdin=theirs.fileno(),
+                stdin=child_socket.fileno(),
                 pass_fds=inherited,
             )
         self._input.sendall(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB

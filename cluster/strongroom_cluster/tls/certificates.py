@@ -45,15 +45,15 @@ def generate_ca(now: float) -> ClusterCA:
     """Generate a CA. `now` is in Unix seconds."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
-    moment = _to_datetime(now)
+    issued_at = _to_datetime(now)
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(moment - _SKEW)
-        .not_valid_after(moment + dt.timedelta(days=CA_VALIDITY_DAYS))
+        .not_valid_before(issued_at - _SKEW)
+        .not_valid_after(issued_at + dt.timedelta(days=CA_VALIDITY_DAYS))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_build_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -62,28 +62,26 @@ def generate_ca(now: float) -> ClusterCA:
     return ClusterCA(certificate.public_bytes(serialization.Encoding.PEM), _encode_key(key))
 
 
-def issue_node_certificate(
-    authority: ClusterCA, node_id: str, now: float, *, also_trusted: bytes = b""
-) -> NodeCredentials:
+def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, also_trusted: bytes = b"") -> NodeCredentials:
     """Issue a node certificate that is valid for 30 days and should be renewed halfway through.
 
     During a CA rotation, `also_trusted` is the other CA's certificate. First every node trusts both CAs, then every
     node gets a certificate from the new CA, and then the old CA is removed.
     """
-    issuer = x509.load_pem_x509_certificate(authority.certificate)
-    issuer_key = serialization.load_pem_private_key(authority.key.reveal(), None)
+    issuer = x509.load_pem_x509_certificate(ca.certificate)
+    issuer_key = serialization.load_pem_private_key(ca.key.reveal(), None)
     if not isinstance(issuer_key, ec.EllipticCurvePrivateKey):
         raise CertificateInvalid("the CA key has an unsupported type")
     key = ec.generate_private_key(ec.SECP256R1())
-    moment = _to_datetime(now)
+    issued_at = _to_datetime(now)
     certificate = (
         x509.CertificateBuilder()
         .subject_name(x509.Name([]))
         .issuer_name(issuer.subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(moment - _SKEW)
-        .not_valid_after(min(moment + dt.timedelta(days=NODE_VALIDITY_DAYS), issuer.not_valid_after_utc))
+        .not_valid_before(issued_at - _SKEW)
+        .not_valid_after(min(issued_at + dt.timedelta(days=NODE_VALIDITY_DAYS), issuer.not_valid_after_utc))
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(node_id)]), critical=True)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_build_key_usage(signs_certificates=False), critical=True)
@@ -94,7 +92,7 @@ def issue_node_certificate(
         .sign(issuer_key, hashes.SHA256())
     )
     pem = certificate.public_bytes(serialization.Encoding.PEM)
-    return NodeCredentials(pem, _encode_key(key), authority.certificate + also_trusted)
+    return NodeCredentials(pem, _encode_key(key), ca.certificate + also_trusted)
 
 
 def is_renewal_due(credentials: NodeCredentials, now: float) -> bool:
@@ -135,9 +133,9 @@ def is_trusted(tls: ssl.SSLObject | None, trusted: bytes) -> bool:
     if shown is None:
         return tls is None
     certificate = x509.load_der_x509_certificate(shown)
-    for authority in x509.load_pem_x509_certificates(trusted):
+    for ca in x509.load_pem_x509_certificates(trusted):
         with suppress(ValueError, TypeError, InvalidSignature):
-            certificate.verify_directly_issued_by(authority)
+            certificate.verify_directly_issued_by(ca)
             return True
     return False
 

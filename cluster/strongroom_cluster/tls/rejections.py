@@ -17,14 +17,14 @@ class RejectionLog:
     def __init__(self, event: str = "cluster connection rejected") -> None:
         self.count = 0
         self._event = event
-        self._began = float("-inf")
+        self._window_started_at = float("-inf")
         self._logged = 0
 
     def count_rejection(self, now: float) -> bool:
         """Count a rejection and return whether to log it. `now` is in monotonic seconds."""
         self.count += 1
-        if now - self._began >= WINDOW_SECONDS:
-            self._began = now
+        if now - self._window_started_at >= WINDOW_SECONDS:
+            self._window_started_at = now
             self._logged = 0
         self._logged += 1
         return self._logged <= LOGGED_MAX

@@ -99,8 +99,8 @@ class AutoAuth:
                 await self._login_failed.wait()
             await self._runtime.clock.sleep(get_read_period(self._config.method))
             current = _stat_files(files)
-            is_wanted = self._config.enable_reauth_on_new_credentials or self._login_failed.is_set()
-            if is_wanted and current.items() - versions.items():
+            should_log_in = self._config.enable_reauth_on_new_credentials or self._login_failed.is_set()
+            if should_log_in and current.items() - versions.items():
                 _log.info("found new credentials")
                 self.renewer.request_login()
             versions = current

@@ -88,7 +88,7 @@ class DeviceDelivery:
         while True:
             await self._woken.wait()
             self._woken.clear()
-            began, end = monotonic(), self._spool.end
+            started_at, end = monotonic(), self._spool.end
             try:
                 sink = self._sink = self._sink or self._make()
                 self.position = await asyncio.get_running_loop().run_in_executor(
@@ -97,7 +97,7 @@ class DeviceDelivery:
             except (SinkFailed, BadRequest, OSError) as error:
                 await self._back_off_after_failure(error)
             else:
-                await self._finish_delivery(began, end)
+                await self._finish_delivery(started_at, end)
 
     async def wait_until_delivered(self) -> None:
         """Wait until the device has received every record currently in the spool."""
@@ -118,7 +118,7 @@ class DeviceDelivery:
         self._executor.submit(self._close_position_file, is_gone)
         self._executor.shutdown(wait=False)
 
-    async def _finish_delivery(self, began: float, end: SpoolPosition) -> None:
+    async def _finish_delivery(self, started_at: float, end: SpoolPosition) -> None:
         """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
         if self.refusal:
             _log.info("audit device recovered", device=self.path, behind_seconds=round(self.lag_seconds))
@@ -129,7 +129,7 @@ class DeviceDelivery:
         if not has_all:
             self._woken.set()
         if self.position >= end:
-            self._behind_since = None if has_all else began
+            self._behind_since = None if has_all else started_at
             await asyncio.sleep(compute_delay(self._delivered))
 
     async def _back_off_after_failure(self, error: Exception) -> None:

@@ -89,7 +89,7 @@ class EntryBuilder:
         self.hasher = hasher
         self._style = style
         self._common: dict[tuple[object, ...], _Common] = {}
-        self._told: dict[str, _CachedData] = {}
+        self._cached_data: dict[str, _CachedData] = {}
 
     def build_shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
         """Build the part that both entries share. Call this after the ACL check.
@@ -236,7 +236,7 @@ class EntryBuilder:
     def _hash_response_data(self, request: Request, data: dict[str, Any], source: object) -> Any:
         """Hash response data for an entry. The result is cached, because hashing is slow and secrets are reread."""
         mount = request.mount
-        cached = self._told.get(request.path)
+        cached = self._cached_data.get(request.path)
         if cached is not None and cached.source is source and cached.mount is mount:
             return cached.data
         if self._style.elide_list_responses and request.operation in LISTS:
@@ -248,9 +248,9 @@ class EntryBuilder:
             return hashed
         encoded = msgspec.Raw(_encode(hashed))
         if len(encoded) <= CACHED_DATA_BYTES_MAX:
-            if len(self._told) >= DATA_CACHE_SIZE:
-                del self._told[next(iter(self._told))]
-            self._told[request.path] = _CachedData(source, mount, encoded)
+            if len(self._cached_data) >= DATA_CACHE_SIZE:
+                del self._cached_data[next(iter(self._cached_data))]
+            self._cached_data[request.path] = _CachedData(source, mount, encoded)
         return encoded
 
     def _format_raw_response(self, raw: EncodedResponse) -> dict[str, Any]:

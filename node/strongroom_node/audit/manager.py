@@ -61,7 +61,7 @@ class AuditManager:
     def __init__(
         self,
         barrier: Barrier,
-        folder: Path | None,
+        directory: Path | None,
         headers: Callable[[], dict[str, Any]],
         tell: SendLinks,
         now: Callable[[], float],
@@ -75,19 +75,19 @@ class AuditManager:
         self.table = DeviceTable(barrier)
         self.anchors = AnchorStore(barrier, now)
         self._barrier, self._tell = barrier, tell
-        self._is_temporary = folder is None
-        if folder is None:
+        self._is_temporary = directory is None
+        if directory is None:
             self.spool = Spool(Path(tempfile.gettempdir(), f"strongroom-audit-{random_bytes(8).hex()}"), volatile=True)
         else:
-            self.spool = Spool(folder / "audit")
+            self.spool = Spool(directory / "audit")
         self.writer = SpoolWriter(self.spool, self._wake_deliveries)
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._feeders: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
-        self._taken_up: Mapping[str, AuditDevice] = {}
+        self._loaded_devices: Mapping[str, AuditDevice] = {}
         self._changed = asyncio.Event()
         self._looking: asyncio.Task[None] | None = None
         self._links: list[ReportedLink] = []
-        self._told: list[ReportedLink] = []
+        self._reported_links: list[ReportedLink] = []
         self._anchored_at = 0.0
 
     # --- lifecycle
@@ -171,7 +171,7 @@ class AuditManager:
         """Wake the feeders, because new records are durable."""
         for feeder, _ in self._feeders.values():
             feeder.wake()
-        if not self._barrier.is_sealed and self.table.all() is not self._taken_up:
+        if not self._barrier.is_sealed and self.table.all() is not self._loaded_devices:
             self._changed.set()
 
     async def _run_maintenance(self) -> None:
@@ -210,7 +210,7 @@ class AuditManager:
                 running = None
             if running is None:
                 self._start_device_delivery(device)
-        self._taken_up = devices
+        self._loaded_devices = devices
         self._trim_spool()
 
     def _start_device_delivery(self, device: AuditDevice) -> None:
@@ -223,7 +223,7 @@ class AuditManager:
 
     def _trim_spool(self) -> None:
         """Delete the spool segments that every device has received."""
-        if not self._barrier.is_sealed and self.table.all() is not self._taken_up:
+        if not self._barrier.is_sealed and self.table.all() is not self._loaded_devices:
             return  # a newly enabled device may still need them
         position = min((feeder.position for feeder, _ in self._feeders.values()), default=self.spool.end)
         try:
@@ -238,9 +238,9 @@ class AuditManager:
 
     async def _send_links(self) -> None:
         links = self._links
-        if links and links != self._told:
+        if links and links != self._reported_links:
             await self._tell(links)
-            self._told = links
+            self._reported_links = links
 
 
 def create_device(path: str, kind: str, description: str, options: dict[str, str], *, local: bool) -> AuditDevice:

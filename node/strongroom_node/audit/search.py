@@ -123,11 +123,11 @@ def search_device(device: AuditDevice, folders: AllowedDirectories, query: Searc
     """Search this node's file of a device. This blocks, so run it on a thread. Failures are returned in `error`."""
     try:
         root, components = folders.split_path(get_searchable_file_path(device))
-        folder = open_subdirectory(root, components[:-1])
+        directory = open_subdirectory(root, components[:-1])
         try:
-            file = os.open(components[-1], os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
+            file = os.open(components[-1], os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=directory)
         finally:
-            os.close(folder)
+            os.close(directory)
         try:
             return _search_file(file, device.options.get("prefix", "").encode(), query)
         finally:

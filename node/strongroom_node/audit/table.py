@@ -61,7 +61,7 @@ class DeviceTable:
 
 def require_free_path(path: str, devices: Mapping[str, AuditDevice]) -> None:
     """Raise BadRequest if a device is enabled at, above or below a path, or if the device limit is reached."""
-    if any(taken.startswith(path) or path.startswith(taken) for taken in devices):
+    if any(existing_path.startswith(path) or path.startswith(existing_path) for existing_path in devices):
         raise BadRequest("path already in use")
     if len(devices) >= DEVICES_MAX:
         raise BadRequest(f"the limit of {DEVICES_MAX} audit devices has been reached")

@@ -97,9 +97,9 @@ class SpoolWriter:
         self._writing.add_done_callback(partial(self._handle_write_result, future))
 
     def _write_to_spool(self, chained: EncodedRecords) -> float:
-        began = perf_counter()
+        started_at = perf_counter()
         self._spool.write(chained)
-        return perf_counter() - began
+        return perf_counter() - started_at
 
     def _handle_write_result(self, future: WriteFuture, writing: asyncio.Future[float]) -> None:
         self._writing = None

@@ -78,9 +78,9 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
 
 def _complete_flags(flags: tuple[Flag, ...], previous: str, last: str) -> list[str]:
     flags_by_name = {f"-{name}": flag for flag in flags for name in (flag.name, *flag.aliases)}
-    name, equals, begun = last.partition("=")
+    name, equals, typed_prefix = last.partition("=")
     if equals and name in flags_by_name:
-        return [f"{name}={choice}" for choice in flags_by_name[name].choices if choice.startswith(begun)]
+        return [f"{name}={choice}" for choice in flags_by_name[name].choices if choice.startswith(typed_prefix)]
     before = flags_by_name.get(previous)
     if before is not None and before.choices and before.kind not in {"bool", "*bool"}:
         return _filter_by_prefix(list(before.choices), last)
@@ -95,8 +95,8 @@ def _list_visible_names(nodes: Mapping[str, CommandNode]) -> list[str]:
     return [name for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)]
 
 
-def _filter_by_prefix(names: list[str], begun: str) -> list[str]:
-    return sorted(name for name in names if name.startswith(begun))
+def _filter_by_prefix(names: list[str], typed_prefix: str) -> list[str]:
+    return sorted(name for name in names if name.startswith(typed_prefix))
 
 
 _HOOK_MARKER: Final = "# strongroom completion"

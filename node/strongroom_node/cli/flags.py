@@ -54,19 +54,19 @@ class Flags:
 
     def __init__(self, values: Mapping[str, Any], explicit_flags: frozenset[str]) -> None:
         self._values = values
-        self._given = explicit_flags
+        self._explicit_flags = explicit_flags
 
     def __repr__(self) -> str:
         """Omit the values, some of which are secret."""
-        return f"<flags {sorted(self._given)}>"
+        return f"<flags {sorted(self._explicit_flags)}>"
 
     def override(self, name: str, value: str) -> "Flags":
         """Return a copy in which the command line has given a string flag this value."""
-        return Flags({**self._values, name: value}, self._given | {name})
+        return Flags({**self._values, name: value}, self._explicit_flags | {name})
 
     def is_provided(self, name: str) -> bool:
         """Return whether the flag appeared on the command line."""
-        return name in self._given
+        return name in self._explicit_flags
 
     def is_declared(self, name: str) -> bool:
         """Return whether the command declares the flag."""
@@ -78,7 +78,7 @@ class Flags:
 
     def is_set(self, name: str) -> bool:
         """Check whether the command line gave the flag a value other than empty, zero or false."""
-        return name in self._given and bool(self._values[name])
+        return name in self._explicit_flags and bool(self._values[name])
 
     def get_string(self, name: str) -> str:
         """Return the value of a string flag."""

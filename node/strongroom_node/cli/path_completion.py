@@ -17,7 +17,7 @@ STEPS_MAX: Final = 4
 _PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 
 
-def complete_path(context: Context, begun: str, *, is_key: bool) -> list[str]:
+def complete_path(context: Context, typed_prefix: str, *, is_key: bool) -> list[str]:
     """Return the server paths that start with `begun`. Set `is_key` for commands that take KV keys of any version."""
 
     def inside(directory: str) -> set[str]:
@@ -26,20 +26,20 @@ def complete_path(context: Context, begun: str, *, is_key: bool) -> list[str]:
         except (CommandFailed, ClientError):
             return set()
 
-    return _complete_prefix(begun, inside)
+    return _complete_prefix(typed_prefix, inside)
 
 
-def complete_file(begun: str) -> list[str]:
+def complete_file(typed_prefix: str) -> list[str]:
     """Return the files and directories that start with `begun`; hidden ones only after a dot is typed."""
-    shows_hidden = begun.rpartition("/")[2].startswith(".")
+    shows_hidden = typed_prefix.rpartition("/")[2].startswith(".")
     return _complete_prefix(
-        begun, lambda folder: {name for name in _list_files(folder) if shows_hidden or name[0] != "."}
+        typed_prefix, lambda folder: {name for name in _list_files(folder) if shows_hidden or name[0] != "."}
     )
 
 
-def _complete_prefix(begun: str, inside: Callable[[str], set[str]]) -> list[str]:
+def _complete_prefix(typed_prefix: str, inside: Callable[[str], set[str]]) -> list[str]:
     """Complete a prefix. Descend into a directory that is the only match, because shells append a space to one."""
-    completions = [begun]
+    completions = [typed_prefix]
     for _ in range(STEPS_MAX):
         directory, slash, last = completions[0].rpartition("/")
         names = sorted(directory + slash + name for name in inside(directory + slash) if name.startswith(last))
@@ -48,7 +48,7 @@ def _complete_prefix(begun: str, inside: Callable[[str], set[str]]) -> list[str]
         completions = names
         if len(completions) > 1 or not completions[0].endswith("/"):
             break
-    return [] if completions == [begun] else completions
+    return [] if completions == [typed_prefix] else completions
 
 
 def _list_files(directory: str) -> set[str]:

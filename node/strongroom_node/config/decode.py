@@ -61,13 +61,13 @@ def decode_block(
     for item in block.items:
         if item.name.lower() in inner:
             continue
-        known = readers.get(item.name) or readers.get(item.name.lower())
-        if known is None:
+        reader = readers.get(item.name) or readers.get(item.name.lower())
+        if reader is None:
             report.warn_unknown_key(item, {*readers, *inner})
             continue
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} takes no name")
-        settings[known[0]] = known[1](item.name, item.value)
+        settings[reader[0]] = reader[1](item.name, item.value)
     return settings
 
 

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from strongroom_node.hcl import Item
 
 
-def suggest_name(item: Item, known: Iterable[str]) -> str:
+def suggest_name(item: Item, valid_keys: Iterable[str]) -> str:
     """Return a hint about the likely mistake, or an empty string."""
-    names = sorted(known)
+    names = sorted(valid_keys)
     for key in item.keys[1:]:
         if key.text.lower() in names and key.position.line > item.position.line:
             return f"{key.text} in line {key.position.line} was read as a part of it; a comment begins with #"

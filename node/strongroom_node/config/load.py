@@ -160,8 +160,8 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
         _add_lockout(state, block, report)
     for item in tree.items:
         name = item.name.lower()
-        known = SCALARS.get(name)
-        state.given[known[0] if known else _STORAGE.get(name, name)] = report.locate(item.position)
+        scalar = SCALARS.get(name)
+        state.given[scalar[0] if scalar else _STORAGE.get(name, name)] = report.locate(item.position)
 
 
 def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
@@ -248,9 +248,9 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
     """Allow at most one enabled seal, plus one disabled seal as the source of a seal migration."""
     for seal in seals:
         if not availability.is_seal_available(seal.type):
-            known = ", ".join(sorted(availability.SEAL_TYPES))
+            scalar = ", ".join(sorted(availability.SEAL_TYPES))
             raise ConfigInvalid(
-                f'{_format_location(seal.place)}seal "{seal.type}" is not available in this version; there are {known}'
+                f'{_format_location(seal.place)}seal "{seal.type}" is not available in this version; there are {scalar}'
             )
         if seal.disabled and seal.type == "shamir":
             raise ConfigInvalid(f'{_format_location(seal.place)}seal "shamir" cannot be disabled: leave the stanza out')
@@ -268,11 +268,11 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
 
 def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None) -> None:
     if storage_types is not None and storage.type not in storage_types:
-        known = ", ".join(sorted(storage_types))
+        scalar = ", ".join(sorted(storage_types))
         reason = f"unknown storage type {storage.type}"
         if storage.type in availability.KNOWN_STORAGE_TYPES:
             reason = f'storage "{storage.type}" is not available in this version'
-        raise ConfigInvalid(f"{_format_location(storage.place)}{reason}; there are {known}")
+        raise ConfigInvalid(f"{_format_location(storage.place)}{reason}; there are {scalar}")
     if storage.type in ("file", "raft") and not storage.path:
         raise ConfigInvalid(f"{_format_location(storage.place)}'path' must be set")
     if missing := describe_missing_login(storage):

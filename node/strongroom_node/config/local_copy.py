@@ -14,7 +14,7 @@ from strongroom_node.config.storage import DATABASE_LOGINS
 from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
 from strongroom_storage.files import replace_file
 
-_CONTAINER_FOLDER: Final = Path("/vault/data")
+_CONTAINER_DIRECTORY: Final = Path("/vault/data")
 _OWNER_FILE: Final = "owner"
 _LOCK_FILE: Final = "postgresql/lock"
 
@@ -37,8 +37,8 @@ def claim_legacy_directory(directory: Path, config: ServerConfig) -> None:
 def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
     if state := environ.get("STATE_DIRECTORY", "").partition(":")[0]:
         return Path(state)
-    if os.access(_CONTAINER_FOLDER, os.W_OK | os.X_OK):
-        return _CONTAINER_FOLDER
+    if os.access(_CONTAINER_DIRECTORY, os.W_OK | os.X_OK):
+        return _CONTAINER_DIRECTORY
     legacy, node = _locate_legacy_directory(), _compute_node_fingerprint(config)
     own = legacy.with_name(f"{legacy.name}-{node}")
     if config.storage is None or config.storage.type != "postgresql":

@@ -56,10 +56,10 @@ class NoticeCollector:
         """Add a notice."""
         self.notices.append(ConfigNotice(text, SourceLocation(self.source, position)))
 
-    def warn_unknown_key(self, item: Item, known: Iterable[str]) -> None:
+    def warn_unknown_key(self, item: Item, valid_keys: Iterable[str]) -> None:
         """Add a notice about an unknown key, in Vault's wording."""
         text = f"unknown or unsupported field {item.name} found in configuration"
-        self.notices.append(ConfigNotice(text, self.locate(item.position), suggest_name(item, known)))
+        self.notices.append(ConfigNotice(text, self.locate(item.position), suggest_name(item, valid_keys)))
 
     def build_error(self, error: HCLError) -> ConfigInvalid:
         """Convert an HCL error to the error that aborts startup, prefixed with its location."""

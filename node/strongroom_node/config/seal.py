@@ -64,8 +64,10 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     if not kind:
         raise HCLError(block.position, "seal type must be specified")
     kind = kind.lower()
-    known = _NAMES[kind].split() if kind in _NAMES else [item.name for item in block.body.items]
-    readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {name: (name, values.read_string) for name in known}
+    valid_keys = _NAMES[kind].split() if kind in _NAMES else [item.name for item in block.body.items]
+    readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {
+        name: (name, values.read_string) for name in valid_keys
+    }
     readers |= _COMMON
     settings = decode_block(readers, block.body, report)
     settings.pop("type", None)

@@ -161,10 +161,10 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
         if raft.performance_multiplier not in range(11):
             raise HCLError(block.position, "performance_multiplier must be from 0 to 10")
         return StorageConfig(kind, settings, raft, location)
-    known = _PARAMETERS.get(kind)
-    if known is None:
-        known = {item.name: values.read_any for item in body.items}
-    readers = {**common, **{key: (key, read) for key, read in known.items()}}
+    valid_keys = _PARAMETERS.get(kind)
+    if valid_keys is None:
+        valid_keys = {item.name: values.read_any for item in body.items}
+    readers = {**common, **{key: (key, read) for key, read in valid_keys.items()}}
     return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, location)
 
 

@@ -17,14 +17,14 @@ Network: TypeAlias = IPv4Network | IPv6Network
 
 _TRUE: Final = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE: Final = frozenset({"0", "f", "false", "no", "off", ""})
-_WHOLE: Final = re.compile(r"[+-]?[0-9]{1,18}\Z")
+_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,18}\Z")
 _STATUS: Final = re.compile(r"default|[1-5](xx|[0-9]{2})\Z")
 _HEADER: Final = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+\Z")
 
 
-def _require_scalar(name: str, value: Value, wanted: str) -> Literal:
+def _require_scalar(name: str, value: Value, expected: str) -> Literal:
     if not isinstance(value, Literal) or value.kind is Kind.NULL:
-        raise HCLError(value.position, f"{name} must be {wanted}")
+        raise HCLError(value.position, f"{name} must be {expected}")
     return value
 
 
@@ -49,7 +49,7 @@ def read_integer(name: str, value: Value) -> int:
     literal = _require_scalar(name, value, "a whole number")
     if isinstance(literal.value, int) and not isinstance(literal.value, bool):
         return literal.value
-    if isinstance(literal.value, str) and _WHOLE.match(literal.value.strip()):
+    if isinstance(literal.value, str) and _INTEGER.match(literal.value.strip()):
         return int(literal.value)
     raise HCLError(literal.position, f"{name} must be a whole number")
 

@@ -148,7 +148,7 @@ class LeaseIntent:
         self._own = own
         self._require_live = require_live
         self._due_seconds = due_seconds
-        self._begun: Lease | None = None
+        self._intent_lease: Lease | None = None
 
     @property
     def lease_id(self) -> str:
@@ -167,21 +167,23 @@ class LeaseIntent:
 
     async def begin(self, write: Write | None = None) -> None:
         """Store the intent before the secret is created."""
-        if self._begun is not None:
+        if self._intent_lease is not None:
             raise Internal("the intent has already been started")
-        begun = replace(
+        intent_lease = replace(
             self._lease,
             intent=self._pending_creation,
             internal=dict(self._secret.internal),
             due=self._lease.issue_time + self._due_seconds,
         )
-        await self._store_lease(begun, write)
-        self._begun = begun
+        await self._store_lease(intent_lease, write)
+        self._intent_lease = intent_lease
 
     async def check(self) -> None:
         """Raise unless this node is the active node and the stored intent is unchanged."""
         await self._intents.require_active()
-        if self._begun is None or self._index.view.get("id/" + self.lease_id) != encode_lease(self._begun):
+        if self._intent_lease is None or self._index.view.get("id/" + self.lease_id) != encode_lease(
+            self._intent_lease
+        ):
             raise Unavailable(INTENT_LOST)
 
     def shorten(self, ttl: float, reason: str) -> None:
@@ -201,8 +203,8 @@ class LeaseIntent:
     async def drop(self, write: Write | None = None) -> None:
         """Delete the intent, unless it has been claimed or revoked."""
         with self._index.view.transaction() as tx:
-            if self._begun is not None and self._is_intent_unchanged(tx):
-                self._index.delete(tx, self._begun)
+            if self._intent_lease is not None and self._is_intent_unchanged(tx):
+                self._index.delete(tx, self._intent_lease)
                 self._write_engine_records(tx, write)
         await tx.commit()
 
@@ -212,15 +214,15 @@ class LeaseIntent:
             self._require_live()
             if lease.token:
                 self._intents.tokens.require_existing(tx, lease.token)
-            if self._begun is not None and not self._is_intent_unchanged(tx):
+            if self._intent_lease is not None and not self._is_intent_unchanged(tx):
                 raise Unavailable(INTENT_LOST)
-            self._index.put(tx, lease, self._begun)
+            self._index.put(tx, lease, self._intent_lease)
             self._write_engine_records(tx, write)
         await tx.commit()
 
     def _is_intent_unchanged(self, tx: Transaction) -> bool:
         """Return whether the stored intent is unchanged, and so neither claimed nor revoked."""
-        return self._begun is not None and tx.get("id/" + self.lease_id) == encode_lease(self._begun)
+        return self._intent_lease is not None and tx.get("id/" + self.lease_id) == encode_lease(self._intent_lease)
 
     def _write_engine_records(self, tx: Transaction, write: Write | None) -> None:
         if write is not None:

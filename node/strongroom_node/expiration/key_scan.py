@@ -22,14 +22,14 @@ async def iter_key_pages(
     """Yield the keys below a path in sorted pages. `rest` is BACKGROUND or AWAITED."""
     after = ""
     while True:
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         keys = view.walk(path, after, PAGE_SIZE)
         if keys:
             yield keys
         if len(keys) < PAGE_SIZE:
             return
         after = keys[-1]
-        await asyncio.sleep((time.perf_counter() - began) * rest)
+        await asyncio.sleep((time.perf_counter() - started_at) * rest)
 
 
 async def count_keys(view: StorageView, path: str, rest: float = BACKGROUND_DELAY_FACTOR) -> int:

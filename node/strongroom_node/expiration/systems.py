@@ -51,7 +51,7 @@ class RevocationQueues:
         self.running = BackgroundTasks()
         self._known: set[str] = set()
         self._waited: set[str] = set()  # IDs of intents that can be revoked without waiting again
-        self._patience = CAPACITY_WAIT_SECONDS
+        self._wait_seconds = CAPACITY_WAIT_SECONDS
         self._has_removed = asyncio.Event()
 
     def has_lease(self, lease_id: str) -> bool:
@@ -68,9 +68,9 @@ class RevocationQueues:
 
     async def enqueue_with_wait(self, lease: Lease) -> bool:
         """Wait briefly for capacity, then queue a due lease. Return False if it has to be held in the store."""
-        if self._patience <= 0:
+        if self._wait_seconds <= 0:
             return False
-        key, began = _get_system_key(lease), time.monotonic()
+        key, started_at = _get_system_key(lease), time.monotonic()
         queue = self._queues[key]
         self._start_worker(key, queue)
         try:
@@ -79,8 +79,8 @@ class RevocationQueues:
                     self._has_removed.clear()
                     await self._has_removed.wait()
         except TimeoutError:
-            self._patience = 0.0
-        self._patience -= time.monotonic() - began
+            self._wait_seconds = 0.0
+        self._wait_seconds -= time.monotonic() - started_at
         return self.try_enqueue(lease)
 
     def _enqueue_lease(self, queue: SystemQueue, lease: Lease) -> None:
@@ -108,7 +108,7 @@ class RevocationQueues:
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)
-        self._patience = CAPACITY_WAIT_SECONDS
+        self._wait_seconds = CAPACITY_WAIT_SECONDS
 
     def _start_worker(self, key: str, queue: SystemQueue) -> None:
         if key not in self.running and queue.get_batch_size(self._now()):

@@ -72,7 +72,7 @@ class ExpirationWorker:
         has_retried = False
         try:
             while True:
-                began = time.monotonic()
+                started_at = time.monotonic()
                 self._wake.clear()
                 self._sleeps_until = float("-inf")
                 if self._earliest <= self._now():
@@ -88,7 +88,7 @@ class ExpirationWorker:
                     _log.warning("expiration paused", error=type(error).__name__)
                     next_at = self._now() + 1.0
                 await self._sleep_until_due(next_at)
-                await asyncio.sleep(max(0.0, began + ROUND_SECONDS - time.monotonic()))
+                await asyncio.sleep(max(0.0, started_at + ROUND_SECONDS - time.monotonic()))
         finally:
             self._index.set_listener(None)
             await self.stop()
@@ -130,11 +130,11 @@ class ExpirationWorker:
         await self.systems.running.stop()
         await self._tasks.running.stop()
 
-    def start_tidy(self, what: str) -> bool:
+    def start_tidy(self, kind: str) -> bool:
         """Schedule a tidy of "tokens" or "leases". Return False if one is already pending or running."""
-        if what in self._tidying:
+        if kind in self._tidying:
             return False
-        self._tidying[what] = None
+        self._tidying[kind] = None
         self.wake()
         return True
 
@@ -244,10 +244,10 @@ class ExpirationWorker:
     # --- waiting
 
     async def _run_pending_tidies(self) -> None:
-        for what in list(self._tidying):
-            removed = await (self._tokens.tidy() if what == "tokens" else self._tidy.run())
-            _log.info("tidy finished", what=what, removed=removed)
-            del self._tidying[what]
+        for kind in list(self._tidying):
+            removed = await (self._tokens.tidy() if kind == "tokens" else self._tidy.run())
+            _log.info("tidy finished", what=kind, removed=removed)
+            del self._tidying[kind]
 
     def _on_entry_added(self, at: float) -> None:
         self._earliest = min(self._earliest, at)

@@ -30,8 +30,8 @@ async def find_member_at(
     peering: PeerConnections, own_id: str, node_id: str, address: str, members: Mapping[str, str]
 ) -> str:
     """Return the other member that responds at an address, or "". It may have moved, as when two swap addresses."""
-    for other, known in members.items():
-        if known == address and other != node_id:
+    for other, member_address in members.items():
+        if member_address == address and other != node_id:
             try:
                 if other != own_id:
                     await peering.forward(other, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)

@@ -12,13 +12,13 @@ class NodeCertificate:
 
     def __init__(
         self,
-        authority: ClusterCAStore,
+        ca_store: ClusterCAStore,
         node_id: str,
         connect: Callable[[NodeCredentials], None],
         now: Callable[[], float],
     ) -> None:
         """Start without a certificate; `renew` issues the first."""
-        self._authority = authority
+        self._ca_store = ca_store
         self._node_id = node_id
         self._connect = connect
         self._now = now
@@ -39,14 +39,14 @@ class NodeCertificate:
 
         An error from `connect` propagates, and the next call retries.
         """
-        index = self._authority.index
+        index = self._ca_store.index
         if (
             self._credentials is not None
             and index == self._index
             and not is_renewal_due(self._credentials, self._now())
         ):
             return False
-        renewed = self._authority.issue_credentials(self._node_id)
+        renewed = self._ca_store.issue_credentials(self._node_id)
         if renewed is None:
             return False
         self._connect(renewed)

@@ -185,12 +185,12 @@ class RaftCluster(ClusterComponents):
     async def store_node_record(self, node_id: str, record: NodeRecord) -> None:
         """Store the record that a node reports, and update the configuration if its cluster address changed."""
         address = record.cluster_address.rpartition("://")[2]  # older nodes send the scheme as configured
-        known = self.log.members.addresses.get(node_id, address)
-        is_moved = address not in {"", known}
+        member_address = self.log.members.addresses.get(node_id, address)
+        is_moved = address not in {"", member_address}
         if (
             is_moved
             and node_id != self.facts.node_id
-            and not await has_left_address(self.store.peering, node_id, known, record)
+            and not await has_left_address(self.store.peering, node_id, member_address, record)
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
@@ -263,7 +263,7 @@ class RaftCluster(ClusterComponents):
             _log.error("sealing this node", reason=reason)
             self._events.on_unable_to_serve()
 
-    async def _forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
+    async def _forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
         """Forward a message to the active node, in a format that its version understands."""
         if self.log.members.format == OLDEST_FORMAT and header == REQUEST:
             try:
@@ -272,7 +272,7 @@ class RaftCluster(ClusterComponents):
                 raise BadRequest(str(error)) from error
             if ceremony is not None:
                 header, payload = CEREMONY, ceremony
-        return await self.store.forward(header, payload, patience_seconds)
+        return await self.store.forward(header, payload, timeout_seconds)
 
     # --- status
 

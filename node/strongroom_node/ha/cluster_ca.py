@@ -107,8 +107,8 @@ class ClusterCAStore:
             return None
         chosen = find_signing_ca(authorities)
         others = b"".join(each.certificate for each in authorities if each is not chosen)
-        authority = ClusterCA(chosen.certificate, SecretBytes(chosen.key))
-        return issue_node_certificate(authority, node_id, self._now(), also_trusted=others)
+        ca = ClusterCA(chosen.certificate, SecretBytes(chosen.key))
+        return issue_node_certificate(ca, node_id, self._now(), also_trusted=others)
 
     def add_trust_report(self, record: NodeRecord) -> NodeRecord:
         """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""

@@ -205,8 +205,8 @@ class Drills:
             if record is None or record.id != drill_id or record.state != "running":
                 return
             state = "aborted" if abort_reason else "completed"
-            ended = replace(record, state=state, abort_reason=abort_reason, successor_id=self.node_id)
-            tx.put(_KEY, msgpack.encode(ended))
+            final_record = replace(record, state=state, abort_reason=abort_reason, successor_id=self.node_id)
+            tx.put(_KEY, msgpack.encode(final_record))
         await tx.commit()
 
     # --- on the drilled node

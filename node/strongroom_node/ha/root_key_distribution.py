@@ -126,9 +126,9 @@ class RootKeyDistributor:
     async def _fetch_root_key(self) -> None:
         """Request the root key from each member in turn, the active node first, until the keyring decrypts."""
         barrier, log, own = self._barrier, self._store.log, self._store.settings.node_id
-        began = time.monotonic()
+        started_at = time.monotonic()
         while barrier.keys.is_behind:
-            if time.monotonic() - max(began, self._heard) > SEARCH_TIMEOUT_SECONDS:
+            if time.monotonic() - max(started_at, self._heard) > SEARCH_TIMEOUT_SECONDS:
                 self._lost("no member provides the current root key")
                 return
             for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):

@@ -26,8 +26,10 @@ _JSON_SYMBOLS: Final[dict[str, TokenType]] = {
 }  # fmt: skip
 _BOOLS: Final = {"true": True, "false": False}
 
-_USUAL = re.compile(r'[ \t\r\n]*+(?:([\[\]{},=])|"([^"\\$\n]*+)"|([^\W\d][\w\-.]*+)|([1-9][0-9]{0,17}+)(?![0-9.eE]))')
-_JSON_USUAL = re.compile(r'[ \t\r\n]*+(?:([\[\]{},:])|"([^"\\\x00-\x1f]*+)")')
+_COMMON_TOKEN = re.compile(
+    r'[ \t\r\n]*+(?:([\[\]{},=])|"([^"\\$\n]*+)"|([^\W\d][\w\-.]*+)|([1-9][0-9]{0,17}+)(?![0-9.eE]))'
+)
+_JSON_COMMON_TOKEN = re.compile(r'[ \t\r\n]*+(?:([\[\]{},:])|"([^"\\\x00-\x1f]*+)")')
 _SYMBOL, _PLAIN_STRING, _WORD = 1, 2, 3
 
 _BLANK = re.compile(r"(?:[ \t\r\n]++|(?:#|//)[^\n]*+){0,1000}+")
@@ -67,7 +69,7 @@ class Lexer:
         self._eof_steps = 0
         self._tokens_left = limits.tokens_max
         self._symbols = _JSON_SYMBOLS if is_json else _SYMBOLS
-        self._match = (_JSON_USUAL if is_json else _USUAL).match
+        self._match = (_JSON_COMMON_TOKEN if is_json else _COMMON_TOKEN).match
         self._kind: TokenType = "EOF"
 
     def next(self) -> TokenType:

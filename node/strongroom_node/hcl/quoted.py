@@ -7,7 +7,7 @@ from typing import Final
 _SIMPLE: Final = {
     "a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"',
 }  # fmt: skip
-_PIECE = re.compile(
+_FRAGMENT = re.compile(
     r"(?P<text>[^\\$]+)"
     r"|(?P<open>\$\{)"
     r"|(?P<dollar>\$)"
@@ -33,24 +33,24 @@ def decode_string(body: str) -> str:
     decoded = bytearray()
     at = 0
     while at < len(body):
-        piece = _PIECE.match(body, at)
-        if piece is None:
+        fragment = _FRAGMENT.match(body, at)
+        if fragment is None:
             raise EscapeInvalid(at + 1)
-        kind, start, at = piece.lastgroup, at, piece.end()
+        kind, start, at = fragment.lastgroup, at, fragment.end()
         if kind == "open":
             end = _find_interpolation_end(body, at)
-            decoded += body[piece.start() : end].encode()
+            decoded += body[fragment.start() : end].encode()
             at = end
         elif kind in ("text", "dollar"):
-            decoded += piece[0].encode()
+            decoded += fragment[0].encode()
         elif kind == "simple":
-            decoded += _SIMPLE[piece["simple"]].encode()
+            decoded += _SIMPLE[fragment["simple"]].encode()
         elif kind == "octal":
-            decoded += _encode_byte(int(piece["octal"], 8), start)
+            decoded += _encode_byte(int(fragment["octal"], 8), start)
         elif kind == "byte":
-            decoded += _encode_byte(int(piece["byte"], 16), start)
+            decoded += _encode_byte(int(fragment["byte"], 16), start)
         else:
-            decoded += _encode_code_point(int(piece["short"] or piece["long"], 16), start)
+            decoded += _encode_code_point(int(fragment["short"] or fragment["long"], 16), start)
     try:
         return decoded.decode()
     except UnicodeDecodeError:

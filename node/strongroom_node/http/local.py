@@ -40,7 +40,7 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
     if head.method not in {"GET", "HEAD"}:
         raise WireError(405, verbs=["GET", "HEAD"])
     fields = parse_query(query)
-    codes = {name: _read_status_code(fields, name, usual) for name, usual in _CODES.items()} if fields else _CODES
+    codes = {name: _read_status_code(fields, name, default) for name, default in _CODES.items()} if fields else _CODES
     standby_is_fine = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
     state = core.health()
     if core.cluster.is_removed:
@@ -61,10 +61,10 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
     return build_json_response(state, status)
 
 
-def _read_status_code(fields: dict[str, Any], name: str, usual: int) -> int:
+def _read_status_code(fields: dict[str, Any], name: str, default: int) -> int:
     text = fields.get(name)
     if text is None:
-        return usual
+        return default
     code = int(text) if isinstance(text, str) and text.isascii() and text.isdigit() and len(text) <= 4 else 0
     if not 200 <= code <= 599:
         raise WireError(400)

@@ -63,8 +63,8 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
             _drop_alias(tx, alias)
     for alias in after.aliases:
         if before is None or alias not in before.aliases:
-            taken = tx.get(_build_alias_key(alias))
-            if taken is not None and keys.unpack_pair(taken)[0] != alias.id:
+            existing = tx.get(_build_alias_key(alias))
+            if existing is not None and keys.unpack_pair(existing)[0] != alias.id:
                 raise BadRequest(
                     "alias with combination of mount accessor and name already exists: "
                     "it is already in use by another entity"

@@ -66,8 +66,8 @@ def put(tx: Transaction, before: Group | None, after: Group) -> None:
     if before is not None and keys.encode_name(before.name) != name_key:
         tx.delete(keys.GROUP_NAME + keys.encode_name(before.name))
     tx.put(keys.GROUP_NAME + name_key, keys.pack_pair(after.id, after.name))
-    taken = None if after.alias is None else tx.get(_build_alias_key(after.alias))
-    if after.alias is not None and taken is not None and keys.unpack_pair(taken)[0] != after.alias.id:
+    existing = None if after.alias is None else tx.get(_build_alias_key(after.alias))
+    if after.alias is not None and existing is not None and keys.unpack_pair(existing)[0] != after.alias.id:
         raise BadRequest("group alias is already in use by another group")
     if before is not None and before.alias is not None and before.alias != after.alias:
         _drop_alias(tx, before.alias)

@@ -66,9 +66,9 @@ class CommitPipeline:
     async def wait_for_slot(self) -> None:
         """Yield to other work; call this before each transaction. Raises what a commit raises."""
         if len(self._open) >= self._room:
-            began = time.perf_counter()
+            started_at = time.perf_counter()
             await self.finish()
-            self._room = min(OPEN_COMMITS_MAX, 1 + int((time.perf_counter() - began) / STEP_SECONDS))
+            self._room = min(OPEN_COMMITS_MAX, 1 + int((time.perf_counter() - started_at) / STEP_SECONDS))
         if self._has_written:
             await self._turns.wait_for_slot()
         else:

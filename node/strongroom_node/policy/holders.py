@@ -35,7 +35,7 @@ def _can_match(rule: PathRule, query: Query) -> bool:
         first, *rest = pattern.split("{{")
         if not path.startswith(query.canonicalize(first.partition("+")[0])):
             return False
-        pattern = "{{".join([first, *(piece.partition("}}")[2] for piece in rest)])
+        pattern = "{{".join([first, *(fragment.partition("}}")[2] for fragment in rest)])
         pattern = "/".join(_widen_segment(segment) for segment in pattern.split("/"))
         if pattern.endswith("+*"):
             pattern = pattern.removesuffix("+*") + "*"
@@ -61,8 +61,8 @@ def decide_access(
         return Access.ALLOWED
     if any(decisions):
         return Access.CONSTRAINED
-    wanted = sum({capability.REQUIRED[operation] for operation in query.operations})
+    required = sum({capability.REQUIRED[operation] for operation in query.operations})
     rules = (rule for policy in policies for rule in policy.rules if not 0 < rule.expires <= now)
-    if identity is None and any(rule.is_templated and rule.capabilities & wanted for rule in rules):
+    if identity is None and any(rule.is_templated and rule.capabilities & required for rule in rules):
         return Access.TEMPLATED
     return None

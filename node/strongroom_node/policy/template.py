@@ -59,7 +59,7 @@ class IdentityContext:
 def check_template(path: str) -> bool:
     """Return whether the path contains templates. Raises TemplateInvalid if its braces are unbalanced."""
     first, *rest = path.split("{{")
-    if "}}" in first or any(piece.count("}}") != 1 for piece in rest):
+    if "}}" in first or any(fragment.count("}}") != 1 for fragment in rest):
         raise TemplateInvalid("unbalanced templating characters")
     return bool(rest)
 
@@ -72,8 +72,8 @@ def render_template(text: str, identity: IdentityContext | None, forbidden: str 
     """
     first, *rest = text.split("{{")
     parts = [first]
-    for piece in rest:
-        selector, _, literal = piece.partition("}}")
+    for fragment in rest:
+        selector, _, literal = fragment.partition("}}")
         value = "" if identity is None else _resolve_selector(selector.strip(), identity)
         if not value or any(mark in value for mark in forbidden):
             return None
@@ -103,8 +103,8 @@ def render_with_placeholders(path: str, identity: IdentityContext | None) -> str
     """Render a path, with `PLACEHOLDER` for each value with a special path character. Return None if one is missing."""
     first, *rest = path.split("{{")
     parts = [first]
-    for piece in rest:
-        selector, _, literal = piece.partition("}}")
+    for fragment in rest:
+        selector, _, literal = fragment.partition("}}")
         value = "" if identity is None else _resolve_selector(selector.strip(), identity)
         if not value:
             return None

@@ -28,7 +28,7 @@ class KubernetesRegistration:
     def __init__(self, base: str, path: str, version: str, folder: Path) -> None:
         self._url = base + path
         self._version = _NOT_IN_LABEL.sub("-", version)[:63].strip("-._")
-        self._folder = folder
+        self._directory = folder
 
     async def publish(self, state: ServiceState) -> None:
         """Set the pod's labels to the node's state. Raises PublishFailed."""
@@ -50,10 +50,10 @@ class KubernetesRegistration:
         """Send a merge patch, which also works for a pod that has no labels yet."""
         changes = {"metadata": {"labels": {name: str(value).lower() for name, value in labels.items()}}}
         try:
-            token, ca = ((self._folder / name).read_text().strip() for name in ("token", "ca.crt"))
+            token, ca = ((self._directory / name).read_text().strip() for name in ("token", "ca.crt"))
             tls = web.create_tls_context(ca) if self._url.startswith("https:") else None
         except (OSError, ValueError) as error:
-            raise PublishFailed(f"{self._folder} has no token and certificate of an account: {error}") from error
+            raise PublishFailed(f"{self._directory} has no token and certificate of an account: {error}") from error
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/merge-patch+json"}
         try:
             response = await web.send_request(

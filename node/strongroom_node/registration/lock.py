@@ -119,12 +119,17 @@ class ConsulLock:
         Raises ConsulRequestFailed.
         """
         if not self._session:
-            wanted = {"Name": "strongroom", "TTL": f"{self._seconds:g}s", "LockDelay": "1ms", "Behavior": "release"}
-            self._session = _decode_response(await self._agent.put("session/create", wanted), _Session).id
-        taken = await self._agent.put(
+            session_settings = {
+                "Name": "strongroom",
+                "TTL": f"{self._seconds:g}s",
+                "LockDelay": "1ms",
+                "Behavior": "release",
+            }
+            self._session = _decode_response(await self._agent.put("session/create", session_settings), _Session).id
+        acquired = await self._agent.put(
             f"{self._key}?acquire={self._session}&flags={LOCK_FLAGS}", {"holder": self._holder}
         )
-        if taken.strip() == b"true":
+        if acquired.strip() == b"true":
             await self._hold_lock()
         else:
             await self._wait_for_release()
@@ -141,10 +146,10 @@ class ConsulLock:
 
     async def _hold_lock(self) -> None:
         clock = asyncio.get_running_loop().time
-        began = renewed = clock()
+        started_at = renewed = clock()
         has_led, self.is_held = False, True
         _log.info("consul lock acquired")
-        while not should_release_lock(clock() - began, has_led=has_led, is_leading=self._is_leading()):
+        while not should_release_lock(clock() - started_at, has_led=has_led, is_leading=self._is_leading()):
             has_led = has_led or self._is_leading()
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
             if clock() - renewed >= self._seconds / 3:

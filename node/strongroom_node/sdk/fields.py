@@ -384,8 +384,8 @@ class Ignored(Placeholder):
 
 def _split_pairs(text: str) -> list[str]:
     """Split "a=b,c=d" into pairs. If any part lacks `=`, the commas belong to the value: `street=1 Main St, Apt 2`."""
-    pieces = [piece for piece in text.split(",") if piece.strip()]
-    return pieces if all("=" in piece for piece in pieces) else [text]
+    items = [item for item in text.split(",") if item.strip()]
+    return items if all("=" in item for item in items) else [text]
 
 
 def _merge_maps(value: Any) -> Any:

@@ -53,12 +53,12 @@ class MeteredSeal:
 
     @contextmanager
     def _measure_call(self, operation: str) -> Iterator[None]:
-        began, is_failed = self._clock(), True
+        started_at, is_failed = self._clock(), True
         try:
             yield
             is_failed = False
         finally:
-            self._count(operation, self._clock() - began, is_failed)
+            self._count(operation, self._clock() - started_at, is_failed)
 
     def __repr__(self) -> str:
         """Show the underlying seal."""

@@ -45,27 +45,27 @@ def build_dialect(config: ServerConfig) -> DatabaseDialect:
 
 def open_database_storage(context: StorageContext) -> OpenedStorage:
     """Open the local copy; the store connects when it starts. Raises ConfigInvalid or StorageError."""
-    folder, dialect = context.folder, build_dialect(context.config)
+    directory, dialect = context.folder, build_dialect(context.config)
     stanza = f'storage "{dialect.name}"'
-    if folder is None:
+    if directory is None:
         raise ConfigInvalid(f"{stanza} needs a path for its local copy")
-    is_temporary = folder.parent == Path(gettempdir())
+    is_temporary = directory.parent == Path(gettempdir())
     if is_temporary:
-        create_private_directory(folder)
+        create_private_directory(directory)
         _log.warning(
             "the audit spool is in a temporary directory, where undelivered records can be deleted: set `path` in "
             + stanza,
-            path=str(folder),
+            path=str(directory),
         )
     try:
-        settings = _build_settings(context.config, dialect, load_or_create_node_id(folder))
-        store = open_database_store(folder, settings, on_failure=context.on_failure, handle_forwarded=context.answer)
+        settings = _build_settings(context.config, dialect, load_or_create_node_id(directory))
+        store = open_database_store(directory, settings, on_failure=context.on_failure, handle_forwarded=context.answer)
     except StoreLocked as error:
         raise StoreLocked(f"{error}: give each node its own `path` in {stanza}") from error
     except ClusterError as error:
         raise ConfigInvalid(f"{stanza}: {error}") from error
     if is_temporary:
-        claim_legacy_directory(folder, context.config)
+        claim_legacy_directory(directory, context.config)
     is_active = partial(getattr, store.log, "is_active")
     return OpenedStorage(store, partial(DatabaseBackend, store, lock=_create_consul_lock(context.config, is_active)))
 
@@ -97,7 +97,7 @@ def create_private_directory(directory: Path) -> None:
         )
 
 
-def _build_settings(config: ServerConfig, dialect: DatabaseDialect, kept_id: str) -> DatabaseSettings:
+def _build_settings(config: ServerConfig, dialect: DatabaseDialect, stored_id: str) -> DatabaseSettings:
     """Build the storage settings from the configuration. Raises ConfigInvalid or ClusterError."""
     storage = config.storage
     settings = {} if storage is None else storage.settings
@@ -106,7 +106,7 @@ def _build_settings(config: ServerConfig, dialect: DatabaseDialect, kept_id: str
         raise ConfigInvalid(f'storage "{dialect.name}" needs a listener "tcp" with a cluster_address')
     host, port = split_address(first.cluster_address)
     return DatabaseSettings(
-        validate_node_id(settings.get("node_id") or kept_id),
+        validate_node_id(settings.get("node_id") or stored_id),
         host,
         port,
         _choose_advertised_address(config, port),

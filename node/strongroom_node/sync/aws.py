@@ -108,10 +108,10 @@ class SecretsManager:
         try:
             response = await self._call("CreateSecret", Name=name, Tags=self._tags, **sent)
         except aws.AWSErrorResponse as error:
-            is_taken = error.code == "ResourceExistsException"
+            already_exists = error.code == "ResourceExistsException"
             if not is_repeated:
                 await receipt.save(token="", value="")
-            if not is_taken:
+            if not already_exists:
                 raise
             await receipt.save(arn=await self._find_own_arn(name), token="", value="")
             return None

@@ -145,7 +145,7 @@ def _list_public_fields(path: Path) -> set[str]:
 
 
 async def _read_setting(
-    route: Route, path: Path, name: str, asking: Request, fields: Collection[str]
+    route: Route, path: Path, name: str, caller_request: Request, fields: Collection[str]
 ) -> dict[str, Any] | None:
     """Read a setting and return the given fields, or None if the read fails or returns nothing."""
     relative = _fill_pattern(path, name)
@@ -156,7 +156,7 @@ async def _read_setting(
         relative=relative,
         declaration=path,
         fields=dict.fromkeys(path.captures, name),
-        auth=asking.auth,
+        auth=caller_request.auth,
     )
     try:
         response = None if path.read is None else await path.read(route.engine, request)

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, QUANTILES, IntervalStats, Labels
 
-_OUTSIDE: Final = re.compile(r"[^a-zA-Z0-9_:]")
+_INVALID_CHARACTERS: Final = re.compile(r"[^a-zA-Z0-9_:]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class MetricFamily:
 
 def to_prometheus_name(name: str) -> str:
     """Convert a name such as `vault.core.unsealed` to a valid Prometheus metric name."""
-    flat = _OUTSIDE.sub("_", name)
+    flat = _INVALID_CHARACTERS.sub("_", name)
     return f"_{flat}" if flat[:1].isdigit() else flat
 
 
@@ -74,9 +74,9 @@ def render_json_summary(families: Iterable[MetricFamily], at: float) -> bytes:
             elif point.interval.count:
                 aggregate = _format_aggregate(family.name, point.interval, labels)
                 (counters if family.kind == "counter" else samples).append(aggregate)
-    moment = datetime.fromtimestamp(at - at % INTERVAL_SECONDS, UTC)
+    timestamp = datetime.fromtimestamp(at - at % INTERVAL_SECONDS, UTC)
     body = {
-        "Timestamp": moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC"),
+        "Timestamp": timestamp.strftime("%Y-%m-%d %H:%M:%S +0000 UTC"),
         "Gauges": gauges,
         "Points": [],
         "Counters": counters,
@@ -102,7 +102,7 @@ def _format_aggregate(name: str, interval: IntervalStats, labels: dict[str, str]
 def _format_labels(labels: Labels) -> str:
     if not labels:
         return ""
-    inner = ",".join(f'{_OUTSIDE.sub("_", name)}="{_escape_label_value(value)}"' for name, value in labels)
+    inner = ",".join(f'{_INVALID_CHARACTERS.sub("_", name)}="{_escape_label_value(value)}"' for name, value in labels)
     return f"{{{inner}}}"
 
 

@@ -36,7 +36,7 @@ class LogFile:
         self._now = now
         self._file = -1
         self._size = 0
-        self._began = 0.0
+        self._started_at = 0.0
         self.lines_lost = 0
         """Lines that could not be written, for example because the disk was full or the directory was deleted."""
         self._open()
@@ -71,12 +71,12 @@ class LogFile:
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
         self._file = os.open(self.path, flags, FILE_MODE)
         self._size = os.fstat(self._file).st_size
-        self._began = self._now()
+        self._started_at = self._now()
 
     def _is_full(self, more: int) -> bool:
         if 0 < self._bytes_max < self._size + more and self._size:
             return True
-        return self._seconds_max > 0 and self._size > 0 and self._now() - self._began >= self._seconds_max
+        return self._seconds_max > 0 and self._size > 0 and self._now() - self._started_at >= self._seconds_max
 
     def _rotate_file(self) -> None:
         self.close()

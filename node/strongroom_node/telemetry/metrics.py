@@ -191,12 +191,12 @@ class Metrics:
 
     def drop_unmounted_routes(self, mount_paths: Iterable[str]) -> None:
         """Drop the series of mounts that are not in `mount_paths`."""
-        known = set(mount_paths)
+        current_mounts = set(mount_paths)
 
         def is_gone(labels: Labels) -> bool:
-            return any(name in {"mount", "mount_point"} and value not in known for name, value in labels)
+            return any(name in {"mount", "mount_point"} and value not in current_mounts for name, value in labels)
 
-        self._routes.remove_where(lambda route: route[1] not in known)
+        self._routes.remove_where(lambda route: route[1] not in current_mounts)
         for counters in self._counters.values():
             counters.remove_where(is_gone)
         for summaries in self._summaries.values():
@@ -217,20 +217,20 @@ class Metrics:
             shown.append(MetricFamily(name, family.kind, family.help, points))
         return shown
 
-    def render(self, wanted: str, accept: str = "") -> EncodedResponse:
+    def render(self, requested_format: str, accept: str = "") -> EncodedResponse:
         """Build the `sys/metrics` response: text if `wanted` is `prometheus`, or the JSON summary if it is empty.
 
         `accept` is the Accept header. A scraper that accepts OpenMetrics gets the text without naming a format.
         """
-        if not wanted and accept.startswith(_OPEN_METRICS):
-            wanted = "prometheus"
-        if wanted == "prometheus":
+        if not requested_format and accept.startswith(_OPEN_METRICS):
+            requested_format = "prometheus"
+        if requested_format == "prometheus":
             if not self.settings.prometheus_seconds:
                 return EncodedResponse(400, b"prometheus is not enabled", "text/plain")
             text = render_prometheus(self.collect_families()) + render_process_metrics(self._pids())
             return EncodedResponse(200, text.encode(), PROMETHEUS_TYPE)
-        if wanted:
-            shown = json.dumps(wanted[:64])
+        if requested_format:
+            shown = json.dumps(requested_format[:64])
             return EncodedResponse(400, f"metric response format {shown} unknown".encode(), "text/plain")
         return EncodedResponse(200, render_json_summary(self.collect_families(), self._now()))
 

@@ -54,8 +54,8 @@ class _Sum:
                 elif metric.name not in _OF_ONE:
                     _add_to_samples(collected[metric.name], metric.samples[0].value)
         if "process_cpu_seconds" in collected:
-            ended = resource.getrusage(resource.RUSAGE_CHILDREN)
-            _add_to_samples(collected["process_cpu_seconds"], ended.ru_utime + ended.ru_stime)
+            children_usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+            _add_to_samples(collected["process_cpu_seconds"], children_usage.ru_utime + children_usage.ru_stime)
         yield from collected.values()
 
 

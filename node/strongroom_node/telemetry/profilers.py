@@ -56,8 +56,8 @@ def profile_cpu(seconds: float, is_over: threading.Event) -> Profile:
     looks: Counter[Stack] = Counter()
     used: Counter[Stack] = Counter()
     before: dict[int, int] = {}
-    began, own = time.monotonic_ns(), threading.get_ident()
-    while time.monotonic_ns() < began + seconds * 1e9 and not is_over.wait(SAMPLE_INTERVAL_SECONDS):
+    started_at, own = time.monotonic_ns(), threading.get_ident()
+    while time.monotonic_ns() < started_at + seconds * 1e9 and not is_over.wait(SAMPLE_INTERVAL_SECONDS):
         for thread, frame in _get_thread_frames().items():
             spent = _read_cpu_time(thread)
             gained = spent - before.get(thread, spent)
@@ -70,7 +70,7 @@ def profile_cpu(seconds: float, is_over: threading.Event) -> Profile:
         (("samples", "count"), ("cpu", "nanoseconds")),
         {stack: (count, used[stack]) for stack, count in looks.items()},
         period=int(SAMPLE_INTERVAL_SECONDS * 1e9),
-        duration_nanoseconds=time.monotonic_ns() - began,
+        duration_nanoseconds=time.monotonic_ns() - started_at,
     )
 
 

@@ -257,8 +257,8 @@ def _resolve_policies(
         policies = sanitize_policies(
             requested.policies, add_default=DEFAULT in parent_policies and not requested.no_default_policy
         )
-    is_asked_for = DEFAULT in sanitize_policies(requested.policies, add_default=False)
-    if requested.no_default_policy or (role is not None and role.token_no_default_policy and not is_asked_for):
+    is_default_requested = DEFAULT in sanitize_policies(requested.policies, add_default=False)
+    if requested.no_default_policy or (role is not None and role.token_no_default_policy and not is_default_requested):
         policies = tuple(name for name in policies if name != DEFAULT)
     return policies
 

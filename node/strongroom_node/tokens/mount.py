@@ -35,7 +35,7 @@ class TokenSupport(Protocol):
         Raises an error if the auth method denies the renewal.
         """
 
-    def start_tidy(self, what: str) -> bool:
+    def start_tidy(self, kind: str) -> bool:
         """Start tidying "tokens" or "leases" in the background. Return False if that tidy is already running."""
 
 

@@ -199,10 +199,10 @@ class TokenStore:
         self._salt = token_tx.get_checked("salt", bytes) or b""
         if not self._salt:
             raise Unavailable("the token store is not ready")
-        is_given = bool(token)
+        is_chosen = bool(token)
         token = token or ids.generate_service_token() + self._suffix
         key, accessor = ids.hash_token(self._salt, token), ids.generate_accessor() + self._suffix
-        if is_given and token_tx.get("id/" + key) is not None:
+        if is_chosen and token_tx.get("id/" + key) is not None:
             raise BadRequest("cannot create a token with a duplicate ID")
         expire_time = draft.expire_time or (draft.creation_time + draft.creation_ttl if draft.creation_ttl else 0.0)
         entry = replace(

@@ -49,16 +49,16 @@ class CensusStore:
     def find(self, time: float) -> Census | None:
         """Return the latest census at or before a time, or else the oldest one."""
         times = self.list_times()
-        chosen = max((taken for taken in times if taken <= time), default=min(times, default=0))
+        chosen = max((taken_at for taken_at in times if taken_at <= time), default=min(times, default=0))
         record = self._view.get(_build_key(chosen))
         return None if record is None else msgspec.msgpack.decode(record, type=Census)
 
     async def store(self, time: int, sizes: Counter[Group]) -> None:
         """Store a census, and delete the expired ones."""
         with self._view.transaction() as tx:
-            for taken in self.list_times():
-                if taken < time - RETENTION_SECONDS - INTERVAL_SECONDS:
-                    tx.delete(_build_key(taken))
+            for taken_at in self.list_times():
+                if taken_at < time - RETENTION_SECONDS - INTERVAL_SECONDS:
+                    tx.delete(_build_key(taken_at))
             tx.put(_build_key(time), msgspec.msgpack.encode(Census(time, sizes.most_common(GROUPS_MAX))))
         await tx.commit()
 

@@ -95,8 +95,8 @@ class CounterTable:
     def add(self, counters: Iterable[Counter]) -> None:
         """Add counters to the totals."""
         totals = self.totals
-        for given_key, total in counters:
-            key, current = given_key, totals.get(given_key)
+        for counter_key, total in counters:
+            key, current = counter_key, totals.get(counter_key)
             if current is None and len(totals) >= self.size_max:
                 key = CounterKey(key.caller, key.operation, truncate_path(key.path), PathKind.OVERFLOW, key.is_allowed)
                 if key not in totals and len(totals) >= self.size_max + OVERFLOW_COUNTERS_MAX:

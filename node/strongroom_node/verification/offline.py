@@ -47,13 +47,13 @@ def verify_file(
     with redirect_stdout(sys.stderr):  # seals and engines log to standard output, which is reserved for the verdict
         seals = _create_configured_seals(config_paths, environ) if config_paths else None
         try:
-            folder = tempfile.TemporaryDirectory(prefix="strongroom-verify-", dir=environ.get("TMPDIR") or None)
+            directory = tempfile.TemporaryDirectory(prefix="strongroom-verify-", dir=environ.get("TMPDIR") or None)
         except OSError as error:
             message = f"cannot create a temporary directory: {error.strerror}; set TMPDIR"
             return msgspec.structs.asdict(Verdict().with_failure(VerificationFailed(FailureReason.IO_ERROR, message)))
-        with folder:
+        with directory:
             options = VerificationOptions(
-                scratch=Path(folder.name) / "store",
+                scratch=Path(directory.name) / "store",
                 spare_bytes=SPARE_BYTES,
                 unwrap=partial(_unwrap_root_key, seals, read_share),
                 boot=boot,

@@ -36,11 +36,11 @@ class _ReadOnlyLog:
 class ScratchStore:
     """A snapshot's records, behind a barrier that starts sealed. `spare_bytes` must stay free in `folder`."""
 
-    def __init__(self, folder: Path, spare_bytes: int) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, spare_bytes: int) -> None:
+        self._directory = directory
         self._spare_bytes = spare_bytes
         self._require_space()
-        self.backend = LMDBBackend(folder)
+        self.backend = LMDBBackend(directory)
         self.barrier = Barrier(self.backend, _ReadOnlyLog())
         self.record_count = 0
 
@@ -72,26 +72,26 @@ class ScratchStore:
         self.record_count += len(records)
 
     def _require_space(self) -> None:
-        if shutil.disk_usage(self._folder).free < self._spare_bytes:
+        if shutil.disk_usage(self._directory).free < self._spare_bytes:
             raise StoreFull(f"less than {self._spare_bytes >> 20} MiB are free")
 
 
 @contextmanager
-def open_scratch_store(folder: Path, spare_bytes: int) -> Iterator[ScratchStore]:
+def open_scratch_store(directory: Path, spare_bytes: int) -> Iterator[ScratchStore]:
     """Create a scratch store in a new directory, and delete it afterwards.
 
     Raises VerificationFailed if the disk is full or fails, which says nothing about the snapshot.
     """
     try:
-        folder.mkdir(mode=0o700)
+        directory.mkdir(mode=0o700)
         try:
-            store = ScratchStore(folder, spare_bytes)
+            store = ScratchStore(directory, spare_bytes)
             try:
                 yield store
             finally:
                 store.close()
         finally:
-            shutil.rmtree(folder, ignore_errors=True)
+            shutil.rmtree(directory, ignore_errors=True)
     except (OSError, StoreFull, StoreCorrupt) as error:
         if isinstance(error, StoreFull) or getattr(error, "errno", 0) in {errno.ENOSPC, errno.EDQUOT}:
             message = (

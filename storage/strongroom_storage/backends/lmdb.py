@@ -51,7 +51,7 @@ class LMDBBackend:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         *,
         read_only: bool = False,
         map_bytes_min: int = MAP_BYTES_MIN,
@@ -62,15 +62,15 @@ class LMDBBackend:
         With `is_durable`, each commit is synced in LMDB's order: the tree first, then the meta page. Raises
         StoreCorrupt, or StoreFull if there is no space for a new store.
         """
-        self.file = folder / DATA_FILE
-        if not (read_only or (folder / LOCK_FILE).exists()):
-            folder.mkdir(mode=0o700, exist_ok=True)
-            if not has_space_for(folder, _NEW_BYTES):
+        self.file = directory / DATA_FILE
+        if not (read_only or (directory / LOCK_FILE).exists()):
+            directory.mkdir(mode=0o700, exist_ok=True)
+            if not has_space_for(directory, _NEW_BYTES):
                 raise StoreFull(f"no space left for {self.file}")
-        self._env = _open_environment(folder, read_only, map_bytes_min, is_durable=is_durable)
+        self._env = _open_environment(directory, read_only, map_bytes_min, is_durable=is_durable)
         if not read_only:
             self.clear_stale_readers()
-            for retired in folder.glob(_RETIRED + "*"):
+            for retired in directory.glob(_RETIRED + "*"):
                 retired.unlink()
         self._snapshot: LMDBSnapshot | None = None
         self._resident = ResidentLimit(self.file)
@@ -125,7 +125,7 @@ class LMDBBackend:
         cursor = self._reader.cursor()
         iterator: Iterator[Any] | None = None
 
-        def following(count: int) -> list[Any]:
+        def read_next(count: int) -> list[Any]:
             nonlocal iterator
             try:
                 if iterator is None:
@@ -134,7 +134,7 @@ class LMDBBackend:
             except lmdb.Error as error:
                 raise self._build_corruption_error(error) from error
 
-        return following
+        return read_next
 
     def apply(self, changes: Sequence[Change]) -> None:
         """Apply the changes in one LMDB transaction, and grow the map if it is full.

@@ -143,9 +143,9 @@ class Barrier:
     def generation(self, name: str) -> int:
         """Return the change counter of a path class ("policy", "mounts", ...)."""
         epoch = self.backend.epoch
-        known = self._generations.get(name)
-        if known is not None and known[0] == epoch:
-            return known[1]
+        cached = self._generations.get(name)
+        if cached is not None and cached[0] == epoch:
+            return cached[1]
         record = self.backend.get(GENERATION_PREFIX + name.encode())
         generation = 0 if record is None else int(INDEX.unpack(record)[0])
         self._generations[name] = (epoch, generation)

@@ -176,8 +176,10 @@ class BarrierKeys:
         raise RootKeyInvalid("the root key was replaced, and this node has not received the new one")
 
     def _install_keyring(self, keyring: Keyring) -> None:
-        known = self._find_unchanged_ciphers(keyring)
-        self.by_term = {t.term: known.get(t.term) or AEAD(t.key.reveal(), t.encryptions) for t in keyring.terms}
+        unchanged_ciphers = self._find_unchanged_ciphers(keyring)
+        self.by_term = {
+            t.term: unchanged_ciphers.get(t.term) or AEAD(t.key.reveal(), t.encryptions) for t in keyring.terms
+        }
         for term in keyring.terms:
             self.by_term[term.term].sealed = max(self.by_term[term.term].sealed, term.encryptions)
         self.by_start = {build_record_prefix(term): aead for term, aead in self.by_term.items()}

@@ -28,7 +28,7 @@ def test_snapshot_is_due_when_the_log_is_half_the_state_size():
 
 
 async def test_log_is_compacted_and_a_new_node_loads_a_snapshot(harness: DatabaseHarness, monkeypatch):
-    monkeypatch.setattr(compaction, "_LOOK_SECONDS", 0.02)
+    monkeypatch.setattr(compaction, "_POLL_INTERVAL_SECONDS", 0.02)
     harness.settings = {"log_bytes_min": 3 << 20, "trailing_entries": 5}
     await harness.start("a")
     leader = await harness.leader()
@@ -109,7 +109,7 @@ async def test_snapshot_with_missing_parts_is_rejected(harness: DatabaseHarness)
 
 
 async def test_snapshot_interrupted_by_a_restore_is_retried(harness: DatabaseHarness, monkeypatch):
-    monkeypatch.setattr(compaction, "_LOOK_SECONDS", 0.02)
+    monkeypatch.setattr(compaction, "_POLL_INTERVAL_SECONDS", 0.02)
     monkeypatch.setattr(compaction, "_RETRY_SECONDS", 0.02)
     harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
     await harness.start("a")

@@ -184,14 +184,14 @@ def test_plaintext_and_large_data_are_not_cached():
             TIME,
             "",
         )
-        assert not entry_builder._told
+        assert not entry_builder._cached_data
     for number in range(entry.DATA_CACHE_SIZE + 5):
         request = build_request()
         request.path = f"secret/{number}"
         hashing.build_response_entry(
             hashing.build_shared_part(request, {}), request, Response(data={}, source=number), TIME, ""
         )
-    assert len(hashing._told) == entry.DATA_CACHE_SIZE
+    assert len(hashing._cached_data) == entry.DATA_CACHE_SIZE
 
 
 SECRETS = st.text("sS3", min_size=12, max_size=12).map(lambda text: f"hide-{text}")

@@ -17,7 +17,7 @@ from strongroom_node.config.storage import StorageConfig
 @pytest.fixture(autouse=True)
 def _own_directories(tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(local_copy, "_CONTAINER_FOLDER", tmp_path / "absent")
+    monkeypatch.setattr(local_copy, "_CONTAINER_DIRECTORY", tmp_path / "absent")
 
 
 def configure(port=8200, url="postgres://u:pw@db/vault", **settings):

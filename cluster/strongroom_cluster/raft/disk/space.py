@@ -61,7 +61,7 @@ class DiskSpace:
     reserve_bytes: int = RESERVE_BYTES
     is_low: bool = False  # whether less than the reserve is free
     free_bytes: int = 0  # at the last check
-    _again_at: dict[DiskConsumer, float] = field(default_factory=dict)
+    _retry_at: dict[DiskConsumer, float] = field(default_factory=dict)
 
     @property
     def needed_bytes(self) -> int:
@@ -71,26 +71,26 @@ class DiskSpace:
     @property
     def is_full(self) -> bool:
         """Return whether any component ran out of space on its last write."""
-        return bool(self._again_at)
+        return bool(self._retry_at)
 
     @property
     def room(self) -> DiskStatus:
         """Return the disk status."""
-        if self._again_at:
+        if self._retry_at:
             return DiskStatus.NONE
         return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
 
     def may_try(self, part: DiskConsumer, now: float) -> bool:
         """Return whether a component has space or is due for a retry."""
-        return not self._again_at or self._again_at.get(part, now) <= now
+        return not self._retry_at or self._retry_at.get(part, now) <= now
 
     def record_write_result(self, part: DiskConsumer, now: float, *, is_full: bool) -> bool:
         """Record the result of a write and return whether the component's status changed."""
-        was_full = part in self._again_at
+        was_full = part in self._retry_at
         if is_full:
-            self._again_at[part] = now + RETRY_SECONDS
+            self._retry_at[part] = now + RETRY_SECONDS
         elif was_full:
-            del self._again_at[part]
+            del self._retry_at[part]
         return is_full is not was_full
 
     def record_free_space(self, free_bytes: int) -> bool:

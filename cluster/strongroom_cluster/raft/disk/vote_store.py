@@ -56,8 +56,8 @@ class FileVoteStore:
             return 0, None
         body = content[_CRC_BYTES:]
         try:
-            is_whole = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
-            decoded = codec.unpack(body) if is_whole else None
+            is_intact = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
+            decoded = codec.unpack(body) if is_intact else None
         except StorageError:
             decoded = None
         match decoded:

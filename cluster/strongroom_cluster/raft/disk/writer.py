@@ -28,9 +28,9 @@ class JournalWriter:
         if work is None:
             return
         self._context.stats.sync_entries.observe(len(work.steps))
-        began, before = now(), self._synced_at
-        self._synced_at = began
-        if not self._context.pace.is_slow and began - before < PAUSE_SECONDS:
+        started_at, before = now(), self._synced_at
+        self._synced_at = started_at
+        if not self._context.pace.is_slow and started_at - before < PAUSE_SECONDS:
             try:
                 self._record_sync_duration(_write_timed(self._context.journal, work))
             except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
@@ -74,6 +74,6 @@ class JournalWriter:
 
 def _write_timed(journal: RaftJournal, work: JournalWrite) -> float:
     """Perform a journal write and return its duration in seconds."""
-    began = time.perf_counter()
+    started_at = time.perf_counter()
     journal.write(work)
-    return time.perf_counter() - began
+    return time.perf_counter() - started_at

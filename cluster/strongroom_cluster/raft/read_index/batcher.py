@@ -45,13 +45,13 @@ class ReadIndexBatcher:
         self.close_batch()
         self._core.send_read_requests()
 
-    def _resolve_batch(self, began: float, readers: list[asyncio.Future[int | None]], index: int | None) -> None:
+    def _resolve_batch(self, started_at: float, readers: list[asyncio.Future[int | None]], index: int | None) -> None:
         if readers is self._readers:
             self._readers = None
         if index is None:
             self._stats.reads_refused += len(readers)
         else:
-            self._stats.read_seconds.observe(now() - began)
+            self._stats.read_seconds.observe(now() - started_at)
         for answered in readers:
             if not answered.done():
                 answered.set_result(index)

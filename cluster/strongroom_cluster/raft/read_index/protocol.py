@@ -39,7 +39,7 @@ class ReadIndexProtocol:
         self._followers = followers
         self._following = following
         self._proved = followers.reads  # reads waiting for a heartbeat round
-        self._asked = follower_reads  # reads waiting for the leader's response
+        self._follower_reads = follower_reads  # reads waiting for the leader's response
         self._wake = wake
 
     def request_read_index(self, callback: ReadCallback) -> None:
@@ -53,7 +53,7 @@ class ReadIndexProtocol:
         elif self._raft.is_leader:
             self._proved.add(callback, deadline)
         else:
-            self._asked.add(callback, deadline)
+            self._follower_reads.add(callback, deadline)
 
     def send_requests(self, current_time: float) -> None:
         """Send the messages that pending reads need, unless a request is already in flight."""
@@ -65,19 +65,19 @@ class ReadIndexProtocol:
     def fail_stale_role_reads(self) -> None:
         """Fail the reads that were queued for this node's previous role."""
         if self._raft.is_leader:
-            self._asked.fail_all()
+            self._follower_reads.fail_all()
         else:
             self._proved.fail_all()
 
     def fail_all(self) -> None:
         """Fail all pending reads."""
         self._proved.fail_all()
-        self._asked.fail_all()
+        self._follower_reads.fail_all()
 
     def expire(self, current_time: float) -> None:
         """Fail the reads that are past their deadline."""
         self._proved.expire(current_time)
-        self._asked.expire(current_time)
+        self._follower_reads.expire(current_time)
 
     def _confirm_leadership(self, current_time: float) -> None:
         """Confirm leadership for pending reads by contacting only as many followers as a quorum needs.
@@ -103,9 +103,9 @@ class ReadIndexProtocol:
     def _request_read_index(self, current_time: float) -> None:
         """Request a read index from the leader if any read is waiting for one."""
         leader = self._raft.leader
-        if self._asked.is_idle or leader is None or leader == self._context.name:
+        if self._follower_reads.is_idle or leader is None or leader == self._context.name:
             return
-        number = self._asked.next_request_number(current_time, self._context.timings.election_seconds_min)
+        number = self._follower_reads.next_request_number(current_time, self._context.timings.election_seconds_min)
         if number:
             self._context.network.send(leader, wire.ReadRequest(self._raft.term, number))
 
@@ -154,5 +154,5 @@ class ReadIndexProtocol:
         if term == verified[0] == raft.term and raft.commit_index < index <= verified[1]:
             raft.advance_commit_index(index)
             self._wake()
-        self._asked.on_read_reply(number, index)
-        self._asked.complete_ready(raft.applied_index)
+        self._follower_reads.on_read_reply(number, index)
+        self._follower_reads.complete_ready(raft.applied_index)

@@ -82,48 +82,48 @@ class FollowerReads:
 
     _number: int
     _waiting: list[_PendingRead] = field(default_factory=list)
-    _asked: list[_PendingRead] = field(default_factory=list)
-    _known: list[_PendingRead] = field(default_factory=list)
-    _asked_until: float = 0.0
+    _in_flight: list[_PendingRead] = field(default_factory=list)
+    _confirmed: list[_PendingRead] = field(default_factory=list)
+    _request_deadline: float = 0.0
 
     @property
     def is_idle(self) -> bool:
         """Return whether no read is pending."""
-        return not (self._waiting or self._asked or self._known)
+        return not (self._waiting or self._in_flight or self._confirmed)
 
     def add(self, callback: ReadCallback, deadline: float) -> None:
         """Queue a read."""
         self._waiting.append(_PendingRead(callback, deadline))
 
-    def next_request_number(self, now: float, patience_seconds: float) -> int:
+    def next_request_number(self, now: float, timeout_seconds: float) -> int:
         """Return the number of a request to send now, or 0 if none is due. Retry after `patience_seconds`."""
-        if self._asked and now >= self._asked_until:
-            self._waiting = self._asked + self._waiting
-            self._asked = []
-        if self._asked or not self._waiting:
+        if self._in_flight and now >= self._request_deadline:
+            self._waiting = self._in_flight + self._waiting
+            self._in_flight = []
+        if self._in_flight or not self._waiting:
             return 0
-        self._asked, self._waiting = self._waiting, []
+        self._in_flight, self._waiting = self._waiting, []
         self._number += 1
-        self._asked_until = now + patience_seconds
+        self._request_deadline = now + timeout_seconds
         return self._number
 
     def schedule_retry(self) -> None:
         """Make the in-flight request due for a retry: the leader changed, and the old one may never respond."""
-        self._asked_until = 0.0
+        self._request_deadline = 0.0
 
     def on_read_reply(self, number: int, index: int) -> None:
         """Record the leader's response, ignoring stale ones. An index of 0 is a failure and is retried later."""
         if number == self._number and index:
-            sent_reads, self._asked = self._asked, []
+            sent_reads, self._in_flight = self._in_flight, []
             for waiting in sent_reads:
                 waiting.index = index
-                self._known.append(waiting)
+                self._confirmed.append(waiting)
 
     def complete_ready(self, applied_index: int) -> None:
         """Complete the reads whose index is applied."""
-        if self._known:
-            ready = [waiting for waiting in self._known if waiting.index <= applied_index]
-            self._known = [waiting for waiting in self._known if waiting.index > applied_index]
+        if self._confirmed:
+            ready = [waiting for waiting in self._confirmed if waiting.index <= applied_index]
+            self._confirmed = [waiting for waiting in self._confirmed if waiting.index > applied_index]
             for waiting in ready:
                 waiting.answer(waiting.index)
 
@@ -142,7 +142,7 @@ class FollowerReads:
 
     def fail_all(self) -> None:
         """Fail all reads."""
-        late = self._waiting + self._asked + self._known
-        self._waiting, self._asked, self._known = [], [], []
+        late = self._waiting + self._in_flight + self._confirmed
+        self._waiting, self._in_flight, self._confirmed = [], [], []
         for waiting in late:
             waiting.answer(None)

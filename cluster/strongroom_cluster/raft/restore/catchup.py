@@ -42,8 +42,8 @@ class CatchupHost(Protocol):
 class _ProgressTimer:
     """The start time of a transfer and the timer for its progress log lines. No I/O."""
 
-    def __init__(self, began: float) -> None:
-        self._began = self._last = began
+    def __init__(self, started_at: float) -> None:
+        self._started_at = self._last = started_at
 
     def is_due(self, current_time: float) -> bool:
         """Return whether a progress line is due, and restart the interval if so."""
@@ -54,7 +54,7 @@ class _ProgressTimer:
 
     def seconds(self, current_time: float) -> float:
         """Return the time elapsed since the transfer started."""
-        return current_time - self._began
+        return current_time - self._started_at
 
     def fields(self, size: int, current_time: float) -> dict[str, Any]:
         """Return the size and duration as log fields."""
@@ -215,8 +215,8 @@ class SnapshotCatchup:
                 return False
             self._raft.advance_commit_index(index)
             self._node.wake()
-        known = min(self._raft.commit_index, self._context.journal.durable_index)
-        self._send_response(peer, wire.AppendResponse(part.term, known + 1, True, part.round))
+        committed_index = min(self._raft.commit_index, self._context.journal.durable_index)
+        self._send_response(peer, wire.AppendResponse(part.term, committed_index + 1, True, part.round))
         return True
 
     def _on_snapshot_finished(

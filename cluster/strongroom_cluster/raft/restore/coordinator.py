@@ -253,11 +253,11 @@ class RestoreCoordinator:
             return None  # it is receiving a snapshot, which must precede the log entries
         if now() - self._refused.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
-        wanted = [stage for _, stage in self._context.journal.restores]
+        needed_stages = [stage for _, stage in self._context.journal.restores]
         if self._order is not None:
-            wanted.append(self._order.stage)
+            needed_stages.append(self._order.stage)
         held = self._holders.get(peer, ())
-        return next((stage for stage in wanted if stage not in held and self._stages.has(stage)), None)
+        return next((stage for stage in needed_stages if stage not in held and self._stages.has(stage)), None)
 
     def _send_parts(self, peer: str, sending: _OutgoingState, number: int) -> None:
         outgoing = sending.outgoing

@@ -48,10 +48,10 @@ _INTENT: Final = "installing"
 class RaftFileJournal(FileJournal):
     """The journal of a cluster node, under `folder`. Resetting it completes a snapshot installation."""
 
-    def __init__(self, folder: StoreDirectory, *, trusted_index: int, rewrite: bool) -> None:
-        self._intent = folder.path / _INTENT
-        self._draft = folder.path / DRAFT_DIRECTORY
-        super().__init__(folder.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
+    def __init__(self, directory: StoreDirectory, *, trusted_index: int, rewrite: bool) -> None:
+        self._intent = directory.path / _INTENT
+        self._draft = directory.path / DRAFT_DIRECTORY
+        super().__init__(directory.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
 
     def reset(self, index: int) -> None:
         """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
@@ -64,11 +64,11 @@ class RaftFileJournal(FileJournal):
 
         The checkpoint is created first, so that the next start can repeat this after a crash.
         """
-        folder = self._intent.parent
-        if index not in list_checkpoints(folder):
+        directory = self._intent.parent
+        if index not in list_checkpoints(directory):
             snapshot = store.snapshot()
             try:
-                create_checkpoint(folder, snapshot, index, lambda: False)
+                create_checkpoint(directory, snapshot, index, lambda: False)
             finally:
                 snapshot.release()
         _log.warning(
@@ -126,8 +126,8 @@ def _rename_to_checkpoint(directory: Path, index: int) -> None:
 class FileSnapshots:
     """Snapshots of a durable store."""
 
-    def __init__(self, folder: StoreDirectory, backend: LMDBBackend, machine: StateMachine) -> None:
-        self._folder = folder.path
+    def __init__(self, directory: StoreDirectory, backend: LMDBBackend, machine: StateMachine) -> None:
+        self._directory = directory.path
         self._backend = backend
         self._machine = machine
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
@@ -140,7 +140,7 @@ class FileSnapshots:
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileSnapshotWriter":
         """Open a writer for an incoming snapshot."""
-        return FileSnapshotWriter(self._folder, self._backend, self._executor, index, term, installed)
+        return FileSnapshotWriter(self._directory, self._backend, self._executor, index, term, installed)
 
     def close(self) -> None:
         """Wait for the background thread to finish."""
@@ -152,7 +152,7 @@ class FileSnapshotWriter:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         backend: LMDBBackend,
         executor: ThreadPoolExecutor,
         index: int,
@@ -161,12 +161,12 @@ class FileSnapshotWriter:
     ) -> None:
         self.index, self.offset, self.stored = index, 0, 0
         self._term = term
-        self._folder = folder
+        self._directory = directory
         self._backend = backend
         self._executor = executor
         self._installed = installed
         self._parser = SnapshotParser()
-        self._draft = folder / DRAFT_DIRECTORY
+        self._draft = directory / DRAFT_DIRECTORY
         self._store: LMDBBackend | None = None
         self.failure: BaseException | None = None
         executor.submit(self._begin)
@@ -184,15 +184,15 @@ class FileSnapshotWriter:
     def finish(self, done: Callable[[BaseException | None], None]) -> None:
         """Verify the hash and sync on the background thread, then call `done`."""
         ending = asyncio.wrap_future(self._executor.submit(self._verify_and_sync))
-        ending.add_done_callback(lambda ended: done(ended.exception()))
+        ending.add_done_callback(lambda future: done(future.exception()))
 
     def install(self) -> None:
         """Durably record the intent and swap the snapshot in. Resetting the journal completes the installation.
 
         Raises StoreFull without changing anything if there is no space for the intent.
         """
-        write_intent(self._folder / _INTENT, self.index)
-        _rename_to_checkpoint(self._folder, self.index)
+        write_intent(self._directory / _INTENT, self.index)
+        _rename_to_checkpoint(self._directory, self.index)
         retired = self._backend.replace_with(self._draft / _LIVE / DATA_FILE)
         self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
         self._installed()
@@ -251,8 +251,8 @@ class FileSnapshotWriter:
         empty = FileJournal(journal)
         empty.reset(self.index)
         empty.close()
-        for folder in (checkpoint, live, journal, self._draft):
-            sync_directory(folder)
+        for directory in (checkpoint, live, journal, self._draft):
+            sync_directory(directory)
 
     def _discard_draft(self) -> None:
         if self._store is not None:
@@ -262,6 +262,6 @@ class FileSnapshotWriter:
 
     def _delete_replaced_files(self) -> None:
         shutil.rmtree(self._draft, ignore_errors=True)
-        for index, path in list_checkpoints(self._folder).items():
+        for index, path in list_checkpoints(self._directory).items():
             if index < self.index:
                 shutil.rmtree(path, ignore_errors=True)  # the journal no longer continues from this checkpoint

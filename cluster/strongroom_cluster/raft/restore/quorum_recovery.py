@@ -121,7 +121,7 @@ def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
     return name, address, not is_non_voter
 
 
-def begin_quorum_recovery(directory: Path, node_id: str, known: Members, last_index: int, now: float) -> None:
+def begin_quorum_recovery(directory: Path, node_id: str, current_members: Members, last_index: int, now: float) -> None:
     """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
 
     `known` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call after a crash
@@ -131,22 +131,22 @@ def begin_quorum_recovery(directory: Path, node_id: str, known: Members, last_in
     if path is None:
         return
     members = parse_peers_file(path, node_id)
-    if not known.voters:
+    if not current_members.voters:
         raise QuorumRecoveryRejected(
             f"{path}: this node has no data of a cluster that could be recovered; remove the file"
         )
     # The timestamp makes this generation newer than that of an earlier recovery on another survivor, whose log this
     # node may not have.
-    generation = max(known.generation + 1, int(now))
-    members = Members(members.voters, members.learners, generation, known.format)
-    body = codec.pack([_FORMAT, encode_members(members), known.generation])
+    generation = max(current_members.generation + 1, int(now))
+    members = Members(members.voters, members.learners, generation, current_members.format)
+    body = codec.pack([_FORMAT, encode_members(members), current_members.generation])
     replace_file(directory / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
     path.replace(path.with_name(APPLIED_PEERS_FILE))
     sync_directory(path.parent)
     _log.warning(
         "quorum recovery: members replaced from the peers file",
         file=str(path),
-        old_voters=",".join(sorted(known.voters)),
+        old_voters=",".join(sorted(current_members.voters)),
         voters=",".join(sorted(members.voters)),
         learners=",".join(sorted(members.learners)),
         last_index=last_index,
@@ -166,8 +166,8 @@ def load_quorum_recovery(directory: Path, stored: Members) -> QuorumRecovery | N
         return None
     body = content[_CRC_BYTES:]
     try:
-        is_whole = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
-        match codec.unpack(body) if is_whole else None:
+        is_intact = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
+        match codec.unpack(body) if is_intact else None:
             case [version, bytes(members), int(replaced)] if version == _FORMAT:
                 quorum_recovery = QuorumRecovery(decode_members(members), replaced)
             case _:

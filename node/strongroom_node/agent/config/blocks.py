@@ -43,10 +43,10 @@ def decode_strictly(
     readers: Readers, body: ObjectValue, report: NoticeCollector, inner: Collection[str] = ()
 ) -> dict[str, Any]:
     """Decode a block in which Vault rejects unknown keys. Raises HCLError."""
-    known = {*readers, *inner}
+    valid_keys = {*readers, *inner}
     for item in body.items:
-        if item.name.lower() not in known:
-            raise HCLError(item.position, f'unknown field "{item.name}"', suggest_name(item, known))
+        if item.name.lower() not in valid_keys:
+            raise HCLError(item.position, f'unknown field "{item.name}"', suggest_name(item, valid_keys))
     return decode_block(readers, body, report, inner)
 
 

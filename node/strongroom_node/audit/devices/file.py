@@ -99,8 +99,8 @@ def _parse_mode(options: Mapping[str, str]) -> int | None:
 class FileSink:
     """A sink that appends to a file. Several nodes on one host may share the file."""
 
-    def __init__(self, folder: Path, parts: tuple[str, ...], mode: int | None, prefix: bytes) -> None:
-        self._folder, self._parts, self._mode, self._prefix = folder, parts, mode, prefix
+    def __init__(self, directory: Path, parts: tuple[str, ...], mode: int | None, prefix: bytes) -> None:
+        self._directory, self._parts, self._mode, self._prefix = directory, parts, mode, prefix
         self._file = -1
         self._newest: dict[str, int] = {}
         """The number of the latest record in the file, by chain."""
@@ -109,7 +109,7 @@ class FileSink:
         """See Sink."""
         if self._file >= 0:
             return
-        directory = open_subdirectory(self._folder, self._parts[:-1])
+        directory = open_subdirectory(self._directory, self._parts[:-1])
         try:
             # Reject symlinks, which could point anywhere, and do not block on a FIFO that has no reader.
             flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
@@ -150,7 +150,7 @@ class FileSink:
     def _has_moved(self) -> bool:
         """Return whether the file was renamed or deleted, so that further records would go unnoticed."""
         try:
-            named = self._folder.joinpath(*self._parts).lstat()
+            named = self._directory.joinpath(*self._parts).lstat()
         except FileNotFoundError:
             return True
         return not os.path.samestat(named, os.fstat(self._file))

@@ -88,9 +88,9 @@ class HTTPSink:
 
     def _post_body(self, body: bytes) -> int:
         try:
-            asking = send_request(
+            sending = send_request(
                 "POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=RESPONSE_TIMEOUT_SECONDS
             )
-            return asyncio.run_coroutine_threadsafe(asking, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
+            return asyncio.run_coroutine_threadsafe(sending, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
         except (WebFailed, TimeoutError) as error:
             raise SinkFailed(str(error) or "no answer") from error

@@ -13,7 +13,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 from strongroom_storage.crypto.entropy import random_base62, random_bytes, random_uuid
 
-_FOLDER_CHARACTERS: Final = 20  # 119 bits, so no two roles share a storage prefix.
+_PREFIX_CHARACTERS: Final = 20  # 119 bits, so no two roles share a storage prefix.
 
 NAME_FIELD: Final[dict[str, Field]] = {"role_name": Name("Name of the role; not case-sensitive.")}
 ROLE_ID_FIELD: Final[dict[str, Field]] = {"role_id": Text("Identifier of the role for logins; random by default.")}
@@ -61,7 +61,7 @@ def _create_or_update_role(before: Role | None, request: Request) -> Role:
     if before is None:
         before = Role(
             role_id=random_uuid(),
-            folder=random_base62(_FOLDER_CHARACTERS),
+            folder=random_base62(_PREFIX_CHARACTERS),
             hash_key=random_bytes(32),
             local_secret_ids=request.get("local_secret_ids", False),
         )

@@ -74,9 +74,9 @@ def find_key_by_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> st
 
 def put_secret_id(tx: Transaction, key: str, secret: SecretID) -> None:
     """Write a secret ID record with its accessor and expiry index entries."""
-    folder, _, digest = key.partition("/")
+    role_prefix, _, digest = key.partition("/")
     tx.put(SECRET_IDS + key, encode(secret))
-    tx.put(f"{ACCESSORS}{folder}/{secret.accessor}", digest.encode())
+    tx.put(f"{ACCESSORS}{role_prefix}/{secret.accessor}", digest.encode())
     if secret.expires:
         tx.put(DUE + build_due_key(secret.expires, key), b"")
 

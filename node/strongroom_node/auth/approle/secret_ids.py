@@ -105,8 +105,8 @@ def _parse_cidr_subset(request: Request, field: str, of_role: tuple[str, ...]) -
 
 async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | None:
     """List the accessors of a role's secret IDs."""
-    folder = f"{ACCESSORS}{_require_role(engine, request, BadRequest).folder}/"
-    return listing(engine.view.list_page(folder, *request.page))
+    prefix = f"{ACCESSORS}{_require_role(engine, request, BadRequest).folder}/"
+    return listing(engine.view.list_page(prefix, *request.page))
 
 
 async def look_up(engine: AppRoleEngine, request: Request) -> Response | None:

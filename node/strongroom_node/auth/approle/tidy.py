@@ -33,10 +33,10 @@ async def _sweep_page(engine: AppRoleEngine) -> bool:
         for due_key in due:
             delete_secret_id(tx, parse_due_key(due_key)[1])
             tx.delete(DUE + due_key)
-        for folder in gone:
-            left = [tx.delete_tree(f"{kind}{folder}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)]
+        for role_prefix in gone:
+            left = [tx.delete_tree(f"{kind}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)]
             if not any(left):
-                tx.delete(DELETED_ROLES + folder)
+                tx.delete(DELETED_ROLES + role_prefix)
     await tx.commit()
     return True
 

@@ -121,13 +121,13 @@ def _read_headers(encoded_headers: Any) -> dict[str, str]:
     return headers
 
 
-def _check_server_id(headers: dict[str, str], signed: list[str], wanted: str) -> None:
+def _check_server_id(headers: dict[str, str], signed: list[str], expected: str) -> None:
     """Raise BadRequest unless the request was signed for this server, so that one for another cannot be replayed."""
     if SERVER_ID not in headers:
         raise BadRequest(
             'error validating X-Vault-AWS-IAM-Server-ID header: missing header "X-Vault-AWS-IAM-Server-ID"'
         )
-    if headers[SERVER_ID] != wanted:
+    if headers[SERVER_ID] != expected:
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: it names another server")
     if SERVER_ID not in signed:
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: vault header wasn't signed")

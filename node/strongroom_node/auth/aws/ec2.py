@@ -95,7 +95,7 @@ def _build_login(
     tag: RoleTag,
     more_metadata: dict[str, str],
 ) -> Login:
-    known = {
+    available_metadata = {
         "role_id": role.role_id,
         "account_id": document.account_id,
         "ami_id": document.image_id,
@@ -105,10 +105,10 @@ def _build_login(
         "region": document.region,
     }
     identity = engine.get_identity_config()
-    metadata = {what: known[what] for what in identity.ec2_metadata}
+    metadata = {field_name: available_metadata[field_name] for field_name in identity.ec2_metadata}
     token = _cap_max_ttl(role.token, tag.max_ttl)
     return Login(
-        alias=known[identity.ec2_alias],
+        alias=available_metadata[identity.ec2_alias],
         alias_metadata=metadata,
         display_name=document.instance_id,
         metadata={**metadata, **more_metadata},
@@ -130,23 +130,30 @@ def _cap_max_ttl(token: TokenParams, max_ttl: float) -> TokenParams:
     return msgspec.structs.replace(token, max_ttl=shorter)
 
 
-async def renew(engine: AWSAuthEngine, request: Request, role: Role, known: dict[str, Any]) -> Response:
+async def renew(engine: AWSAuthEngine, request: Request, role: Role, available_metadata: dict[str, Any]) -> Response:
     """Renew a token and extend the instance's access list entry.
 
     Raises PermissionDenied unless the instance is still running and on the access list.
     """
     if request.auth is None:
         raise PermissionDenied
-    _require_access_entry(engine.view, known["instance_id"])
-    aws = await create_account_client(engine, known["account_id"])
-    await aws.fetch_instance(known["instance_id"], known["region"], known["account_id"])
+    _require_access_entry(engine.view, available_metadata["instance_id"])
+    aws = await create_account_client(engine, available_metadata["account_id"])
+    await aws.fetch_instance(
+        available_metadata["instance_id"], available_metadata["region"], available_metadata["account_id"]
+    )
     now = engine.system.now()
-    expiry = now + _compute_entry_ttl(engine, role, known["max_ttl"])
+    expiry = now + _compute_entry_ttl(engine, role, available_metadata["max_ttl"])
     with engine.view.transaction() as tx:
-        entry = _require_access_entry(tx, known["instance_id"])
-        put_entry(tx, INSTANCES, known["instance_id"], msgspec.structs.replace(entry, updated=now, expires=expiry))
+        entry = _require_access_entry(tx, available_metadata["instance_id"])
+        put_entry(
+            tx,
+            INSTANCES,
+            available_metadata["instance_id"],
+            msgspec.structs.replace(entry, updated=now, expires=expiry),
+        )
     await tx.commit()
-    return Response(login=Renewal(token=_cap_max_ttl(role.token, known["max_ttl"])))
+    return Response(login=Renewal(token=_cap_max_ttl(role.token, available_metadata["max_ttl"])))
 
 
 def _require_access_entry(source: Any, instance_id: str) -> ListEntry:

@@ -188,10 +188,10 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
     buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
     initial = TidyConfig() if kind == INSTANCES else TidyConfig(safety_buffer=TAG_SAFETY_BUFFER_SECONDS)
-    what, paths = "instances that logged in" if kind == INSTANCES else "denied role tags", []
+    description, paths = "instances that logged in" if kind == INSTANCES else "denied role tags", []
     for name in (kind, _OLD_NAMES[kind]):
         paths += [
-            Path(name, list=partial(_list_entries, kind), help=f"List {what}."),
+            Path(name, list=partial(_list_entries, kind), help=f"List {description}."),
             Path(
                 f"{name}/{{name+}}",
                 fields={
@@ -202,7 +202,7 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
                 read=partial(_read_entry, kind),
                 update=None if update is None else partial(_write_entry, kind, update),
                 delete=partial(_delete_entry, kind),
-                help=f"Manage {what}.",
+                help=f"Manage {description}.",
             ),
             *TIDY[kind].paths(
                 f"config/tidy/{name}",

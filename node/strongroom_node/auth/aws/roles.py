@@ -62,12 +62,12 @@ async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
     if request.has("bound_iam_principal_arn") or before is None or before.resolves_ids != role.resolves_ids:
         ids = await _resolve_unique_ids(engine, role)
 
-    def resolved(now: Role | None, _request: Request) -> Role:
+    def apply_resolved_ids(now: Role | None, _request: Request) -> Role:
         if now != before:
             raise BadRequest("the role was modified concurrently; retry the request")
         return msgspec.structs.replace(role, principal_ids=ids)
 
-    await ROLES.change(engine, request, resolved)
+    await ROLES.change(engine, request, apply_resolved_ids)
     return None
 
 

@@ -16,7 +16,7 @@ _CODECS: Final = {0x0C: "utf-8", 0x12: "ascii", 0x13: "ascii", 0x14: "latin-1", 
 def satisfies_constraints(role: Role, leaf: x509.Certificate) -> bool:
     """Return whether a certificate's names and extensions satisfy the role's constraints."""
     names = CertificateNames(leaf)
-    wanted = (
+    constraints = (
         (role.allowed_names, [*names.common, *names.dns, *names.emails]),
         (role.allowed_common_names, names.common),
         (role.allowed_dns_sans, names.dns),
@@ -25,7 +25,9 @@ def satisfies_constraints(role: Role, leaf: x509.Certificate) -> bool:
         (role.allowed_organizational_units, names.units),
         (role.allowed_organizations, names.organizations),
     )
-    are_right = all(not patterns or any(matches_any(text, patterns) for text in texts) for patterns, texts in wanted)
+    are_right = all(
+        not patterns or any(matches_any(text, patterns) for text in texts) for patterns, texts in constraints
+    )
     return are_right and _has_extensions(role, leaf)
 
 
@@ -64,9 +66,9 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
         return True
     texts = decode_extensions(leaf)
     raw = {each.oid.dotted_string: each.value.public_bytes().hex() for each in leaf.extensions}
-    for wanted in role.required_extensions:
-        number, _, pattern = wanted.removeprefix("hex:").partition(":")
-        actual_value, pattern = (raw, pattern.lower()) if wanted.startswith("hex:") else (texts, pattern)
+    for constraints in role.required_extensions:
+        number, _, pattern = constraints.removeprefix("hex:").partition(":")
+        actual_value, pattern = (raw, pattern.lower()) if constraints.startswith("hex:") else (texts, pattern)
         if number not in actual_value or not matches_any(actual_value[number], [pattern]):
             return False
     return True

@@ -60,29 +60,29 @@ class OCSPCache:
 
     def __init__(self) -> None:
         """Start with an empty cache."""
-        self._known: OrderedDict[CacheKey, tuple[bool, float]] = OrderedDict()
+        self._statuses: OrderedDict[CacheKey, tuple[bool, float]] = OrderedDict()
 
     def find(self, cache_key: CacheKey, now: float) -> bool | None:
         """Return whether the certificate's cached status is good, or None if there is no unexpired result."""
-        is_good, until = self._known.get(cache_key, (None, 0.0))
+        is_good, until = self._statuses.get(cache_key, (None, 0.0))
         return is_good if now < until else None
 
     def put(self, key: CacheKey, is_good: bool, until: float, most: int) -> None:
         """Cache a result, and evict the oldest entries beyond `most`."""
-        self._known[key] = is_good, until
-        self._known.move_to_end(key)
-        while len(self._known) > most:
-            self._known.popitem(last=False)
+        self._statuses[key] = is_good, until
+        self._statuses.move_to_end(key)
+        while len(self._statuses) > most:
+            self._statuses.popitem(last=False)
 
 
-async def passes_ocsp_check(role: Role, query: OCSPQuery, answers: OCSPCache, now: float, answers_max: int) -> bool:
+async def passes_ocsp_check(role: Role, query: OCSPQuery, cache: OCSPCache, now: float, cache_size_max: int) -> bool:
     """Return whether a certificate passes the role's OCSP check.
 
     The first definite response decides, unless the role requires all servers to agree. Without a definite result,
     `ocsp_fail_open` decides.
     """
     cache_key = _build_cache_key(role, query.leaf)
-    cached = answers.find(cache_key, now)
+    cached = cache.find(cache_key, now)
     if cached is not None:
         return cached
     servers = (role.ocsp_servers_override or _read_responder_urls(query.leaf))[:SERVERS_MAX]
@@ -96,7 +96,7 @@ async def passes_ocsp_check(role: Role, query: OCSPQuery, answers: OCSPCache, no
     verdict = all(good for good, _ in results)
     if not results or (verdict and role.ocsp_query_all_servers and len(results) < len(servers)):
         return role.ocsp_fail_open
-    answers.put(cache_key, verdict, min(until for _, until in results), answers_max or CACHE_SIZE_DEFAULT)
+    cache.put(cache_key, verdict, min(until for _, until in results), cache_size_max or CACHE_SIZE_DEFAULT)
     return verdict
 
 

@@ -157,9 +157,9 @@ def _reject_partial_crl(crl: x509.CertificateRevocationList) -> None:
 
 
 def _reject_unknown_critical(
-    extension: x509.Extension[x509.ExtensionType], known: tuple[type[x509.ExtensionType], ...]
+    extension: x509.Extension[x509.ExtensionType], supported: tuple[type[x509.ExtensionType], ...]
 ) -> None:
-    if extension.critical and not isinstance(extension.value, known):
+    if extension.critical and not isinstance(extension.value, supported):
         raise BadRequest(f"the CRL has a critical extension that is not supported: {extension.oid.dotted_string}")
 
 

@@ -63,11 +63,11 @@ def _validate_certificates(role: Role) -> None:
         raise BadRequest("nonCA certificates should have TLS client authentication set as an extended key usage")
 
 
-def _parse_certificates(pem: str, refusal: str) -> tuple[x509.Certificate, ...]:
+def _parse_certificates(pem: str, error_message: str) -> tuple[x509.Certificate, ...]:
     try:
         certificates = read_certificates(pem)
     except ValueError:
-        raise BadRequest(refusal) from None
+        raise BadRequest(error_message) from None
     if len(certificates) > CERTIFICATES_MAX:
         raise BadRequest(f"more than {CERTIFICATES_MAX} certificates")
     return certificates

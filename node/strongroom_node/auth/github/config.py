@@ -44,11 +44,11 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
         except RequestError as error:
             warning = NO_ID.format(reason="; ".join(error.messages))
 
-    def wanted(before: Config | None, request: Request) -> Config:
+    def build_config(before: Config | None, request: Request) -> Config:
         token = parse_token_params(request, None if before is None else before.token)
         return Config(organization=named, organization_id=number, base_url=base_url, token=token)
 
-    await CONFIG.change(engine, request, wanted)
+    await CONFIG.change(engine, request, build_config)
     return Response(warnings=[warning]) if warning else None
 
 

@@ -37,9 +37,9 @@ def _validate_key(name: str) -> str:
     return name
 
 
-def _declare_policy_map(folder: str) -> Records[str]:
+def _declare_policy_map(prefix: str) -> Records[str]:
     """Declare a map from names to comma-separated policy lists, which are stored as written."""
-    return Records(folder, str, field="key", key=_validate_key, encode=str.encode, decode=bytes.decode)
+    return Records(prefix, str, field="key", key=_validate_key, encode=str.encode, decode=bytes.decode)
 
 
 CONFIG: Final = Records("config", Config)

@@ -86,11 +86,11 @@ def check_bound_claims(claims: Claims, role: Role) -> None:
         claim = find_claim(claims, name)
         if claim is None:
             raise BadRequest(f'error validating claims: claim "{name}" is missing')
-        wanted, claim_values = _wrap_in_list(bound), _wrap_in_list(claim)
+        bound_values, claim_values = _wrap_in_list(bound), _wrap_in_list(claim)
         if role.bound_claims_type == "glob":
-            matches = any(isinstance(value, str) and matches_any(value, wanted) for value in claim_values)
+            matches = any(isinstance(value, str) and matches_any(value, bound_values) for value in claim_values)
         else:
-            matches = any(_is_same(one, other) for one in wanted for other in claim_values)
+            matches = any(_is_same(one, other) for one in bound_values for other in claim_values)
         if not matches:
             raise BadRequest(
                 f'error validating claims: claim "{name}" does not match any associated bound claim values'

@@ -47,18 +47,18 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         _log.warning("oidc login rejected: invalid role or redirect_uri", role=name, mount=engine.mount.path)
         return Response(data={"auth_url": ""})
     metadata = await issuer.metadata.get()
-    begun = state.create_state(
+    pending_login = state.create_state(
         config.state_key, name, redirect_uri, str(request.get("client_nonce", "")), engine.system.now()
     )
     parameters = {
         "client_id": config.oidc_client_id,
-        "code_challenge": encode_base64url(sha256(_derive_pkce_verifier(issuer, begun).encode()).digest()),
+        "code_challenge": encode_base64url(sha256(_derive_pkce_verifier(issuer, pending_login).encode()).digest()),
         "code_challenge_method": "S256",
-        "nonce": _derive_nonce(issuer, begun),
+        "nonce": _derive_nonce(issuer, pending_login),
         "redirect_uri": redirect_uri,
         "response_type": " ".join(config.oidc_response_types) or "code",
         "scope": " ".join(dict.fromkeys(("openid", *role.oidc_scopes))),
-        "state": state.encode_state(config.state_key, begun),
+        "state": state.encode_state(config.state_key, pending_login),
     }
     if role.max_age:
         parameters["max_age"] = str(int(role.max_age))
@@ -71,20 +71,20 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
 async def handle_callback(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a login from the provider's redirect. Each state can be used only once."""
     issuer = engine.require_issuer()
-    begun, role = _load_login_state_and_role(engine, issuer, request)
+    pending_login, role = _load_login_state_and_role(engine, issuer, request)
     presented_nonce = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
     mine = state.derive_secret(issuer.config.state_key, "client", presented_nonce)
-    if begun.client_nonce and not hmac.compare_digest(begun.client_nonce, mine):
+    if pending_login.client_nonce and not hmac.compare_digest(pending_login.client_nonce, mine):
         raise BadRequest("invalid client_nonce")
     async with issuer.exchanges:
-        id_claims, access_token = await _redeem_code(engine, issuer, begun, role, str(request.get("code", "")))
+        id_claims, access_token = await _redeem_code(engine, issuer, pending_login, role, str(request.get("code", "")))
     id_claims = await issuer.extend_claims(id_claims, role, access_token, is_callers_token=False)
-    engine.require_unchanged(issuer, begun.role, role)
+    engine.require_unchanged(issuer, pending_login.role, role)
     if role.verbose_oidc_logging:
-        _log.debug("claims of an oidc login", role=begun.role, names=sorted(id_claims))
-    login = claims.build_login(id_claims, begun.role, role, issuer.config.provider)
+        _log.debug("claims of an oidc login", role=pending_login.role, names=sorted(id_claims))
+    login = claims.build_login(id_claims, pending_login.role, role, issuer.config.provider)
     with engine.view.transaction() as tx:
-        if not state.mark_completed(tx, begun):
+        if not state.mark_completed(tx, pending_login):
             raise BadRequest(EXPIRED)
     await tx.commit()
     return Response(login=login)
@@ -92,10 +92,10 @@ async def handle_callback(engine: JWTEngine, request: Request) -> Response | Non
 
 def resolve_login_role(engine: JWTEngine, request: Request) -> str:
     """Return the name of a login's role: from the state in a callback, otherwise the requested or default role."""
-    begun = None
+    pending_login = None
     if text := str(request.get("state", "")):
-        begun = state.decode_state(engine.require_issuer().config.state_key, text, engine.system.now())
-    return engine.resolve_role_name(request) if begun is None else begun.role
+        pending_login = state.decode_state(engine.require_issuer().config.state_key, text, engine.system.now())
+    return engine.resolve_role_name(request) if pending_login is None else pending_login.role
 
 
 async def handle_form_post(engine: JWTEngine, request: Request) -> Response | None:
@@ -103,13 +103,13 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
     issuer = engine.require_issuer()
     if issuer.config.oidc_response_mode != "form_post":
         raise UnsupportedOperation(verbs=["GET"])
-    begun, role = _load_login_state_and_role(engine, issuer, request)
+    pending_login, role = _load_login_state_and_role(engine, issuer, request)
     token = str(request.get("id_token", ""))
     if token:
-        await _verify_id_token(engine, issuer, begun, role, token)
+        await _verify_id_token(engine, issuer, pending_login, role, token)
         with engine.view.transaction() as tx:
-            if tx.get(begun.storage_key) is None:
-                tx.put(begun.storage_key, token.encode())
+            if tx.get(pending_login.storage_key) is None:
+                tx.put(pending_login.storage_key, token.encode())
         await tx.commit()
     return Response(raw=EncodedResponse(200, b"Return to your terminal to finish the login.\n", "text/plain"))
 
@@ -119,34 +119,34 @@ def _load_login_state_and_role(engine: JWTEngine, issuer: TokenIssuer, request: 
 
     Raises BadRequest for an invalid state or role, or PermissionDenied for an address outside the bound CIDRs.
     """
-    begun = state.decode_state(issuer.config.state_key, str(request.get("state", "")), engine.system.now())
-    if begun is None or engine.view.get(begun.storage_key) == b"":
+    pending_login = state.decode_state(issuer.config.state_key, str(request.get("state", "")), engine.system.now())
+    if pending_login is None or engine.view.get(pending_login.storage_key) == b"":
         raise BadRequest(EXPIRED)
-    role = engine.get_role(begun.role)
+    role = engine.get_role(pending_login.role)
     if role is None or role.role_type != "oidc":
         raise BadRequest(f"{FAILED} Role could not be found")
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    return begun, role
+    return pending_login, role
 
 
 async def _redeem_code(
-    engine: JWTEngine, issuer: TokenIssuer, begun: OAuthState, role: Role, code: str
+    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, code: str
 ) -> tuple[Claims, str]:
     """Return the user's claims and access token for a code, or only claims for a posted ID token. Raises BadRequest."""
     if not code:
-        early = engine.view.get(begun.storage_key)
+        early = engine.view.get(pending_login.storage_key)
         if not early:
             raise BadRequest(f"{FAILED} No code or id_token received.")
-        return await _verify_id_token(engine, issuer, begun, role, early.decode()), ""
+        return await _verify_id_token(engine, issuer, pending_login, role, early.decode()), ""
     metadata = await issuer.metadata.get()
     try:
         response = await issuer.provider.exchange_code(
-            metadata, code, begun.redirect_uri, _derive_pkce_verifier(issuer, begun)
+            metadata, code, pending_login.redirect_uri, _derive_pkce_verifier(issuer, pending_login)
         )
     except WebFailed as error:
         raise BadRequest(f"{FAILED} Error exchanging oidc code: {error}") from error
-    id_claims = await _verify_id_token(engine, issuer, begun, role, str(response.get("id_token", "")))
+    id_claims = await _verify_id_token(engine, issuer, pending_login, role, str(response.get("id_token", "")))
     access_token = str(response.get("access_token") or "")
     if not metadata.userinfo_endpoint or not access_token:
         return id_claims, access_token
@@ -163,7 +163,7 @@ async def _redeem_code(
 
 
 async def _verify_id_token(
-    engine: JWTEngine, issuer: TokenIssuer, begun: OAuthState, role: Role, token: str
+    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, token: str
 ) -> dict[str, Any]:
     """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
     if not token:
@@ -176,18 +176,18 @@ async def _verify_id_token(
         raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
     if id_claims.get("azp", client) != client:
         raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")
-    if not hmac.compare_digest(str(id_claims.pop("nonce", "")).encode(), _derive_nonce(issuer, begun).encode()):
+    if not hmac.compare_digest(str(id_claims.pop("nonce", "")).encode(), _derive_nonce(issuer, pending_login).encode()):
         raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
     claims.check_auth_age(id_claims, role, now)
     return id_claims
 
 
-def _derive_nonce(issuer: TokenIssuer, begun: OAuthState) -> str:
-    return state.derive_secret(issuer.config.state_key, "nonce", begun.id)
+def _derive_nonce(issuer: TokenIssuer, pending_login: OAuthState) -> str:
+    return state.derive_secret(issuer.config.state_key, "nonce", pending_login.id)
 
 
-def _derive_pkce_verifier(issuer: TokenIssuer, begun: OAuthState) -> str:
-    return state.derive_secret(issuer.config.state_key, "verifier", begun.id)
+def _derive_pkce_verifier(issuer: TokenIssuer, pending_login: OAuthState) -> str:
+    return state.derive_secret(issuer.config.state_key, "verifier", pending_login.id)
 
 
 async def run_periodic_cleanup(engine: JWTEngine) -> float:

@@ -38,9 +38,9 @@ class ProviderClient:
         """Send no request yet."""
         self._config = config
         self._document = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
-        authority = config.oidc_discovery_ca_pem if self._document else config.jwks_ca_pem
-        is_asked = not config.jwt_validation_pubkeys
-        self.tls: ssl.SSLContext | None = create_tls_context(authority) if authority and is_asked else None
+        ca_pem = config.oidc_discovery_ca_pem if self._document else config.jwks_ca_pem
+        uses_remote_keys = not config.jwt_validation_pubkeys
+        self.tls: ssl.SSLContext | None = create_tls_context(ca_pem) if ca_pem and uses_remote_keys else None
 
     async def fetch_discovery_document(self) -> DiscoveryDocument:
         """Fetch the discovery document, and check that its issuer is the configured one."""

@@ -140,16 +140,16 @@ async def bind_search_account(connection: Connection, config: Config, *, is_pend
     if not _has_bind_account(settings):
         await connection.bind_anonymously()
         return ""
-    refusal = None
+    rejection = None
     passwords = (settings.bindpass, config.next_bindpass)
     for password in filter(None, reversed(passwords) if is_pending_first else passwords):
         try:
             await connection.bind(settings.binddn, password)
         except DirectoryErrorResult as error:
-            refusal = error
+            rejection = error
         else:
             return password
-    _log.error("ldap bind as binddn rejected", code=None if refusal is None else refusal.code)
+    _log.error("ldap bind as binddn rejected", code=None if rejection is None else rejection.code)
     raise BadRequest(BIND_FAILED)
 
 

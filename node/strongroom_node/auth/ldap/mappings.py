@@ -29,7 +29,7 @@ async def _handle_with_normalized_names(handle: Handler, engine: LDAPEngine, req
 
 
 def _declare_mapping_paths(
-    url: str, records: Records[PolicyMapping], what: str, fields: dict[str, Field]
+    url: str, records: Records[PolicyMapping], description: str, fields: dict[str, Field]
 ) -> tuple[Path, ...]:
     """Declare the paths for either users or groups."""
 
@@ -42,11 +42,11 @@ def _declare_mapping_paths(
 
     listed, one = records.paths(
         f"{url}/{{name+}}",
-        fields={"name": WrittenName(f"Name of the {what} in the directory."), **fields},
+        fields={"name": WrittenName(f"Name of the {description} in the directory."), **fields},
         read=read,
         decide=_update_mapping,
-        help=f"Manage the policies of a {what}.",
-        list_help=f"List the {what}s that have a policy mapping.",
+        help=f"Manage the policies of a {description}.",
+        list_help=f"List the {description}s that have a policy mapping.",
     )
     spelled: dict[str, Any] = {
         verb.value: partial(_handle_with_normalized_names, handler) for verb, handler in one.handlers.items()

@@ -34,7 +34,7 @@ class _ResponseProtocol(asyncio.DatagramProtocol):
 
     def __init__(self, question: AuthPacket) -> None:
         self._request = question
-        self.refusal = ""
+        self.rejection_reason = ""
         self.is_accepted: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     def datagram_received(self, data: bytes, _address: object) -> None:
@@ -42,14 +42,14 @@ class _ResponseProtocol(asyncio.DatagramProtocol):
             reply = self._request.CreateReply(packet=data)
             is_signed = self._request.VerifyReply(reply, data, enforce_ma=True)
             if not is_signed and self._request.VerifyReply(reply, data):
-                self.refusal = "its response has no Message-Authenticator (CVE-2024-3596)"
+                self.rejection_reason = "its response has no Message-Authenticator (CVE-2024-3596)"
         except (PacketError, ValueError):
             return
         if is_signed and not self.is_accepted.done():
             self.is_accepted.set_result(reply.code == AccessAccept)
 
     def error_received(self, exc: Exception) -> None:
-        self.refusal = str(exc)
+        self.rejection_reason = str(exc)
 
 
 async def is_password_accepted(config: Config, username: str, password: str) -> bool:
@@ -61,21 +61,21 @@ async def is_password_accepted(config: Config, username: str, password: str) -> 
     if len(name) > NAME_BYTES_MAX or len(secret) > PASSWORD_BYTES_MAX:
         return False
     request = _build_access_request(config, name, secret)
-    answers = _ResponseProtocol(request)
+    protocol = _ResponseProtocol(request)
     async with asyncio.timeout(config.dial_timeout or None):
         transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
-            lambda: answers, remote_addr=(config.host, config.port)
+            lambda: protocol, remote_addr=(config.host, config.port)
         )
     datagram = request.RequestPacket()
     try:
         async with asyncio.timeout(config.read_timeout or None):
             while True:
                 transport.sendto(datagram)
-                await asyncio.wait([answers.is_accepted], timeout=RETRANSMIT_INTERVAL_SECONDS)
-                if answers.is_accepted.done():
-                    return answers.is_accepted.result()
+                await asyncio.wait([protocol.is_accepted], timeout=RETRANSMIT_INTERVAL_SECONDS)
+                if protocol.is_accepted.done():
+                    return protocol.is_accepted.result()
     except TimeoutError:
-        raise RADIUSTimeout(answers.refusal or "the request timed out") from None
+        raise RADIUSTimeout(protocol.rejection_reason or "the request timed out") from None
     finally:
         transport.close()
 

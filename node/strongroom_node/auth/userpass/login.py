@@ -52,11 +52,11 @@ async def _authenticate_user(engine: UserpassEngine, name: str, password: str) -
 
 async def _rehash_password(engine: UserpassEngine, name: str, user: User, password: str) -> None:
     """Rehash an imported password at the default cost, so that failed login timing does not reveal the user."""
-    usual = await engine.system.run_blocking(hash_password, password)
+    default_cost_hash = await engine.system.run_blocking(hash_password, password)
     with engine.view.transaction() as tx:
         now = USERS.get(tx, name)
         if now is not None and now.password_hash == user.password_hash:
-            USERS.put(tx, name, now, msgspec.structs.replace(now, password_hash=usual))
+            USERS.put(tx, name, now, msgspec.structs.replace(now, password_hash=default_cost_hash))
     await tx.commit()
 
 

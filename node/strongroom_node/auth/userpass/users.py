@@ -26,13 +26,13 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
     """Create a user, or update the provided fields."""
     new_hash = await _resolve_password_hash(engine, request)
 
-    def changed(user: User | None, request: Request) -> User:
+    def update_user(user: User | None, request: Request) -> User:
         if user is None and new_hash is None:
             raise BadRequest(_PASSWORD_MISSING)
         user = user or User(password_hash=b"")
         return _apply_token_params(msgspec.structs.replace(user, password_hash=new_hash or user.password_hash), request)
 
-    await USERS.change(engine, request, changed)
+    await USERS.change(engine, request, update_user)
     return None
 
 

@@ -63,9 +63,9 @@ def _verify_log(context: Context) -> int:
 
     def known_of(chain: str) -> dict[int, str]:
         reply = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
-        known = reply.data().get("links") or []
-        links[chain] = known[-1] if known else {"node": "", "device": ""}
-        return {link["number"]: link["hash"] for link in known}
+        server_links = reply.data().get("links") or []
+        links[chain] = server_links[-1] if server_links else {"node": "", "device": ""}
+        return {link["number"]: link["hash"] for link in server_links}
 
     prefix = context.flags.get_string("prefix").encode()
     with ProgressLine(context.streams.stderr) as progress:

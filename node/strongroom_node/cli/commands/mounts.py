@@ -158,8 +158,10 @@ def _order_mount_keys(mount: Body) -> Body:
     ordered: Body = {key: mount.get(key, default) for key, default in MOUNT_KEYS.items()}
     config = mount.get("config")
     if isinstance(config, dict):
-        known = {key: config[key] for key in CONFIG_KEYS if key in config}
-        ordered["config"] = known | {key: config[key] for key in sorted(config) if config[key] and key not in known}
+        shown_config = {key: config[key] for key in CONFIG_KEYS if key in config}
+        ordered["config"] = shown_config | {
+            key: config[key] for key in sorted(config) if config[key] and key not in shown_config
+        }
     return ordered
 
 

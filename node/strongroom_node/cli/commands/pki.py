@@ -202,9 +202,9 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     csr_response = context.call(
         "Error generating a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", csr_fields
     ).data()
-    wishes = {name: value for name, value in data.items() if name not in _CSR_ONLY}
-    wishes |= {"csr": csr_response["csr"], "format": "pem_bundle"}
-    signed = context.call(f"Error signing with {parent}", "PUT", f"{above}/sign-intermediate", wishes).data()
+    sign_fields = {name: value for name, value in data.items() if name not in _CSR_ONLY}
+    sign_fields |= {"csr": csr_response["csr"], "format": "pem_bundle"}
+    signed = context.call(f"Error signing with {parent}", "PUT", f"{above}/sign-intermediate", sign_fields).data()
     body = {"certificate": signed["certificate"]}
     brought = context.call("Error importing the issuer", "PUT", f"{child}/intermediate/set-signed", body).data()
     mapping = brought.get("mapping")

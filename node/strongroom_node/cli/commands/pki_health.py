@@ -63,14 +63,14 @@ class PKIMount:
 
 
 def _check_expiry(
-    mount: PKIMount, path: str, what: str, expiry: datetime, limits: dict[Status, timedelta]
+    mount: PKIMount, path: str, description: str, expiry: datetime, limits: dict[Status, timedelta]
 ) -> HealthFinding:
     """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
     left, day = expiry - mount.now, f"{expiry:%Y-%m-%d}"
     for status, limit in limits.items():
         if left < limit:
-            return HealthFinding(status, path, f"{what} expires on {day}: replace it in time")
-    return HealthFinding("ok", path, f"{what} is good until {day}")
+            return HealthFinding(status, path, f"{description} expires on {day}: replace it in time")
+    return HealthFinding("ok", path, f"{description} is good until {day}")
 
 
 def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:

@@ -61,8 +61,8 @@ def _join_cluster(context: Context) -> int:
     except CommandFailed as error:
         if "certificate verify failed" not in str(error).lower():
             raise
-        has_authority = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
-        reason = CLUSTER_PORT if has_authority or address.rstrip("/").endswith(":8201") else NOT_TRUSTED
+        has_ca = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
+        reason = CLUSTER_PORT if has_ca or address.rstrip("/").endswith(":8201") else NOT_TRUSTED
         raise CommandFailed(f"{error}\n\n{wrap_text(reason, 0)}") from error
     if warning := reply.headers.get("X-Strongroom-Warning"):
         context.streams.print_stderr(wrap_text(warning, 0))

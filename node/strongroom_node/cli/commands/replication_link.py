@@ -124,8 +124,8 @@ def _unlink(context: Context) -> int:
     if status["mode"] != "primary":
         raise CommandFailed(f"{site.address} is not a primary; its mode is {status['mode']}")
     if name not in status["known_secondaries"]:
-        known = ", ".join(status["known_secondaries"]) or "none"
-        raise CommandFailed(f'{site.address} has no secondary "{name}". Its secondaries: {known}')
+        secondaries = ", ".join(status["known_secondaries"]) or "none"
+        raise CommandFailed(f'{site.address} has no secondary "{name}". Its secondaries: {secondaries}')
     confirm_plan(
         context,
         [

@@ -67,8 +67,8 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
             context.flags.get_string("user-known-hosts-file"),
             context.flags.get_string("strict-host-key-checking"),
         )
-        if authority := context.flags.get_string("host-key-mount-point").strip("/"):
-            response = context.call("Error reading the host CA", "GET", f"{authority}/config/ca")
+        if host_ca_mount := context.flags.get_string("host-key-mount-point").strip("/"):
+            response = context.call("Error reading the host CA", "GET", f"{host_ca_mount}/config/ca")
             names = context.flags.get_string("host-key-hostnames")
             known_hosts = _write_file(
                 directory, "known_hosts", f"@cert-authority {names} {_get_field(response, 'public_key')}"
@@ -88,8 +88,8 @@ def _find_key_files(context: Context) -> tuple[str, str]:
     """Return the private and public key paths from the flags, or else those of the first default key that exists."""
     directory = os.path.join(context.environment.get("HOME", ""), ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
     paths = [os.path.join(directory, name) for name in KEYS]  # noqa: PTH118
-    usual = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
-    public = context.flags.get_string("public-key-path") or f"{usual}.pub"
+    default_path = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
+    public = context.flags.get_string("public-key-path") or f"{default_path}.pub"
     return context.flags.get_string("private-key-path") or public.removesuffix(".pub"), public
 
 

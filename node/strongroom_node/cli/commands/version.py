@@ -36,8 +36,8 @@ def _print_version_history(context: Context) -> int:
     rows = [["Version", "Installation Time", "Build Date"], ["-------", "-----------------", "----------"]]
     for key in keys:
         about = info.get(key)
-        known = about if isinstance(about, dict) else {}
-        rows.append([str(key), str(known.get("timestamp_installed") or ""), str(known.get("build_date") or "")])
+        details = about if isinstance(about, dict) else {}
+        rows.append([str(key), str(details.get("timestamp_installed") or ""), str(details.get("build_date") or "")])
     context.streams.print_stderr(NOTE)
     context.streams.print_line(align_columns(rows, "  "))
     return OK

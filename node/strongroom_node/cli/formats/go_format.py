@@ -6,8 +6,8 @@ from typing import Any
 from strongroom_client.common.durations import SECOND, humanize
 
 _DURATION_NAMES = frozenset({"period", "ttl", "duration", "lease_max", "ttl_max"})
-_DURATION_ENDS = ("_period", "_ttl", "_duration", "_lease_max", "_ttl_max")
-_WHOLE = re.compile(r"-?[0-9]{1,18}")
+_DURATION_SUFFIXES = ("_period", "_ttl", "_duration", "_lease_max", "_ttl_max")
+_INTEGER = re.compile(r"-?[0-9]{1,18}")
 
 
 def format_go_value(value: Any) -> str:
@@ -39,7 +39,7 @@ def quote_string(text: str) -> str:
 
 def is_duration_name(name: str) -> bool:
     """Return whether a key's name indicates a duration in seconds."""
-    return name in _DURATION_NAMES or name.endswith(_DURATION_ENDS)
+    return name in _DURATION_NAMES or name.endswith(_DURATION_SUFFIXES)
 
 
 def format_seconds(value: Any) -> str:

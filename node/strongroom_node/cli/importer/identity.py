@@ -58,8 +58,8 @@ class IdentityRecords(_IdentityCollection):
 
     async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
         """Create or replace the record under its ID."""
-        wanted, _ = await self.project(name, source, target)
-        await self.migration.target.write(f"sys/import/{self._record_type}/{_strip_namespace(name)}", wanted)
+        desired, _ = await self.project(name, source, target)
+        await self.migration.target.write(f"sys/import/{self._record_type}/{_strip_namespace(name)}", desired)
 
     async def delete(self, name: str) -> None:
         """Delete the record."""

@@ -151,32 +151,32 @@ class VersionedSecrets(UnversionedSecrets):
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Return the histories, and report the versions whose data is out of reach."""
         actual = None if target is None else target["history"]
-        wanted = build_wanted_history(source["history"], actual, _get_time())
+        desired = build_wanted_history(source["history"], actual, _get_time())
         versions = index_versions(source["history"])
-        if lost := [str(number) for number, version in index_versions(wanted).items() if version != versions[number]]:
+        if lost := [str(number) for number, version in index_versions(desired).items() if version != versions[number]]:
             self.omit(name, f"data of deleted versions ({', '.join(lost)}): undelete on the source to copy it")
-        return wanted, actual
+        return desired, actual
 
     async def write(self, name: str, source: Body, target: Body | None, intend: RecordIntent) -> None:
         """Send the history with the data that the target lacks. A large one grows over several requests."""
         actual = None if target is None else target["history"]
-        wanted, stored = build_wanted_history(source["history"], actual, _get_time()), index_versions(actual)
+        desired, stored = build_wanted_history(source["history"], actual, _get_time()), index_versions(actual)
         cas = "" if target is None else target["cas"]
         versions: list[Body] = []
         size = 0
-        for number, version in index_versions(wanted).items():
+        for number, version in index_versions(desired).items():
             if version["destroyed"] or _has_data(stored.get(number), version):
                 versions.append(version)
                 continue
             if size > REQUEST_DATA_BYTES_MAX:
-                part = {**wanted, "current": number - 1, "versions": wanted["versions"][: len(versions)]}
+                part = {**desired, "current": number - 1, "versions": desired["versions"][: len(versions)]}
                 cas, size = await self._write_part(name, part, versions, cas, intend), 0
                 versions, stored = list(part["versions"]), {}
             text = await self._read_version(name, number, version)
             versions.append({**version, "data": text})
             size += len(text.encode(errors="replace"))
-        intend(wanted)
-        await self._send_history(name, {**wanted, "versions": versions}, cas)
+        intend(desired)
+        await self._send_history(name, {**desired, "versions": versions}, cas)
 
     async def _write_part(self, name: str, part: Body, versions: list[Body], cas: str, intend: RecordIntent) -> str:
         """Write the first versions of a history, and return the digest for the next request."""

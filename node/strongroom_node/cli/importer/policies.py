@@ -46,14 +46,14 @@ class ACLPolicies(PasswordPolicies):
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the accessors in the source's templates."""
         accessors = self.migration.accessors
-        wanted = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
+        desired = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
         if keys := _list_unenforced_keys(source["policy"]):
             restriction = " and ".join(keys)
             if self._is_denied_on_target(keys):
                 self.omit(name, f"{restriction} is not supported: as imported, the paths of such rules are denied")
-            elif wanted == target:
+            elif desired == target:
                 self.omit(name, f"{restriction} is not supported, and the target's copy may allow access without it")
-        return wanted, target
+        return desired, target
 
     def check_importable(self, _name: str, source: Body, _target: Body | None) -> None:
         """Reject a policy that needs an approval or a second factor, if the target might grant access without them."""

@@ -144,8 +144,8 @@ class Settings(Collection):
         """Write the fields. If a new item got a default for a field that is empty on the source, clear it."""
         await self._write_fields(name, source, target)
         if target is None and (created := await self.read(self.migration.target, name)) is not None:
-            wanted, actual = await self.project(name, source, created)
-            if actual and actual.keys() - wanted.keys():
+            desired, actual = await self.project(name, source, created)
+            if actual and actual.keys() - desired.keys():
                 intend(actual)
                 await self._write_fields(name, source, created)
 

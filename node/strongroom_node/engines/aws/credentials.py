@@ -39,7 +39,7 @@ _FIELDS: Final = {
 
 PATHS = tuple(
     Path(
-        f"{folder}/{{name}}",
+        f"{prefix}/{{name}}",
         fields=_FIELDS,
         read=_issue_credentials,
         update=_issue_credentials,
@@ -53,5 +53,5 @@ PATHS = tuple(
         side_effects=True,
         help="Make credentials.",
     )
-    for folder in ("creds", "sts")
+    for prefix in ("creds", "sts")
 )

@@ -53,14 +53,14 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
         raise BadRequest("username_template generates the same name each time; add (random 20)")
     user = engine.generate_name(request, name, IAM)
     times = LEASE.get(engine.view) or AWSLeaseConfig()
-    made_at = engine.system.now()
+    created_at = engine.system.now()
     secret = Secret(
-        USER.name, ttl=times.lease, max_ttl=times.lease_max, internal={"username": user, "made_at": made_at}
+        USER.name, ttl=times.lease, max_ttl=times.lease_max, internal={"username": user, "made_at": created_at}
     )
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
-    undo = partial(_delete_user, engine, user, made_at)
+    undo = partial(_delete_user, engine, user, created_at)
     try:
         async with Creation(intent, undo=undo, rejections=(AWSErrorResponse, *REJECTIONS)) as creation:
             for action, parameters in plan_creation_calls(user, name, role):
@@ -135,7 +135,7 @@ _OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
 """Credentials that a user may have created for itself, in addition to a console password."""
 
 
-async def _delete_user(engine: AWSSecretsEngine, user: str, made_at: float) -> None:
+async def _delete_user(engine: AWSSecretsEngine, user: str, created_at: float) -> None:
     """Delete a user and everything attached to it. Raises Unavailable while a new user may not be visible yet."""
     for attachment in _OUR_ATTACHMENTS:
         await _remove_attachments(engine, user, attachment)
@@ -146,7 +146,7 @@ async def _delete_user(engine: AWSSecretsEngine, user: str, made_at: float) -> N
             raise
         await _delete_self_created_credentials(engine, user)
         is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
-    if not is_deleted and engine.system.now() < made_at + PROPAGATION_SECONDS_MAX:
+    if not is_deleted and engine.system.now() < created_at + PROPAGATION_SECONDS_MAX:
         raise Unavailable("the new user may not have propagated within AWS yet")
 
 

@@ -71,19 +71,19 @@ async def clean_up(engine: AzureSecretsEngine, name: str) -> None:
 
 
 async def _remove_surplus_grants(engine: AzureSecretsEngine, application: Application, role: Role) -> None:
-    wanted = applications.plan_grants(replace(application, assignment_ids=(), group_ids=()), role)
-    wanted_ids = {each.lower() for each in (*wanted.assignment_ids, *wanted.group_ids)}  # scopes ignore case
-    wanted = replace(wanted, granted_ids=(*wanted.assignment_ids, *wanted.group_ids))
+    planned = applications.plan_grants(replace(application, assignment_ids=(), group_ids=()), role)
+    planned_ids = {each.lower() for each in (*planned.assignment_ids, *planned.group_ids)}  # scopes ignore case
+    planned = replace(planned, granted_ids=(*planned.assignment_ids, *planned.group_ids))
     surplus = replace(
         application,
-        assignment_ids=tuple(each for each in application.assignment_ids if each.lower() not in wanted_ids),
-        group_ids=tuple(each for each in application.group_ids if each.lower() not in wanted_ids),
+        assignment_ids=tuple(each for each in application.assignment_ids if each.lower() not in planned_ids),
+        group_ids=tuple(each for each in application.group_ids if each.lower() not in planned_ids),
     )
     client = engine.get_client()
     with engine.system.connection().asking("remove"):
         is_complete = await applications.remove_grants(client, surplus)
     if is_complete or engine.system.now() >= application.changed_at + SECOND_PASS_SECONDS:
-        await _finish(engine, application.name, wanted)
+        await _finish(engine, application.name, planned)
 
 
 async def _finish(engine: AzureSecretsEngine, name: str, remaining: Application | None) -> None:

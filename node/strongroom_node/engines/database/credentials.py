@@ -182,8 +182,8 @@ async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: 
     if statements:
         values = {"name": data["username"], "expiration": format_expiration(expire_time)}
         change = await engine.render_statements(database, statements, values)
-        async with database.open_change() as ask:
-            await ask("renew", lambda session: session.run(change))
+        async with database.open_change() as execute:
+            await execute("renew", lambda session: session.run(change))
 
 
 # --- revocation
@@ -217,21 +217,21 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
 async def _remove_batch(
     engine: DatabaseEngine, connection: str, database: Database, batch: Sequence[tuple[dict[str, Any], UserRemoval]]
 ) -> None:
-    async with database.open_change(REVOCATION_TIMEOUT_SECONDS) as ask:
+    async with database.open_change(REVOCATION_TIMEOUT_SECONDS) as execute:
         for user, _ in batch:
             username = user["username"]
             is_unrevoked = engine.view.get(build_user_key(connection, username)) is not None
             if (
                 _is_on_other_server(database, user)
                 and is_unrevoked
-                and not await ask("list", methodcaller("has_user", username))
+                and not await execute("list", methodcaller("has_user", username))
             ):
                 hosts = ",".join(user["hosts"])
                 raise BadRequest(
                     f"{username} was created on {hosts} and is not on {','.join(database.hosts)}: restore the old "
                     f"connection_url to revoke it, or write moved_from={hosts} if that server is no longer in use"
                 )
-        await ask("remove", lambda session: session.delete_users([removal for _, removal in batch]))
+        await execute("remove", lambda session: session.delete_users([removal for _, removal in batch]))
     with engine.view.transaction() as tx:
         delete_user_entries(
             tx, connection, [user["username"] for user, _ in batch if _is_owned_by_lease(tx, connection, user)]

@@ -84,10 +84,10 @@ class Database:
         async with self._lock_session(seconds) as deadline:
             session = await self._begin_change(deadline)
 
-            async def ask(operation: str, work: Callable[[DatabaseSession], Awaitable[T]]) -> T:
+            async def execute(operation: str, work: Callable[[DatabaseSession], Awaitable[T]]) -> T:
                 return await self._run_operation(operation, deadline, work(session))
 
-            yield ask
+            yield execute
 
     @asynccontextmanager
     async def _lock_session(self, seconds: float) -> AsyncIterator[float]:

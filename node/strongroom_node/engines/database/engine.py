@@ -95,8 +95,8 @@ class DatabaseEngine(Engine):
 
     def generate_user_password(self, credential_config: Mapping[str, str], config: Config) -> tuple[str, str]:
         """Return a password for a new user, and its SCRAM verifier if one was precomputed."""
-        is_usual = not (credential_config.get("password_policy") or config.password_policy)
-        if is_usual and self._next is not None:
+        uses_default_policy = not (credential_config.get("password_policy") or config.password_policy)
+        if uses_default_policy and self._next is not None:
             precomputed, self._next = self._next, None
             return precomputed
         return self.generate_password(credential_config, config), ""

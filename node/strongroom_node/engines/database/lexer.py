@@ -133,7 +133,7 @@ class _Scanner:
         self._text = text
         self._dialect = dialect
         self._depth = depth
-        self._pieces: list[Fragment] = []
+        self._fragments: list[Fragment] = []
         self._head = self._tail = ""
         """The first and the last code of the current statement."""
 
@@ -144,13 +144,13 @@ class _Scanner:
             self._add_code(self._text[position : token.start()])
             position = self._consume(token)
         self._add_code(self._text[position:])
-        return self._pieces
+        return self._fragments
 
     def end_statement(self) -> None:
         """Store the current statement unless it is blank."""
-        if any(not isinstance(fragment, str) or fragment.strip() for fragment in self._pieces):
-            self.statements.append((self._head, tuple(self._pieces)))
-        self._pieces, self._head, self._tail = [], "", ""
+        if any(not isinstance(fragment, str) or fragment.strip() for fragment in self._fragments):
+            self.statements.append((self._head, tuple(self._fragments)))
+        self._fragments, self._head, self._tail = [], "", ""
 
     def _consume(self, token: re.Match[str]) -> int:
         """Add the construct that begins with a token, and return where it ends."""
@@ -161,13 +161,13 @@ class _Scanner:
                 return self._consume_dollar_quoted(token)
             case "line" | "block":
                 end = token.end() if token.lastgroup == "line" else self._find_comment_end(token.end())
-                self._pieces.append(self._text[token.start() : end])
+                self._fragments.append(self._text[token.start() : end])
                 self._record_context(" ")
                 return end
             case "placeholder":
                 self._add_content(token[0], "", has_escapes=False)
             case _ if self._depth:
-                self._pieces.append(";")
+                self._fragments.append(";")
                 self._tail = ""
             case _:
                 self.end_statement()
@@ -200,17 +200,17 @@ class _Scanner:
         end = self._text.find(tag, token.end())
         if end < 0:
             return self._consume_unterminated(token)
-        body, outer_pieces = self._text[token.end() : end], self._pieces
+        body, outer_fragments = self._text[token.end() : end], self._fragments
         if self._is_code(body):
             if self._depth == NESTING_MAX:
                 raise StatementInvalid(f"dollar quotes are nested more than {NESTING_MAX} deep")
-            self._pieces = _Scanner(body, self._dialect, depth=self._depth + 1).scan()
+            self._fragments = _Scanner(body, self._dialect, depth=self._depth + 1).scan()
         else:
-            self._pieces = []
+            self._fragments = []
             self._record_context(tag)
             self._add_content(body, "$", has_escapes=False)
-        outer_pieces.append(DollarQuoted(tag, tuple(self._pieces)))
-        self._pieces = outer_pieces
+        outer_fragments.append(DollarQuoted(tag, tuple(self._fragments)))
+        self._fragments = outer_fragments
         self._record_context(tag)
         return end + len(tag)
 
@@ -236,13 +236,13 @@ class _Scanner:
             is_password = self._tail.endswith(("'", '"', "$")) and bool(_PASSWORD_CLAUSE.search(self._tail))
             is_whole = content[position : position + 1] in {"", "'"}
             is_role_password = is_password and is_whole and bool(_ROLE_STATEMENT.search(self._tail))
-            self._pieces.append(Placeholder(match[0][2:-2], quote, has_escapes, is_password, is_role_password))
+            self._fragments.append(Placeholder(match[0][2:-2], quote, has_escapes, is_password, is_role_password))
             self._record_context("?")
         self._add_code(content[position:])
 
     def _add_code(self, code: str) -> None:
         if code:
-            self._pieces.append(code)
+            self._fragments.append(code)
             self._record_context(code)
 
     def _record_context(self, code: str) -> None:

@@ -44,7 +44,7 @@ class PasswordRotation:
         self._statements = parse_statements(statements or [plugin.password_statement], plugin.dialect)
         self._policy = policy
         self._is_resumed = self._was_set = False
-        self._refusal = ""
+        self._rejection_reason = ""
         self._old = Account(username="")
 
     async def run(self, passwords: Passwords) -> Passwords:
@@ -57,7 +57,7 @@ class PasswordRotation:
         try:
             return await rotate(passwords, self, self._engine.system.now)
         except RotationRefused as error:
-            raise BadRequest(f"error setting credentials: {self._refusal or error}") from None
+            raise BadRequest(f"error setting credentials: {self._rejection_reason or error}") from None
 
     def make_password(self) -> str:
         """Generate a password by the role's policy, or else the connection's."""
@@ -72,7 +72,7 @@ class PasswordRotation:
         try:
             await self._run_statements(username, password)
         except (StatementRejected, PartlyApplied) as error:
-            self._refusal = "; ".join(error.messages)
+            self._rejection_reason = "; ".join(error.messages)
             if isinstance(error, StatementRejected) and not self._is_resumed:
                 raise PasswordRefused from None
             # Earlier statements, or an earlier attempt, may have set the password.
@@ -80,8 +80,8 @@ class PasswordRotation:
             if has_old_password and len(self._statements) == 1:
                 raise PasswordRefused from None
             if has_old_password or await self._database.try_login(Account(username=username, password=password)):
-                raise _build_unknown_outcome_error(self._refusal) from None
-            self.warning = f"the password was changed, but a rotation statement failed: {self._refusal}"
+                raise _build_unknown_outcome_error(self._rejection_reason) from None
+            self.warning = f"the password was changed, but a rotation statement failed: {self._rejection_reason}"
         self._was_set = True
 
     async def log_in(self, username: str, password: str) -> None:
@@ -100,7 +100,9 @@ class PasswordRotation:
                 await self._run_statements(username, self._old.password)
             except (StatementRejected, PartlyApplied):
                 raise _build_unknown_outcome_error(failure) from None
-            self._refusal = f"only the old password logs in, so it stays; check the rotation statements: {failure}"
+            self._rejection_reason = (
+                f"only the old password logs in, so it stays; check the rotation statements: {failure}"
+            )
             raise PasswordRefused
         if is_root:  # the connection tries both passwords, and nothing could reset a wrong one
             raise _build_unknown_outcome_error(failure)
@@ -113,9 +115,9 @@ class PasswordRotation:
         change = await self._engine.render_statements(
             self._database, self._statements, {"name": username, "password": password}
         )
-        async with self._database.open_change() as ask:
+        async with self._database.open_change() as execute:
             await self._engine.system.require_active()
-            warning = await ask("rotate", lambda session: session.run(change))
+            warning = await execute("rotate", lambda session: session.run(change))
         self.warning = warning or ""
 
 

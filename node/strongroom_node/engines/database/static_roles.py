@@ -123,8 +123,8 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
     """Return a warning if the two alternating users have different role memberships, as far as these are readable."""
     names = role.username, role.second_username
     try:
-        async with database.open_change() as ask:
-            memberships = await ask("list", lambda session: session.list_memberships(names))
+        async with database.open_change() as execute:
+            memberships = await execute("list", lambda session: session.list_memberships(names))
     except RequestError:
         return ""  # the role is stored, so the request has succeeded
     first, second = ({group for user, group in memberships if user == name} for name in names)

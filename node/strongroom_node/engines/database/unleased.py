@@ -26,8 +26,8 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
     template, now = database.config.username_template, engine.system.now()
     names = [generate_username(template, database.plugin, part, part, now).name for part in "abcdefgh"]
     begin = commonprefix(names)  # noqa: RUF071  -- these are not paths
-    async with database.open_change() as ask:
-        marks = await ask("list", lambda session: session.list_marked_users(engine.mark_prefix, begin, USERS_MAX))
+    async with database.open_change() as execute:
+        marks = await execute("list", lambda session: session.list_marked_users(engine.mark_prefix, begin, USERS_MAX))
     leases = {
         name: mark.removeprefix(engine.mark_prefix) or (noted or b"").decode()
         for name, mark in marks.items()
@@ -56,8 +56,8 @@ async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Res
     if name in await _find_unleased_users(engine, connection, database):
         config = database.config
         removal = UserRemoval(UserChange(name), reassign_to=config.reassign_to, ends_sessions=config.end_sessions)
-        async with database.open_change() as ask:
-            await ask("remove", lambda session: session.delete_users([removal]))
+        async with database.open_change() as execute:
+            await execute("remove", lambda session: session.delete_users([removal]))
     elif not _is_orphaned(engine, connection, name):
         raise BadRequest(f"{name} was not created by this mount, or still has a lease")
     with engine.view.transaction() as tx:

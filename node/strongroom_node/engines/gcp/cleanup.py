@@ -170,9 +170,12 @@ class _CleanupRun:
     async def _delete_lost_keys(self) -> None:
         """Delete the keys of our own account that were created during an attempt, and that nothing references."""
         ledger, system = self._ledger, self._engine.system
-        known = {*ledger.key_ids, *(key_id for key_id, lease in ledger.leased_keys.items() if system.has_lease(lease))}
+        recorded_key_ids = {
+            *ledger.key_ids,
+            *(key_id for key_id, lease in ledger.leased_keys.items() if system.has_lease(lease)),
+        }
         for key in await gcp_iam.list_keys(self._gcp, ledger.name) if self._state is AccountState.SAME else ():
-            if key.id not in known and is_from_attempt(key, ledger.key_attempts):
+            if key.id not in recorded_key_ids and is_from_attempt(key, ledger.key_attempts):
                 await system.require_active()
                 await gcp_iam.delete_key(self._gcp, ledger.name, key.id)
         if settled := {attempt for attempt in ledger.key_attempts if self._now >= attempt + SETTLE_SECONDS}:

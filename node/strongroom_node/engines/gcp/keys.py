@@ -72,8 +72,8 @@ async def create_key(
         if len(keys) < KEYS_MAX:
             raise
     ledger = engine.get_ledger(account)
-    known = {*ledger.key_ids, *_list_leased_keys(engine, ledger)}
-    unknown = ", ".join(key.id for key in keys if key.id not in known)
+    recorded_key_ids = {*ledger.key_ids, *_list_leased_keys(engine, ledger)}
+    unknown = ", ".join(key.id for key in keys if key.id not in recorded_key_ids)
     advice = f"; no lease of this mount has the keys {unknown}" if unknown else ""
     raise BadRequest(f"{account.email} has {KEYS_MAX} keys, which is GCP's limit: revoke a lease or use tokens{advice}")
 
@@ -175,11 +175,11 @@ KEY: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_fiel
 
 
 def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
-    folder, handler = records.folder.rstrip("/"), partial(_issue_key, records)
+    prefix, handler = records.folder.rstrip("/"), partial(_issue_key, records)
     return Path(
         pattern,
         fields={
-            "name": Text(f"Name of the {folder.replace('-', ' ')}.", of=folder),
+            "name": Text(f"Name of the {prefix.replace('-', ' ')}.", of=prefix),
             "key_algorithm": Text(
                 "Algorithm of the key.", default=KEY_ALGORITHM, query=True, choices=_CHOICES["key_algorithm"]
             ),

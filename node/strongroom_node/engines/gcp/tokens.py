@@ -18,11 +18,11 @@ def build_token_response(token: str, expires_at: float, now: float) -> Response:
     return Response(data={"token": token, "token_ttl": int(expires_at - now), "expires_at_seconds": int(expires_at)})
 
 
-def declare_token_path(pattern: str, folder: str, handler: Handler) -> Path:
+def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
     """Declare a path that issues tokens for the records listed at `folder`."""
     return Path(
         pattern,
-        fields={"name": Text(f"Name of the {folder.replace('-', ' ')}.", of=folder)},
+        fields={"name": Text(f"Name of the {prefix.replace('-', ' ')}.", of=prefix)},
         read=handler,
         update=handler,
         where=Where.ACTIVE,

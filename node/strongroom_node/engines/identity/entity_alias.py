@@ -84,9 +84,9 @@ def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str
 
 def _resolve_target_entity(tx: Transaction, request: Request, holder: Entity | None, now: int) -> Entity:
     """Return the entity to attach the alias to: the requested one, else its current owner, else a new one."""
-    wanted = request.get("canonical_id") or request.get("entity_id")
-    if wanted:
-        target = entities.get(tx, wanted)
+    requested_entity_id = request.get("canonical_id") or request.get("entity_id")
+    if requested_entity_id:
+        target = entities.get(tx, requested_entity_id)
         if target is None:
             raise BadRequest("invalid canonical ID")
         return target

@@ -71,9 +71,9 @@ def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str
 
 def _resolve_target_group(tx: Transaction, request: Request, holder: Group | None, now: int) -> Group:
     """Return the group to attach the alias to: the requested one, else its current owner, else a new external one."""
-    wanted = request.get("canonical_id")
-    if wanted:
-        target = groups.get(tx, wanted)
+    requested_group_id = request.get("canonical_id")
+    if requested_group_id:
+        target = groups.get(tx, requested_group_id)
         if target is None:
             raise BadRequest("invalid group ID given in 'canonical_id'")
         return target

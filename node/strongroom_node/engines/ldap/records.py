@@ -212,5 +212,5 @@ def with_folders(records: Records[Any], paths: tuple[Path, ...]) -> tuple[Path, 
 
 
 async def _list_folder(records: Records[Any], engine: Any, request: Request) -> Response | None:
-    folder = f"{records.folder}{records.key(request)}/"
-    return listing(engine.view.list_page(folder, *request.page))
+    prefix = f"{records.folder}{records.key(request)}/"
+    return listing(engine.view.list_page(prefix, *request.page))

@@ -56,57 +56,57 @@ class RevocationSigner(NamedTuple):
     way: RSASignatureOptions
 
 
-def load_crl_head(engine: PKIEngine, authority: str) -> CRLHead | None:
+def load_crl_head(engine: PKIEngine, ca_id: str) -> CRLHead | None:
     """Return the head of a CA's complete CRL: everything except its entries."""
-    return engine.view.get_checked(f"{CRLS}{authority}/head", records.decode_head)
+    return engine.view.get_checked(f"{CRLS}{ca_id}/head", records.decode_head)
 
 
-def load_delta_crl(engine: PKIEngine, authority: str) -> DeltaCRL | None:
+def load_delta_crl(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's stored delta CRL, if any."""
-    return engine.view.get_checked(f"{CRLS}{authority}/delta", records.decode_delta)
+    return engine.view.get_checked(f"{CRLS}{ca_id}/delta", records.decode_delta)
 
 
-async def find_delta(engine: PKIEngine, authority: str) -> DeltaCRL | None:
+async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's delta CRL, or None if the CA has no CRL.
 
     Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
     It is signed on first use and cached, so that revocations do not pay for it.
     """
-    if not authority:
+    if not ca_id:
         return None
-    delta, head = load_delta_crl(engine, authority), load_crl_head(engine, authority)
+    delta, head = load_delta_crl(engine, ca_id), load_crl_head(engine, ca_id)
     if delta is not None or head is None:
         return delta
-    cached = engine.empty_deltas.get(authority)
+    cached = engine.empty_deltas.get(ca_id)
     if cached is None or cached[0] != head:
-        lister = find_revocation_signer(engine, authority)
+        lister = find_revocation_signer(engine, ca_id)
         if lister is None:
             return None
-        cached = engine.empty_deltas[authority] = head, await _sign_empty_delta(engine, lister, head)
+        cached = engine.empty_deltas[ca_id] = head, await _sign_empty_delta(engine, lister, head)
     return cached[1]
 
 
-def build_pending_key(authority: str, ends: int, serial: str) -> str:
+def build_pending_key(ca_id: str, not_after: int, serial: str) -> str:
     """Return the storage key of a pending entry, which no complete CRL includes yet."""
-    return f"{CRLS}{authority}/new/{max(0, ends) // WEEK_SECONDS:08x}/{serial}"
+    return f"{CRLS}{ca_id}/new/{max(0, not_after) // WEEK_SECONDS:08x}/{serial}"
 
 
-def put_pending_entry(tx: Transaction, authority: str, ends: int, serial: str, encoded: bytes) -> None:
+def put_pending_entry(tx: Transaction, ca_id: str, not_after: int, serial: str, encoded: bytes) -> None:
     """Store a pending entry for the next CRL."""
-    tx.put(build_pending_key(authority, ends, serial), encoded)
+    tx.put(build_pending_key(ca_id, not_after, serial), encoded)
 
 
-def iter_crl_chunks(engine: PKIEngine, authority: str, head: CRLHead) -> Iterable[bytes]:
+def iter_crl_chunks(engine: PKIEngine, ca_id: str, head: CRLHead) -> Iterable[bytes]:
     """Yield the bytes of a CRL, part by part."""
     yield head.opening
     if not head.is_disabled:
         for key, size in head.parts:
-            yield _read_part(engine, authority, key)[:size]
+            yield _read_part(engine, ca_id, key)[:size]
     yield head.closing
 
 
-def _read_part(engine: PKIEngine, authority: str, key: str) -> bytes:
-    return engine.view.get(f"{CRLS}{authority}/part/{key}") or b""
+def _read_part(engine: PKIEngine, ca_id: str, key: str) -> bytes:
+    return engine.view.get(f"{CRLS}{ca_id}/part/{key}") or b""
 
 
 def get_revocation_signer(engine: PKIEngine, name: str, usage: str) -> RevocationSigner:
@@ -118,12 +118,12 @@ def get_revocation_signer(engine: PKIEngine, name: str, usage: str) -> Revocatio
     )
 
 
-def find_revocation_signer(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> RevocationSigner | None:
+def find_revocation_signer(engine: PKIEngine, ca_id: str, usage: str = CRL_SIGNING) -> RevocationSigner | None:
     """Find a signer for `usage` among a CA's issuers, preferring the default issuer."""
     directory = engine.get_issuer_directory()
     for name in sorted(directory.names, key=lambda name: name != directory.default):
         issuer = engine.get_issuer(name)
-        if issuer.ca_id == authority and issuer.stored.key and usage in issuer.stored.usage:
+        if issuer.ca_id == ca_id and issuer.stored.key and usage in issuer.stored.usage:
             return get_revocation_signer(engine, name, usage)
     return None
 
@@ -139,47 +139,47 @@ def map_cas_to_issuers(engine: PKIEngine) -> dict[str, LoadedIssuer]:
 
 async def publish_missing_crls(engine: PKIEngine) -> None:
     """Build the first CRL of each CA that has none. Call this after adding an issuer or a key."""
-    for authority in map_cas_to_issuers(engine):
-        if load_crl_head(engine, authority) is None and find_revocation_signer(engine, authority) is not None:
-            await publish_crl(engine, authority)
+    for ca_id in map_cas_to_issuers(engine):
+        if load_crl_head(engine, ca_id) is None and find_revocation_signer(engine, ca_id) is not None:
+            await publish_crl(engine, ca_id)
 
 
-async def publish_if_pending(engine: PKIEngine, authority: str, key: str) -> None:
+async def publish_if_pending(engine: PKIEngine, ca_id: str, key: str) -> None:
     """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
     async with engine.publishing:
         if engine.view.index_of(key):
-            await publish_crl(engine, authority)
+            await publish_crl(engine, ca_id)
 
 
-async def publish_crl(engine: PKIEngine, authority: str) -> None:
+async def publish_crl(engine: PKIEngine, ca_id: str) -> None:
     """Rebuild a CA's complete CRL and reset its delta CRL. Raise BadRequest if no issuer may sign it."""
-    lister = find_revocation_signer(engine, authority)
+    lister = find_revocation_signer(engine, ca_id)
     if lister is None:
-        raise BadRequest(f"{NO_SIGNER}: {authority}")
+        raise BadRequest(f"{NO_SIGNER}: {ca_id}")
     conflicts = 0
-    while not (is_whole := await _try_rebuild_crl(engine, authority, lister)):
-        conflicts += is_whole is None
+    while not (is_complete := await _try_rebuild_crl(engine, ca_id, lister)):
+        conflicts += is_complete is None
         if conflicts == _CONFLICTS_MAX:
             raise Unavailable("the CRL rebuild repeatedly conflicted with concurrent rebuilds; try again later")
 
 
-async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: RevocationSigner) -> bool | None:
+async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, lister: RevocationSigner) -> bool | None:
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
-    prefix, config, now = f"{CRLS}{authority}/", engine.get_crl_config(), engine.now()
-    before = load_crl_head(engine, authority)
+    prefix, config, now = f"{CRLS}{ca_id}/", engine.get_crl_config(), engine.now()
+    before = load_crl_head(engine, ca_id)
     waiting = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
-    taken = _select_first_weeks(waiting)
-    changed, sizes = _append_entries(engine, authority, before, taken)
-    over = _find_expired_weeks(before) - {name.partition("/")[0] for name in taken}
+    selected = _select_first_weeks(waiting)
+    changed, sizes = _append_entries(engine, ca_id, before, selected)
+    over = _find_expired_weeks(before) - {name.partition("/")[0] for name in selected}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in over)
-    number = _compute_next_crl_number(engine, authority, before)
+    number = _compute_next_crl_number(engine, ca_id, before)
     next_update = now + int(parse_duration(config.expiry))
     frame = await engine.run(lister.signer.private, build_frame, lister.signer, lister.way, number, (now, next_update))
     length = 0 if config.disable else sum(size for _, size in parts)
     signing = IncrementalSigner(lister.signer, lister.way)
     signing.update(encode_tbs_prefix(frame, length))
     for at, (key, size) in enumerate(() if config.disable else parts):
-        signing.update((changed.get(key) or _read_part(engine, authority, key))[:size])
+        signing.update((changed.get(key) or _read_part(engine, ca_id, key))[:size])
         if at % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
             await asyncio.sleep(0)
     signing.update(frame.after)
@@ -194,7 +194,7 @@ async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: Revocation
             return None
         for key, content in changed.items():
             tx.put(f"{prefix}part/{key}", content)
-        for key in taken:
+        for key in selected:
             tx.delete(f"{prefix}new/{key}")
         for key in sizes.keys() - dict(parts).keys():
             tx.delete(f"{prefix}part/{key}")
@@ -204,7 +204,7 @@ async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: Revocation
         else:
             tx.delete(prefix + "delta")
     await tx.commit()
-    return len(taken) == len(waiting) < PENDING_ENTRIES_MAX
+    return len(selected) == len(waiting) < PENDING_ENTRIES_MAX
 
 
 def _select_first_weeks(names: list[str]) -> list[str]:
@@ -213,9 +213,9 @@ def _select_first_weeks(names: list[str]) -> list[str]:
     return names if len(weeks) <= WEEKS_MAX else [name for name in names if name < weeks[WEEKS_MAX]]
 
 
-def _compute_next_crl_number(engine: PKIEngine, authority: str, head: CRLHead | None) -> int:
+def _compute_next_crl_number(engine: PKIEngine, ca_id: str, head: CRLHead | None) -> int:
     """Return the next CRL number. Complete and delta CRLs share one sequence (RFC 5280, section 5.2.3)."""
-    delta = load_delta_crl(engine, authority)
+    delta = load_delta_crl(engine, ca_id)
     return 1 + max(0 if head is None else head.number, 0 if delta is None else delta.number)
 
 
@@ -232,7 +232,7 @@ def _find_expired_weeks(head: CRLHead | None) -> set[str]:
 
 
 def _append_entries(
-    engine: PKIEngine, authority: str, head: CRLHead | None, taken: list[str]
+    engine: PKIEngine, ca_id: str, head: CRLHead | None, selected: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
@@ -241,29 +241,29 @@ def _append_entries(
     for key in sizes:
         week, _, number = key.partition("/")
         last[week] = max(last.get(week, 0), int(number, 16))
-    for name in taken:
+    for name in selected:
         week = name.partition("/")[0]
         key = f"{week}/{last.setdefault(week, 0):04x}"
         if sizes.get(key, 0) >= PART_BYTES_MAX:
             last[week] += 1
             key = f"{week}/{last[week]:04x}"
         if key not in grown:
-            grown[key] = bytearray(_read_part(engine, authority, key)[: sizes.get(key, 0)])
-        grown[key] += engine.view.get(f"{CRLS}{authority}/new/{name}") or b""
+            grown[key] = bytearray(_read_part(engine, ca_id, key)[: sizes.get(key, 0)])
+        grown[key] += engine.view.get(f"{CRLS}{ca_id}/new/{name}") or b""
         sizes[key] = len(grown[key])
     return {key: bytes(content) for key, content in grown.items()}, sizes
 
 
-async def publish_delta_crl(engine: PKIEngine, authority: str) -> None:
+async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
     """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
     async with engine.publishing:  # concurrent delta CRLs would get the same number
-        prefix, now = f"{CRLS}{authority}/", engine.now()
-        head, lister = load_crl_head(engine, authority), find_revocation_signer(engine, authority)
+        prefix, now = f"{CRLS}{ca_id}/", engine.now()
+        head, lister = load_crl_head(engine, ca_id), find_revocation_signer(engine, ca_id)
         names = engine.view.walk(prefix + "new", limit=DELTA_ENTRIES_MAX)
         if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
-            await publish_crl(engine, authority)
+            await publish_crl(engine, ca_id)
             return
-        number = _compute_next_crl_number(engine, authority, head)
+        number = _compute_next_crl_number(engine, ca_id, head)
         entries = tuple(engine.view.get(f"{prefix}new/{name}") or b"" for name in names)
         validity = now, now + int(parse_duration(engine.get_crl_config().expiry))
         delta = await engine.run(lister.signer.private, _sign_delta, lister, head.number, number, validity, entries)
@@ -295,20 +295,20 @@ async def refresh_crls(engine: PKIEngine) -> float:
     config, now = engine.get_crl_config(), engine.now()
     grace = parse_duration(config.auto_rebuild_grace_period)
     margin, due = min(grace, parse_duration(config.expiry) / 2), math.inf
-    for authority in map_cas_to_issuers(engine):
+    for ca_id in map_cas_to_issuers(engine):
         await asyncio.sleep(0)  # each CA scans all issuers
-        if find_revocation_signer(engine, authority) is None:
+        if find_revocation_signer(engine, ca_id) is None:
             continue
-        head, delta = load_crl_head(engine, authority), load_delta_crl(engine, authority)
+        head, delta = load_crl_head(engine, ca_id), load_delta_crl(engine, ca_id)
         is_by_time = config.auto_rebuild or config.disable
-        lacks_some = not is_by_time and bool(engine.view.walk(f"{CRLS}{authority}/new", limit=1))
+        lacks_some = not is_by_time and bool(engine.view.walk(f"{CRLS}{ca_id}/new", limit=1))
         if head is None or lacks_some or head.ends - now < margin:
-            await publish_crl(engine, authority)
+            await publish_crl(engine, ca_id)
             due = now
         elif not config.enable_delta:
             due = min(due, head.ends - margin)
         elif delta is None or now - delta.made >= parse_duration(config.delta_rebuild_interval):
-            await publish_delta_crl(engine, authority)
+            await publish_delta_crl(engine, ca_id)
             due = now
         else:
             due = min(due, head.ends - margin, delta.made + parse_duration(config.delta_rebuild_interval))

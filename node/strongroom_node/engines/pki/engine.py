@@ -210,10 +210,10 @@ class PKIEngine(Engine):
 
     def get_validity_limits(self, issuer: LoadedIssuer | None = None) -> ValidityLimits:
         """Return the validity limits that the mount and an issuer impose."""
-        usual, longest = int(self.system.default_lease_ttl()), int(self.system.max_lease_ttl())
+        default_ttl, max_ttl = int(self.system.default_lease_ttl()), int(self.system.max_lease_ttl())
         if issuer is None:
-            return ValidityLimits(usual, longest)
-        return ValidityLimits(usual, longest, issuer.ends, issuer.stored.leaf_not_after_behavior)
+            return ValidityLimits(default_ttl, max_ttl)
+        return ValidityLimits(default_ttl, max_ttl, issuer.ends, issuer.stored.leaf_not_after_behavior)
 
     def get_mount_urls(self) -> CertificateURLs:
         """Return the mount's URLs, with their templates unexpanded."""

@@ -22,9 +22,9 @@ StorageEntries = dict[str, bytes]
 """Values by storage key."""
 
 
-def build_index_keys(ends: int, serial: str, names: Iterable[str]) -> list[str]:
+def build_index_keys(not_after: int, serial: str, names: Iterable[str]) -> list[str]:
     """Return a certificate's index keys. `serial` is in the form of `format_serial_key`."""
-    return [f"{EXPIRY_INDEX}{max(0, ends):010x}/{serial}"] + [
+    return [f"{EXPIRY_INDEX}{max(0, not_after):010x}/{serial}"] + [
         f"{NAME_INDEX}{build_name_prefix(name)}/{serial}" for name in names
     ]
 

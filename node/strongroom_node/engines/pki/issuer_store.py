@@ -31,7 +31,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-_WHAT: Final = {KEY_DIRECTORY: "key", ISSUER_DIRECTORY: "issuer"}
+_KIND_NAMES: Final = {KEY_DIRECTORY: "key", ISSUER_DIRECTORY: "issuer"}
 NO_CRL_SIGN: Final = (
     "The certificate of issuer {} lacks the key usage cRLSign, so clients reject any CRL that it signs. Use OCSP to "
     "publish its revocations, or have the certificate reissued with cRLSign."
@@ -42,13 +42,13 @@ def check_name(directory: NameDirectory, path: str, name: str, own_id: str = "")
     """Validate the name of a key or an issuer and return it. Raise BadRequest if it is invalid or in use."""
     if not name:
         return name
-    what = _WHAT[path]
+    kind = _KIND_NAMES[path]
     if name == "default":
-        raise BadRequest(f"reserved keyword 'default' can not be used as {what} name")
+        raise BadRequest(f"reserved keyword 'default' can not be used as {kind} name")
     if not is_name(name):
-        raise BadRequest(f"{what} name contained invalid characters: letters, digits, `_`, and `.` and `-` inside")
+        raise BadRequest(f"{kind} name contained invalid characters: letters, digits, `_`, and `.` and `-` inside")
     if directory.find(name) not in {None, own_id}:
-        raise BadRequest(f"{what} name already in use")
+        raise BadRequest(f"{kind} name already in use")
     return name
 
 
@@ -61,7 +61,7 @@ def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> NameDire
     """Add entries to a directory, or rename them. The first becomes the default if there is none."""
     directory = load_directory(tx, path)
     if len(directory.names.keys() | names.keys()) > ISSUERS_MAX:
-        raise BadRequest(f"a mount can have at most {ISSUERS_MAX} {_WHAT[path]}s")
+        raise BadRequest(f"a mount can have at most {ISSUERS_MAX} {_KIND_NAMES[path]}s")
     for entry_id, name in names.items():
         check_name(directory, path, name, entry_id)
     directory = msgspec.structs.replace(

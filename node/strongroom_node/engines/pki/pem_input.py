@@ -62,16 +62,16 @@ def select_block(text: str, field: str, labels: Collection[str], error: str) -> 
     return block
 
 
-def require_pem_field(request: Request, field: str, what: str) -> str:
+def require_pem_field(request: Request, field: str, kind: str) -> str:
     """Return a field that must hold PEM. Raises BadRequest if it obviously does not."""
     text = str(request.get(field, ""))
     if len(text) < _PEM_CHARACTERS_MIN:
         cause = [explain_missing_pem(text, field)] if text else []
         raise BadRequest(
-            f"provided {what} was too short; perhaps a path was passed to the API rather than the contents of a PEM "
+            f"provided {kind} was too short; perhaps a path was passed to the API rather than the contents of a PEM "
             "file",
             *cause,
         )
     if "-----BEGIN " not in text:
-        raise BadRequest(f"provided {what} contains no PEM block: {explain_missing_pem(text, field)}")
+        raise BadRequest(f"provided {kind} contains no PEM block: {explain_missing_pem(text, field)}")
     return text

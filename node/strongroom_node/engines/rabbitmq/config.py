@@ -108,12 +108,12 @@ def _decode_json_field(request: Request, name: str, kind: type[dict[str, T]]) ->
         raise BadRequest(f"failed to unmarshal {name}: {error}") from None
 
 
-def _check_permissions(name: str, permissions: dict[str, dict[str, str]], known: set[str]) -> None:
+def _check_permissions(name: str, permissions: dict[str, dict[str, str]], valid_keys: set[str]) -> None:
     """Raise BadRequest for an unknown permission name: a typo would silently drop a permission."""
     for resource_name, rights in permissions.items():
-        if unknown := rights.keys() - known:
+        if unknown := rights.keys() - valid_keys:
             raise BadRequest(
-                f"{name}: {resource_name} has {min(unknown)[:64]!r}, which is none of {', '.join(sorted(known))}"
+                f"{name}: {resource_name} has {min(unknown)[:64]!r}, which is none of {', '.join(sorted(valid_keys))}"
             )
 
 

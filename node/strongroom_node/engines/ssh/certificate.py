@@ -42,7 +42,7 @@ class SSHCertificateTemplate:
     extensions: Mapping[str, str]
 
 
-def sign_certificate(contents: SSHCertificateTemplate, authority: PrivateKey, signer: str) -> str:
+def sign_certificate(contents: SSHCertificateTemplate, ca_key: PrivateKey, signer: str) -> str:
     """Sign a certificate and return it as one line of text. Takes 10 ms with an RSA-4096 CA."""
     builder = (
         SSHCertificateBuilder()
@@ -61,18 +61,18 @@ def sign_certificate(contents: SSHCertificateTemplate, authority: PrivateKey, si
         builder = builder.add_critical_option(name.encode(), value.encode())
     for name, value in contents.extensions.items():
         builder = builder.add_extension(name.encode(), value.encode())
-    if isinstance(authority, rsa.RSAPrivateKey):
+    if isinstance(ca_key, rsa.RSAPrivateKey):
         signer = signer if signer in _HASHES else SIGNER_DEFAULT
         draft = builder.sign(_DRAFT_KEY).public_bytes().decode()
-        return _sign_with_rsa(draft, authority, signer) + "\n"
-    return builder.sign(authority).public_bytes().decode() + "\n"
+        return _sign_with_rsa(draft, ca_key, signer) + "\n"
+    return builder.sign(ca_key).public_bytes().decode() + "\n"
 
 
-def _sign_with_rsa(draft: str, authority: rsa.RSAPrivateKey, signer: str) -> str:
+def _sign_with_rsa(draft: str, ca_key: rsa.RSAPrivateKey, signer: str) -> str:
     """Replace the draft's signature with that of an RSA CA. The library's builder supports only SHA-512."""
     kind, _, text = draft.partition(" ")
-    body = b64decode(text)[:-_DRAFT_END_BYTES] + _pack_string(encode_public_blob(authority.public_key()))
-    signature = authority.sign(body, padding.PKCS1v15(), _HASHES[signer])
+    body = b64decode(text)[:-_DRAFT_END_BYTES] + _pack_string(encode_public_blob(ca_key.public_key()))
+    signature = ca_key.sign(body, padding.PKCS1v15(), _HASHES[signer])
     return f"{kind} {b64encode(body + _pack_string(_pack_string(signer.encode()) + _pack_string(signature))).decode()}"
 
 

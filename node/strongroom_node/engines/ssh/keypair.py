@@ -71,8 +71,8 @@ def parse_public_key(text: str) -> PublicKey:
             raise ValueError
         return cast("PublicKey", serialization.load_ssh_public_key(text.encode()))
     except UNREADABLE:
-        known = ", ".join(name for name in _NAMES if "-" in name)
-        raise BadRequest(f"not a supported public key; the supported types are {known}") from None
+        supported = ", ".join(name for name in _NAMES if "-" in name)
+        raise BadRequest(f"not a supported public key; the supported types are {supported}") from None
 
 
 def parse_private_key(text: str) -> PrivateKey:
@@ -86,8 +86,8 @@ def parse_private_key(text: str) -> PrivateKey:
         validate_private_key(private)
     except UNREADABLE:
         raise BadRequest("could not parse private_key provided value: not an unencrypted key in PEM") from None
-    is_curve_known = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in _CURVE_NAMES
-    if not isinstance(private, PrivateKey) or not is_curve_known:
+    is_curve_supported = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in _CURVE_NAMES
+    if not isinstance(private, PrivateKey) or not is_curve_supported:
         raise BadRequest("could not parse private_key provided value: not a type of key that signs certificates")
     return private
 

@@ -65,7 +65,7 @@ def _get_signing_role(engine: SSHEngine, request: Request) -> SigningRole:
 
 
 async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: PublicKey) -> Response:
-    authority = require_ca(engine)
+    ca = require_ca(engine)
     _check_request_size(request)
     now, serial = int(engine.system.now()), int.from_bytes(random_bytes(8), "big")
     response = Response()
@@ -81,10 +81,10 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
         extensions=_select_extensions(engine, request, role, response),
     )
     _check_certificate_size(contents)
-    job = partial(sign_certificate, contents, authority.private, role.algorithm_signer)
+    job = partial(sign_certificate, contents, ca.private, role.algorithm_signer)
     response.data = {
         "serial_number": f"{serial:x}",
-        "signed_key": await engine.system.run_blocking(job) if authority.is_slow else job(),
+        "signed_key": await engine.system.run_blocking(job) if ca.is_slow else job(),
     }
     return response
 
@@ -125,9 +125,10 @@ def _build_key_id(request: Request, role: SigningRole, public: PublicKey) -> str
         "role_name": request.fields["role"],
         "public_key_hash": hashlib.sha256(keypair.encode_public_blob(public)).hexdigest(),
     }
-    usual = "vault-{{token_display_name}}-{{public_key_hash}}" if name else "vault-{{public_key_hash}}"
+    default_format = "vault-{{token_display_name}}-{{public_key_hash}}" if name else "vault-{{public_key_hash}}"
     return _PLACEHOLDER.sub(
-        lambda placeholder_match: values.get(placeholder_match[1], placeholder_match[0]), role.key_id_format or usual
+        lambda placeholder_match: values.get(placeholder_match[1], placeholder_match[0]),
+        role.key_id_format or default_format,
     )
 
 

@@ -32,12 +32,12 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
         raise BadRequest(f"issuer and account_name must have at most {LABEL_CHARACTERS_MAX} characters")
     enrollment = await _build_url_and_qr_code(engine, key, request) if generated and request.get("exported") else None
 
-    def changed(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
+    def replace_key(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
         if before is None or not _has_same_codes(before.totp, key.totp):
             return key
         return msgspec.structs.replace(key, used=before.used)
 
-    await KEYS.change(engine, request, changed)
+    await KEYS.change(engine, request, replace_key)
     return enrollment
 
 

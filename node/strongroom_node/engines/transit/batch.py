@@ -127,7 +127,7 @@ async def run_batch(
     """
     is_off_loop = is_slow or len(request.body) > INLINE_BYTES_MAX
     size = SLICE_ITEMS_LARGE if is_off_loop and not is_slow else SLICE_ITEMS
-    turn_ends = time.perf_counter() + YIELD_INTERVAL_SECONDS
+    yield_at = time.perf_counter() + YIELD_INTERVAL_SECONDS
     results: list[Result] = []
     failed = 0
     for start in range(0, len(items), size):
@@ -136,9 +136,9 @@ async def run_batch(
             prepared = _prepare_items(prepare, part)
             slice_results, errors = await engine.system.run_blocking(_run_slice, part, prepared, work, tell)
         else:
-            if time.perf_counter() > turn_ends:
+            if time.perf_counter() > yield_at:
                 await asyncio.sleep(0)
-                turn_ends = time.perf_counter() + YIELD_INTERVAL_SECONDS
+                yield_at = time.perf_counter() + YIELD_INTERVAL_SECONDS
             slice_results, errors = _run_slice(part, map(prepare, part), work, tell)
         results += slice_results
         failed += errors

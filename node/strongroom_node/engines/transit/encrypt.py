@@ -131,8 +131,8 @@ async def _create_missing_key(engine: TransitEngine, request: Request, *, has_co
     convergent = bool(request.get("convergent_encryption", False))
     if convergent and not has_context:
         raise BadRequest("convergent encryption requires derivation to be enabled, so context is required")
-    wishes = KeySettings(kind, derived=has_context, convergent=convergent)
-    return await get_or_create_key(engine, validate_name(request.fields["name"]), wishes)
+    settings = KeySettings(kind, derived=has_context, convergent=convergent)
+    return await get_or_create_key(engine, validate_name(request.fields["name"]), settings)
 
 
 def _parse_upsert_type(name: str) -> KeyType:

@@ -81,14 +81,14 @@ def parse_key_type(name: str) -> KeyType:
     return kind
 
 
-async def get_or_create_key(engine: TransitEngine, name: str, wishes: KeySettings) -> TransitKey:
+async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySettings) -> TransitKey:
     """Create a key, or return the existing key of that name. On a standby, raise NotActive before generating it."""
     engine.require_active()
-    stored = await engine.generate_material(wishes.kind, wishes.key_size)
+    stored = await engine.generate_material(settings.kind, settings.key_size)
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
-            key = wishes.build_key(engine.now())
+            key = settings.build_key(engine.now())
             put_new_version(tx, name, None, key, stored)
         else:
             KEYS.put(tx, name, key, key)  # a concurrent request created it; it must be durable before it is used
@@ -166,7 +166,7 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
     name = validate_name(request.fields["name"])
     key, kind = engine.get_key(name), parse_key_type(request.get("type", KEY_TYPE_DEFAULT))
     needs_no_size = key is not None and kind.family is KeyFamily.HMAC
-    wishes = KeySettings(
+    settings = KeySettings(
         kind,
         derived=request.get("derived", False),
         convergent=request.get("convergent_encryption", False),
@@ -178,7 +178,7 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
     context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
     if key is not None:
         return Response(data=describe_key(engine, name, key, context), warnings=[f"key {name} already existed"])
-    key = await get_or_create_key(engine, name, wishes)
+    key = await get_or_create_key(engine, name, settings)
     return Response(data=describe_key(engine, name, key, context))
 
 

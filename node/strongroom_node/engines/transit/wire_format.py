@@ -14,7 +14,7 @@ _PREFIX: Final = "vault:v"
 _START: Final = re.compile(rf"{_PREFIX}([1-9][0-9]{{0,{len(str(NUMBER_MAX)) - 1}}}):")
 
 
-def split_versioned(text: str, what: str) -> tuple[int, str]:
+def split_versioned(text: str, description: str) -> tuple[int, str]:
     """Split a string into its version and base64 body. Raise BadRequest, naming `what`, if it is malformed.
 
     The version must be in canonical form: a sign, a leading zero or a space is rejected.
@@ -23,10 +23,10 @@ def split_versioned(text: str, what: str) -> tuple[int, str]:
     if start is not None:
         return int(start[1]), text[start.end() :]
     if not text.startswith(_PREFIX):
-        raise BadRequest(f"invalid {what}: no prefix")
+        raise BadRequest(f"invalid {description}: no prefix")
     if ":" not in text[len(_PREFIX) :]:
-        raise BadRequest(f"invalid {what}: wrong number of fields")
-    raise BadRequest(f"invalid {what}: version number could not be decoded")
+        raise BadRequest(f"invalid {description}: wrong number of fields")
+    raise BadRequest(f"invalid {description}: version number could not be decoded")
 
 
 def join_versioned(number: int, body: str) -> str:

@@ -60,7 +60,7 @@ class JoinAdmission:
         barrier: Barrier,
         log: RaftLog,
         membership: Membership,
-        authority: ClusterCAStore,
+        ca_store: ClusterCAStore,
         roster: Roster,
         seal_facts: JoinSealInfo,
         monotonic: Callable[[], float],
@@ -68,7 +68,7 @@ class JoinAdmission:
         self._barrier = barrier
         self._log = log
         self._membership = membership
-        self._authority = authority
+        self._ca_store = ca_store
         self._roster = roster
         self._seal_facts = seal_facts
         self._monotonic = monotonic
@@ -104,7 +104,7 @@ class JoinAdmission:
             challenge_bytes, proof_bytes = _decode_base64(challenge), _decode_base64(proof)
             self._get_challenger().verify_proof(challenge_bytes, proof_bytes, candidate, self._monotonic())
             await self._add_learner(candidate)
-            credentials = self._authority.issue_credentials(candidate.node_id)
+            credentials = self._ca_store.issue_credentials(candidate.node_id)
             if credentials is None:
                 raise Unavailable("the cluster has no CA yet")
             grant = self._get_challenger().seal_grant(challenge_bytes, candidate, credentials, self._log.members)

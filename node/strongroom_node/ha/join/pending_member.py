@@ -23,8 +23,8 @@ _PAUSE_SECONDS: Final = 1.0
 class PendingMember:
     """Holds an invitation until the node is unsealed."""
 
-    def __init__(self, asking: JoinClient, invitation: JoinInvitation, store: RaftStore) -> None:
-        self._asking = asking
+    def __init__(self, join_client: JoinClient, invitation: JoinInvitation, store: RaftStore) -> None:
+        self._join_client = join_client
         self._invitation = invitation
         self._store = store
         self._arrival: asyncio.Timeout | None = None
@@ -47,7 +47,7 @@ class PendingMember:
     async def enter(self, join_key: SecretBytes) -> None:
         """Join the cluster and wait for its data to arrive. Raises BadRequest or Unavailable."""
         try:
-            grant = await self._asking.request_grant(self._invitation, join_key)
+            grant = await self._join_client.request_grant(self._invitation, join_key)
         except JoinUnavailable as error:
             raise BadRequest(f"failed to join raft cluster: {error}") from error
         _log.info("join request accepted", members=",".join(grant.members.addresses))

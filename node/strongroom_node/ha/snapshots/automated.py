@@ -171,10 +171,11 @@ class AutoSnapshots:
     def get_status(self, name: str) -> ScheduleStatus:
         """Return the status of a schedule's latest attempts."""
         written = self._outcomes.get_checked(name, _decode_outcome) or ScheduleStatus()
-        known = self._unwritten.get(name)
+        unwritten_status = self._unwritten.get(name)
         return (
-            known
-            if known is not None and (known.tried, known.verified) > (written.tried, written.verified)
+            unwritten_status
+            if unwritten_status is not None
+            and (unwritten_status.tried, unwritten_status.verified) > (written.tried, written.verified)
             else written
         )
 
@@ -187,10 +188,10 @@ class AutoSnapshots:
         if not _NAME.fullmatch(name):
             raise BadRequest("a name is 1 to 128 letters, digits, dots, dashes and underscores, without a dot first")
         with self._schedules.transaction() as tx:
-            known = tx.get_checked(name, _decode_schedule)
-            if known is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
+            unwritten_status = tx.get_checked(name, _decode_schedule)
+            if unwritten_status is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"there are {SCHEDULES_MAX} schedules already")
-            schedule = replace(known or SnapshotSchedule(), **changes)
+            schedule = replace(unwritten_status or SnapshotSchedule(), **changes)
             if fault := schedule.find_error():
                 raise BadRequest(fault)
             try:
@@ -277,8 +278,8 @@ class AutoSnapshots:
         if schedule is None:
             return
         try:
-            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as folder:
-                file = await self._worker.run(folder.open_snapshot, status.url.rpartition("/")[2])
+            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as directory:
+                file = await self._worker.run(directory.open_snapshot, status.url.rpartition("/")[2])
             with file:
                 verdict = await self._verifier.verify_file(file.fileno())
         except (OSError, DirectoryNotAllowed) as error:
@@ -318,56 +319,58 @@ class AutoSnapshots:
 
     async def _save(self, name: str, schedule: SnapshotSchedule, started: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
-        with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as folder:
+        with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as directory:
             for left in await self._worker.run(
-                folder.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
+                directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
             ):
-                await self._worker.run(folder.delete, left.name)  # left by an interrupted save
+                await self._worker.run(directory.delete, left.name)  # left by an interrupted save
             before = sum(
                 stored.size
-                for stored in await self._worker.run(folder.list_snapshots, _build_name_pattern(name, schedule, SUFFIX))
+                for stored in await self._worker.run(
+                    directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
+                )
             )
-            pieces = self._snapshots.open_stream()
+            chunks = self._snapshots.open_stream()
             try:
-                first = await anext(pieces)
+                first = await anext(chunks)
                 stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
-                final = f"{schedule.file_prefix}-{name}-{stamp}-{pieces.index}{SUFFIX}"
-                self._attempts[name] = SnapshotAttempt(started, f"file://{folder.path / final}")
+                final = f"{schedule.file_prefix}-{name}-{stamp}-{chunks.index}{SUFFIX}"
+                self._attempts[name] = SnapshotAttempt(started, f"file://{directory.path / final}")
                 draft = final + INCOMPLETE
                 try:
-                    await self._worker.run(folder.create, draft)
-                    await self._write(first, folder, schedule, before)
-                    async for piece in pieces:
-                        await self._write(piece, folder, schedule, before + pieces.size)
-                    await self._worker.run(folder.finish, draft, final)
+                    await self._worker.run(directory.create, draft)
+                    await self._write(first, directory, schedule, before)
+                    async for chunk in chunks:
+                        await self._write(chunk, directory, schedule, before + chunks.size)
+                    await self._worker.run(directory.finish, draft, final)
                 except FileExistsError:
                     raise  # not our file, so do not delete it
                 except BaseException:
-                    folder.delete(draft)
+                    directory.delete(draft)
                     raise
             finally:
-                pieces.close()
-            return folder.path / final, pieces.size
+                chunks.close()
+            return directory.path / final, chunks.size
 
-    async def _write(self, data: bytes, folder: SnapshotDirectory, schedule: SnapshotSchedule, total: int) -> None:
+    async def _write(self, data: bytes, directory: SnapshotDirectory, schedule: SnapshotSchedule, total: int) -> None:
         if total > schedule.local_max_space:
             raise OSError(f"with it the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
-        if folder.free_bytes() < SPARE_BYTES:
-            raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {folder.path}")
-        await self._worker.run(folder.write, data)
+        if directory.free_bytes() < SPARE_BYTES:
+            raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {directory.path}")
+        await self._worker.run(directory.write, data)
 
     async def _rotate(self, name: str, schedule: SnapshotSchedule) -> None:
         """Delete the oldest snapshots in excess of `retain`."""
         clock = time.monotonic()
         try:
-            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as folder:
+            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as directory:
                 stored: list[SnapshotFile] = await self._worker.run(
-                    folder.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
+                    directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
                 )
                 retained = stored[-schedule.retain :]
                 for old in stored[: -schedule.retain]:
-                    await self._worker.run(folder.delete, old.name)
-                    _log.info("old automatic snapshot deleted", schedule=name, path=str(folder.path / old.name))
+                    await self._worker.run(directory.delete, old.name)
+                    _log.info("old automatic snapshot deleted", schedule=name, path=str(directory.path / old.name))
         except (OSError, DirectoryNotAllowed) as error:
             _log.error("old automatic snapshots not deleted", schedule=name, reason=str(error))
             return

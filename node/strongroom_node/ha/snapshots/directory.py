@@ -50,7 +50,7 @@ class AllowedDirectories:
 
     def __init__(self, storage: Path, configured: tuple[str, ...] = ()) -> None:
         self._storage = storage.absolute()
-        self._roots = tuple(Path(os.path.normpath(folder)) for folder in configured if os.path.isabs(folder))  # noqa: PTH117
+        self._roots = tuple(Path(os.path.normpath(directory)) for directory in configured if os.path.isabs(directory))  # noqa: PTH117
 
     def resolve(self, prefix: str) -> ConfinedPath:
         """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises DirectoryNotAllowed."""
@@ -64,9 +64,9 @@ class AllowedDirectories:
         if not prefix_path.is_absolute():
             return ConfinedPath(self._storage, (NAME, *prefix_path.parts))
         for root, below in ((self._storage, (NAME,)), *((root, ()) for root in self._roots)):
-            whole = root.joinpath(*below)
-            if prefix_path.is_relative_to(whole):
-                return ConfinedPath(root, (*below, *prefix_path.relative_to(whole).parts))
+            full_path = root.joinpath(*below)
+            if prefix_path.is_relative_to(full_path):
+                return ConfinedPath(root, (*below, *prefix_path.relative_to(full_path).parts))
         raise DirectoryNotAllowed(
             f"snapshots may be written below {self._storage / NAME} and the directories of snapshot_dirs in the"
             f" configuration only, not to {prefix[:200]}"

@@ -327,5 +327,5 @@ def _remove_file(file: Path) -> None:
     file.unlink(missing_ok=True)
 
 
-def _get_free_bytes(folder: Path) -> int:
-    return shutil.disk_usage(folder).free
+def _get_free_bytes(directory: Path) -> int:
+    return shutil.disk_usage(directory).free

@@ -55,15 +55,15 @@ class SnapshotStreamer:
 
     def stop(self) -> None:
         """Abort the snapshots in progress, because the node is being sealed."""
-        for pieces in list(self._open):
-            pieces.close()
+        for stream in list(self._open):
+            stream.close()
 
     def close(self) -> None:
         """Abort all snapshots and stop the threads."""
         self.stop()
         self._executor.shutdown(wait=True)
 
-    def start_archive(self, pieces: "ArchiveStream") -> "ArchiveInProgress":
+    def start_archive(self, stream: "ArchiveStream") -> "ArchiveInProgress":
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
         self.require_capacity()
         barrier, origin, now = self._store.barrier, self._origin(), self._now()
@@ -79,13 +79,13 @@ class SnapshotStreamer:
         )
         moment, index, at = self._store.open_read_view()
         archive = ArchiveWriter(moment, (index, at), self._store.log.members, facts, seal)
-        self._open.add(pieces)
+        self._open.add(stream)
         _log.info("snapshot started", index=index)
         return ArchiveInProgress(moment, index, archive, archive.iter_chunks(), self._executor)
 
-    def unregister_archive(self, pieces: "ArchiveStream") -> None:
+    def unregister_archive(self, stream: "ArchiveStream") -> None:
         """Unregister an archive that is complete or aborted."""
-        self._open.discard(pieces)
+        self._open.discard(stream)
 
 
 @dataclass(slots=True)
@@ -106,18 +106,18 @@ class ArchiveStream:
 
     def __init__(self, owner: SnapshotStreamer) -> None:
         self._owner = owner
-        self._making: ArchiveInProgress | None = None
+        self._archive: ArchiveInProgress | None = None
         self._is_over = False
 
     @property
     def size(self) -> int:
         """Return the number of bytes produced so far."""
-        return 0 if self._making is None else self._making.size
+        return 0 if self._archive is None else self._archive.size
 
     @property
     def index(self) -> int:
         """Return the log index of the archive, or 0 before it has started."""
-        return 0 if self._making is None else self._making.index
+        return 0 if self._archive is None else self._archive.index
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         """Return the iterator over the chunks."""
@@ -125,31 +125,31 @@ class ArchiveStream:
 
     async def __anext__(self) -> bytes:
         """Return the next chunk. Raises Unavailable if the snapshot was aborted."""
-        if self._making is None and not self._is_over:
-            self._making = self._owner.start_archive(self)
-        making = self._making
-        if making is None or self._is_over:
+        if self._archive is None and not self._is_over:
+            self._archive = self._owner.start_archive(self)
+        archive = self._archive
+        if archive is None or self._is_over:
             raise Unavailable("the snapshot was aborted")
         try:
-            piece = await asyncio.get_running_loop().run_in_executor(making.executor, next, making.iterator, None)
+            chunk = await asyncio.get_running_loop().run_in_executor(archive.executor, next, archive.iterator, None)
         except StoreCorrupt as error:
             raise Unavailable("the snapshot was aborted because the store was replaced") from error
-        if piece is None:
-            seconds = round(time.monotonic() - making.began, 3)
-            _log.info("snapshot completed", index=making.index, bytes=making.size, seconds=seconds)
+        if chunk is None:
+            seconds = round(time.monotonic() - archive.began, 3)
+            _log.info("snapshot completed", index=archive.index, bytes=archive.size, seconds=seconds)
             self._release_view()
             raise StopAsyncIteration
-        making.size += len(piece)
-        return piece
+        archive.size += len(chunk)
+        return chunk
 
     def close(self) -> None:
         """Release the view of the store, aborting the archive if it is incomplete."""
-        if not self._is_over and self._making is not None:
-            _log.warning("snapshot aborted", index=self._making.index, bytes=self._making.size)
+        if not self._is_over and self._archive is not None:
+            _log.warning("snapshot aborted", index=self._archive.index, bytes=self._archive.size)
         self._release_view()
 
     def _release_view(self) -> None:
         self._is_over = True
-        if self._making is not None:
-            self._making.moment.close()
+        if self._archive is not None:
+            self._archive.moment.close()
         self._owner.unregister_archive(self)

@@ -162,11 +162,11 @@ class SnapshotVerifier:
             await asyncio.gather(verifying, return_exceptions=True)
 
     async def _run_process(self, archive: int, export: ExportRequest | None) -> Verdict:
-        ours, theirs = socket.socketpair()
-        with theirs:
-            reader, writer = await asyncio.open_unix_connection(sock=ours, limit=_MESSAGE_BYTES_MAX)
+        parent_socket, child_socket = socket.socketpair()
+        with child_socket:
+            reader, writer = await asyncio.open_unix_connection(sock=parent_socket, limit=_MESSAGE_BYTES_MAX)
             try:
-                process = self._start_process(archive, theirs)
+                process = self._start_process(archive, child_socket)
             except OSError:
                 writer.close()
                 raise

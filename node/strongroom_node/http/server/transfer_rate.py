@@ -15,11 +15,11 @@ A slower download of one gigabyte would pin pages of the store for more than a w
 class TransferRate:
     """The progress of a transfer and the deadline for its next bytes. Times are monotonic seconds."""
 
-    __slots__ = ("_began", "_moved", "_paused_at", "idle_seconds_max")
+    __slots__ = ("_moved", "_paused_at", "_started_at", "idle_seconds_max")
 
     def __init__(self, now: float, idle_seconds_max: float) -> None:
         """Start timing. `idle_seconds_max` limits the time without progress; with 0, only the average speed applies."""
-        self._began = now
+        self._started_at = now
         self._moved = 0
         self._paused_at: float | None = None
         self.idle_seconds_max = idle_seconds_max
@@ -36,12 +36,12 @@ class TransferRate:
     def resume(self, now: float) -> None:
         """Restart the clock because the transfer waits for the client again."""
         if self._paused_at is not None:
-            self._began += now - self._paused_at
+            self._started_at += now - self._paused_at
             self._paused_at = None
 
     def deadline(self, now: float) -> float:
         """Return the deadline for the next bytes, or 0 while the transfer waits for this node."""
         if self._paused_at is not None:
             return 0.0
-        end = self._began + GRACE_SECONDS + self._moved / BYTES_PER_SECOND_MIN
+        end = self._started_at + GRACE_SECONDS + self._moved / BYTES_PER_SECOND_MIN
         return min(end, now + self.idle_seconds_max) if self.idle_seconds_max > 0 else end

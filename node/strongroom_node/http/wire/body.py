@@ -36,9 +36,9 @@ class SizedBodyParser:
     def feed(self, data: bytes, at: int) -> int | None:
         """Consume body bytes from `data` at offset `at`. Return the body's end offset, or None if it is incomplete."""
         end = at + self._missing
-        taken = data[at:end]
-        self._data += taken
-        self._missing -= len(taken)
+        chunk = data[at:end]
+        self._data += chunk
+        self._missing -= len(chunk)
         return None if self._missing else end
 
     def take_all(self) -> bytes:
@@ -84,10 +84,10 @@ class ChunkedBodyParser:
             before = 0
         while True:
             if self._state == "data":
-                taken = data[at : at + self._chunk_missing]
-                self._data += taken
-                self._chunk_missing -= len(taken)
-                at += len(taken)
+                chunk = data[at : at + self._chunk_missing]
+                self._data += chunk
+                self._chunk_missing -= len(chunk)
+                at += len(chunk)
                 if self._chunk_missing:
                     return None
                 self._state = "data end"

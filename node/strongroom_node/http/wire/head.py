@@ -116,18 +116,18 @@ class RequestHead(msgspec.Struct, eq=False):
 class HeadParser:
     """Parses the request heads of one connection."""
 
-    __slots__ = ("_headers_max", "_kept", "_lines", "_parser", "_seen")
+    __slots__ = ("_cached_head", "_headers_max", "_lines", "_parser", "_seen")
 
     def __init__(self, headers_max: int) -> None:
         self._headers_max = headers_max
         self._parser: HttpRequestParser | None = None
         self._seen = _HeadCallbacks()
         self._lines = b""
-        self._kept: RequestHead | None = None
+        self._cached_head: RequestHead | None = None
 
     def parse(self, data: bytes) -> RequestHead:
         """Parse the head in `data`, which ends with its first empty line. Raises WireError (400, 405, 417, 505)."""
-        cached, lines = self._kept, self._lines
+        cached, lines = self._cached_head, self._lines
         if cached is not None and data.endswith(lines):
             first = _PLAIN.fullmatch(data, 0, len(data) - len(lines))
             if first is not None:
@@ -138,9 +138,9 @@ class HeadParser:
                 return head
         head = self._parse_uncached(data)
         lines = data[data.find(b"\r\n") :]
-        is_usual = head.knows_chunks and head.keeps_alive and head.length is not None and not head.expects_continue
-        if is_usual and len(lines) <= _CACHED_HEAD_BYTES_MAX:
-            self._kept, self._lines = head, lines
+        is_simple = head.knows_chunks and head.keeps_alive and head.length is not None and not head.expects_continue
+        if is_simple and len(lines) <= _CACHED_HEAD_BYTES_MAX:
+            self._cached_head, self._lines = head, lines
         return head
 
     def _parse_uncached(self, data: bytes) -> RequestHead:

@@ -54,10 +54,10 @@ def match_enforcements(
 class MFAValidator:
     """Validator of second factors. Used passcodes and failed attempts are recorded in the store."""
 
-    def __init__(self, store: MFAStore, outside: ServiceEnvironment) -> None:
+    def __init__(self, store: MFAStore, environment: ServiceEnvironment) -> None:
         """Use `outside` to call external MFA services."""
         self._store = store
-        self._outside = outside
+        self._environment = environment
 
     def describe_requirement(self, enforcements: Collection[Enforcement]) -> dict[str, object]:
         """Describe the enforcements for a login response. Each one is satisfied by any one of its methods."""
@@ -134,12 +134,12 @@ class MFAValidator:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
         username, path = render_username(method, person.identity), f"{records.ATTEMPTS}{method.id}/{person.identity.id}"
         await self._add_failed_attempts(path, 1)
-        started = self._outside.now()
+        started = self._environment.now()
         try:
             caller = ServiceUser(username, person.address, passcode)
-            await load_validator(method.type)(self._outside, method.settings, caller)
+            await load_validator(method.type)(self._environment, method.settings, caller)
         except WebFailed:
-            if self._outside.now() - started < CONFIRM_TIMEOUT_SECONDS:
+            if self._environment.now() - started < CONFIRM_TIMEOUT_SECONDS:
                 await self._add_failed_attempts(path, -1)  # the call failed early, so the user was not prompted
             raise
         with self._store.view.transaction() as tx:

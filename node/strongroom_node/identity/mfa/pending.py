@@ -45,14 +45,14 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     def login(self) -> Login:
         """Return the login, without the alias data that was used to resolve its entity."""
         token = msgspec.convert({**self.auth, "type": self.auth["token_type"]}, TokenParams)
-        return Login(records=tuple(self.changes), token=token, **{name: self.auth[name] for name in _KEPT})
+        return Login(records=tuple(self.changes), token=token, **{name: self.auth[name] for name in _STORED_FIELDS})
 
     def __repr__(self) -> str:
         """Omit the login result."""
         return f"<Pending login at {self.path}>"
 
 
-_KEPT: Final = ("display_name", "metadata", "internal")
+_STORED_FIELDS: Final = ("display_name", "metadata", "internal")
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(PendingLogin).decode
 
@@ -71,7 +71,7 @@ class PendingLogins:
         request_id, now = random_uuid(), self._now()
         auth = {
             **msgspec.structs.asdict(login.token),
-            **{name: getattr(login, name) for name in _KEPT},
+            **{name: getattr(login, name) for name in _STORED_FIELDS},
             "token_type": login.token.type,
             "entity_id": entity_id,
         }

@@ -60,15 +60,15 @@ def read_audiences(claims: Claims) -> list[str]:
 
 
 def _check_times(claims: Claims, leeways: Leeways, now: float) -> None:
-    issued, begins, ends = (read_time_claim(claims, name) for name in ("iat", "nbf", "exp"))
-    if not (issued or begins or ends):
+    issued, not_before, expires_at = (read_time_claim(claims, name) for name in ("iat", "nbf", "exp"))
+    if not (issued or not_before or expires_at):
         raise build_validation_error("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
-    ends = ends or max(issued, begins) + leeways.expiration
-    begins = begins or issued or ends - leeways.not_before
+    expires_at = expires_at or max(issued, not_before) + leeways.expiration
+    not_before = not_before or issued or expires_at - leeways.not_before
     skew = leeways.clock_skew
-    if now + skew < begins:
+    if now + skew < not_before:
         raise build_validation_error("invalid not before (nbf) claim: token not yet valid")
-    if now - skew > ends:
+    if now - skew > expires_at:
         raise build_validation_error("invalid expiration time (exp) claim: token is expired")
     if now + skew < issued:
         raise build_validation_error("invalid issued at (iat) claim: token issued in the future")

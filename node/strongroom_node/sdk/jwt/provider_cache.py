@@ -20,19 +20,19 @@ T = TypeVar("T")
 class ProviderCache(Generic[T]):
     """One cached provider response. `ask` fetches it and may raise WebFailed; `now` returns Unix seconds."""
 
-    def __init__(self, ask: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:
+    def __init__(self, fetch: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:
         """Start empty. The first `get` fetches the response."""
-        self._ask = ask
+        self._fetch = fetch
         self._now = now
-        self._known: T | None = None
-        self._known_at = self._asked_at = -STALE_SECONDS_MAX
+        self._cached: T | None = None
+        self._cached_at = self._fetched_at = -STALE_SECONDS_MAX
         self._failure = ""
-        self._asking = asyncio.Lock()
+        self._fetch_lock = asyncio.Lock()
 
     @property
     def cached(self) -> T | None:
         """Return the latest response, however old it is."""
-        return self._known
+        return self._cached
 
     async def get(self, is_enough: Callable[[T], bool] = lambda _: True) -> T:
         """Return the response, refreshing it first if it is stale or fails `is_enough`.
@@ -42,10 +42,10 @@ class ProviderCache(Generic[T]):
         """
         cached = self._get_usable_response()
         lacks = cached is None or not is_enough(cached)
-        is_old = self._now() - self._known_at >= CACHE_TTL_SECONDS
-        if lacks or (is_old and not self._asking.locked()):
-            async with self._asking:  # waiters reuse the first caller's result
-                if abs(self._now() - self._asked_at) >= REFRESH_INTERVAL_SECONDS_MIN:
+        is_old = self._now() - self._cached_at >= CACHE_TTL_SECONDS
+        if lacks or (is_old and not self._fetch_lock.locked()):
+            async with self._fetch_lock:  # waiters reuse the first caller's result
+                if abs(self._now() - self._fetched_at) >= REFRESH_INTERVAL_SECONDS_MIN:
                     await self._refresh()
         cached = self._get_usable_response()
         if cached is None:
@@ -54,12 +54,12 @@ class ProviderCache(Generic[T]):
 
     def _get_usable_response(self) -> T | None:
         """Return the latest response, or None if it is too old to use."""
-        return self._known if self._now() - self._known_at < STALE_SECONDS_MAX else None
+        return self._cached if self._now() - self._cached_at < STALE_SECONDS_MAX else None
 
     async def _refresh(self) -> None:
         try:
-            self._known, self._known_at = await self._ask(), self._now()
+            self._cached, self._cached_at = await self._fetch(), self._now()
         except WebFailed as error:
             self._failure = str(error)
         finally:
-            self._asked_at = self._now()
+            self._fetched_at = self._now()

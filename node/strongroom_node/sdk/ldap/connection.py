@@ -34,7 +34,7 @@ _NEW_PASSWORD: Final = b"1.3.6.1.4.1.4203.1.11.1"
 _PAGES: Final = b"1.2.840.113556.1.4.319"
 
 _BIND, _UNBIND, _SEARCH, _MODIFY, _EXTENDED = 0x60, b"\x42\x00", 0x63, 0x66, 0x77
-_BOUND, _ENTRY, _SEARCHED, _REFERENCE, _MODIFIED, _EXTENDED_ANSWER = 0x61, 0x64, 0x65, 0x73, 0x67, 0x78
+_BOUND, _ENTRY, _SEARCHED, _REFERENCE, _MODIFIED, _EXTENDED_RESPONSE = 0x61, 0x64, 0x65, 0x73, 0x67, 0x78
 _ADD, _ADDED, _DELETE, _DELETED = 0x68, 0x69, 0x4A, 0x6B
 _CONTROLS: Final = 0xA0
 
@@ -253,7 +253,7 @@ class Connection:
 
     async def _send_extended_request(self, name: bytes, value: bytes | None = None) -> None:
         parts = [element(0x80, name)] if value is None else [element(0x80, name), element(0x81, value)]
-        await self._send_and_confirm(element(_EXTENDED, *parts), _EXTENDED_ANSWER)
+        await self._send_and_confirm(element(_EXTENDED, *parts), _EXTENDED_RESPONSE)
 
     async def _search_page(self, query: Search, cookie: bytes, result_entries: list[Entry]) -> bytes:
         """Append one page of results to `found`. Return the next page's cookie, which is empty after the last page."""

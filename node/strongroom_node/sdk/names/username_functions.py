@@ -39,13 +39,13 @@ class Given:
 Function = Callable[[Given, Sequence[Value]], Value]
 
 
-def _make_typed_function(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool = False) -> Function:
+def _create_typed_function(name: str, work: Callable[..., Value], *kinds: type, gets_given: bool = False) -> Function:
     """Wrap a function so that it accepts only arguments of these types."""
 
     def call(inputs: Given, arguments: Sequence[Value]) -> Value:
         if tuple(map(type, arguments)) != kinds:
-            wanted = " and ".join({str: "a text", int: "a number"}[kind] for kind in kinds) or "nothing"
-            raise TemplateInvalid(f"{name} of the username template takes {wanted}")
+            expected = " and ".join({str: "a text", int: "a number"}[kind] for kind in kinds) or "nothing"
+            raise TemplateInvalid(f"{name} of the username template takes {expected}")
         try:
             value = work(inputs, *arguments) if gets_given else work(*arguments)
         except TemplateInvalid:
@@ -100,7 +100,7 @@ def _printf(_given: Given, arguments: Sequence[Value]) -> str:
     """Format `%s`, `%v`, `%d` and `%%`. A mistake is an error; Go would write a note about it into the username."""
     left = list(arguments[1:])
 
-    def written(verb: re.Match[str]) -> str:
+    def format_verb(verb: re.Match[str]) -> str:
         if verb[0] == "%%":
             return "%"
         is_number = verb[2] == "d"
@@ -112,7 +112,7 @@ def _printf(_given: Given, arguments: Sequence[Value]) -> str:
 
     if not arguments or not isinstance(arguments[0], str):
         raise TemplateInvalid("printf of the username template begins with a text")
-    formatted = _VERB.sub(written, arguments[0])
+    formatted = _VERB.sub(format_verb, arguments[0])
     if left:
         raise TemplateInvalid("printf of the username template has more values than places for them")
     return str(_check_length(formatted))
@@ -159,25 +159,25 @@ FUNCTIONS: Final[dict[str, Function]] = {
     "printf": _printf,
     "print": _print,
     "slice": _slice,
-    "random": _make_typed_function("random", _generate_random, int, gets_given=True),
-    "truncate": _make_typed_function("truncate", _truncate, int, str),
-    "truncate_sha256": _make_typed_function("truncate_sha256", _truncate_sha256, int, str),
-    "uppercase": _make_typed_function("uppercase", str.upper, str),
-    "lowercase": _make_typed_function("lowercase", str.lower, str),
-    "replace": _make_typed_function("replace", lambda old, new, text: text.replace(old, new), str, str, str),
-    "sha256": _make_typed_function("sha256", lambda text: hashlib.sha256(text.encode()).hexdigest(), str),
-    "base64": _make_typed_function("base64", lambda text: base64.b64encode(text.encode()).decode(), str),
-    "decode_base64": _make_typed_function(
+    "random": _create_typed_function("random", _generate_random, int, gets_given=True),
+    "truncate": _create_typed_function("truncate", _truncate, int, str),
+    "truncate_sha256": _create_typed_function("truncate_sha256", _truncate_sha256, int, str),
+    "uppercase": _create_typed_function("uppercase", str.upper, str),
+    "lowercase": _create_typed_function("lowercase", str.lower, str),
+    "replace": _create_typed_function("replace", lambda old, new, text: text.replace(old, new), str, str, str),
+    "sha256": _create_typed_function("sha256", lambda text: hashlib.sha256(text.encode()).hexdigest(), str),
+    "base64": _create_typed_function("base64", lambda text: base64.b64encode(text.encode()).decode(), str),
+    "decode_base64": _create_typed_function(
         "decode_base64", lambda text: base64.b64decode(text, validate=True).decode(), str
     ),
-    "hex": _make_typed_function("hex", lambda text: text.encode().hex(), str),
-    "decode_hex": _make_typed_function("decode_hex", lambda text: bytes.fromhex(text).decode(), str),
-    "unix_time": _make_typed_function("unix_time", lambda given: str(int(given.now)), gets_given=True),
-    "unix_time_millis": _make_typed_function(
+    "hex": _create_typed_function("hex", lambda text: text.encode().hex(), str),
+    "decode_hex": _create_typed_function("decode_hex", lambda text: bytes.fromhex(text).decode(), str),
+    "unix_time": _create_typed_function("unix_time", lambda given: str(int(given.now)), gets_given=True),
+    "unix_time_millis": _create_typed_function(
         "unix_time_millis", lambda given: str(int(given.now * 1000)), gets_given=True
     ),
-    "timestamp": _make_typed_function("timestamp", _format_timestamp, str, gets_given=True),
-    "uuid": _make_typed_function("uuid", _generate_uuid, gets_given=True),
-    "glob": _make_typed_function("glob", lambda pattern, text: matches_any(text, (pattern,)), str, str),
+    "timestamp": _create_typed_function("timestamp", _format_timestamp, str, gets_given=True),
+    "uuid": _create_typed_function("uuid", _generate_uuid, gets_given=True),
+    "glob": _create_typed_function("glob", lambda pattern, text: matches_any(text, (pattern,)), str, str),
 }
 FUNCTION_NAMES: Final = frozenset({*_BUILTINS, *FUNCTIONS})

@@ -56,8 +56,8 @@ def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
         mapped = block.ip.ipv4_mapped if isinstance(block, IPv6Interface) else None
         if mapped is not None and block.network.prefixlen >= 96:  # callers' addresses are unmapped too
             block = ip_interface(f"{mapped}/{block.network.prefixlen - 96}")
-        whole = block.network.prefixlen == block.max_prefixlen
-        parsed_cidrs.append(str(block.ip) if whole else f"{block.ip}/{block.network.prefixlen}")
+        is_single_address = block.network.prefixlen == block.max_prefixlen
+        parsed_cidrs.append(str(block.ip) if is_single_address else f"{block.ip}/{block.network.prefixlen}")
     return tuple(parsed_cidrs)
 
 

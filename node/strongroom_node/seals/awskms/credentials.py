@@ -11,7 +11,7 @@ from aiobotocore.session import AioSession
 from strongroom_node.seals.awskms.settings import AWSKMSSettings
 from strongroom_storage.seal.errors import SealRefused
 
-_AGAIN_SECONDS: Final = 300.0
+_REFRESH_MARGIN_SECONDS: Final = 300.0
 """Assume the role again this long before its credentials expire, to allow for clock skew and call latency."""
 
 _TOKEN_BYTES_MAX: Final = 64 << 10
@@ -33,7 +33,7 @@ class KMSCredentialProvider:
         self._session = session
         self._settings = settings
         self._now = now
-        self._taken: _AssumedRole | None = None
+        self._assumed_role: _AssumedRole | None = None
 
     async def get_client_arguments(self, connection: dict[str, Any]) -> dict[str, str]:
         """Return the credential arguments for `create_client`; empty to use the SDK's default credential chain.
@@ -43,9 +43,9 @@ class KMSCredentialProvider:
         settings = self._settings
         if not settings.role_arn:
             return self._get_configured_keys()
-        if self._taken is None or self._taken.ends - self._now() < _AGAIN_SECONDS:
-            self._taken = await self._assume_role(connection)
-        return self._taken.arguments
+        if self._assumed_role is None or self._assumed_role.ends - self._now() < _REFRESH_MARGIN_SECONDS:
+            self._assumed_role = await self._assume_role(connection)
+        return self._assumed_role.arguments
 
     def _get_configured_keys(self) -> dict[str, str]:
         settings = self._settings

@@ -59,10 +59,10 @@ def _parse_address(stanza: SealStanza) -> str:
     address = stanza.require_string("address").rstrip("/")
     try:
         parts = urlsplit(address)
-        is_whole = bool(parts.hostname) and (parts.port is None or parts.port > 0)
+        is_valid = bool(parts.hostname) and (parts.port is None or parts.port > 0)
     except ValueError:
         raise stanza.build_error("address is not a URL") from None
-    if parts.scheme not in ("http", "https") or not is_whole:
+    if parts.scheme not in ("http", "https") or not is_valid:
         raise stanza.build_error("address must be a URL that begins with https:// or http://")
     if parts.username is not None or parts.query or parts.fragment:
         raise stanza.build_error("address must be a scheme, a host and a port")

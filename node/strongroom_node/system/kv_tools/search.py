@@ -128,13 +128,13 @@ class _Search:
 
 def _matches_patterns(path: str, patterns: list[list[str]]) -> bool:
     """Return whether a path contains the pieces of each pattern in their order. This never backtracks."""
-    for pieces in patterns:
+    for fragments in patterns:
         end = 0
-        for piece in pieces:
-            start = path.find(piece, end)
+        for fragment in fragments:
+            start = path.find(fragment, end)
             if start < 0:
                 return False
-            end = start + len(piece)
+            end = start + len(fragment)
     return True
 
 

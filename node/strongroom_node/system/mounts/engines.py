@@ -112,10 +112,10 @@ def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
 async def remount(engine: "SystemEngine", request: Request) -> Response:
     """Move a mount to another path. Its data is preserved and its leases are revoked."""
     components = engine.components
-    given_from, given_to = request.get("from", ""), request.get("to", "")
-    if not given_from or not given_to:
+    requested_from, requested_to = request.get("from", ""), request.get("to", "")
+    if not requested_from or not requested_to:
         raise BadRequest("both 'from' and 'to' path must be specified as a string")
-    source, target = (_normalize_remount_path(path) for path in (given_from, given_to))
+    source, target = (_normalize_remount_path(path) for path in (requested_from, requested_to))
     for path, word in ((source, "from"), (target, "to")):
         if (
             path in PROTECTED_PATHS

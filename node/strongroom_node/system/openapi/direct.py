@@ -15,8 +15,8 @@ async def _reject_request(_engine: object, _request: Request) -> Response | None
 
 
 _STATUS_CODES: Final = {
-    name: Int(f"Status for a node that {state}.", query=True, default=usual)
-    for name, state, usual in (
+    name: Int(f"Status for a node that {state}.", query=True, default=default)
+    for name, state, default in (
         ("activecode", "is active", 200),
         ("standbycode", "is a standby", 429),
         ("sealedcode", "is sealed", 503),

@@ -233,10 +233,10 @@ def _describe_operation(
         "responses": {"200": {"description": "OK"}, "204": {"description": "Success, with an empty body."}, **_ERRORS},
     }
     if path.response_fields and operation is (Operation.UPDATE if path.read is None else Operation.READ):
-        answer_name = written.add_body_schema(
+        response_name = written.add_body_schema(
             name, "Response", {n: _build_schema(f) for n, f in path.response_fields.items()}
         )
-        content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{answer_name}"}}}
+        content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{response_name}"}}}
         description["responses"]["200"] = {"description": "The `data` of the response.", "content": content}
     if path.unauthenticated:
         description["security"] = []

@@ -234,8 +234,8 @@ def _parse_address(request: Request) -> str:
 def parse_proposed_policies(components: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
     """Return the policies to preview. The caller must be allowed to write each of them."""
     proposed = {}
-    for given_name, text in request.get("proposed_policies", {}).items():
-        name = given_name.lower()
+    for requested_name, text in request.get("proposed_policies", {}).items():
+        name = requested_name.lower()
         if not isinstance(text, str) or not name or name in IMMUTABLE:
             raise BadRequest("proposed_policies must map the names of writable policies to their texts")
         path = f"sys/policies/acl/{name}"

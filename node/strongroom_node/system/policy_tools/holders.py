@@ -61,23 +61,23 @@ async def iter_holders(
     engine: "SystemEngine", request: Request, granting: Collection[str], *, with_globs: bool = True
 ) -> AsyncGenerator[Holder, None]:
     """Yield the roles, users, groups and entities that name a granting policy themselves."""
-    if not (wanted := frozenset(granting)):
+    if not (policy_names := frozenset(granting)):
         return
     async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
         names = _list_role_policies(values, granting, with_globs=with_globs)
-        if not wanted.isdisjoint(names):
+        if not policy_names.isdisjoint(names):
             is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
             yield Holder("auth", path, names, None if is_group else (mount.path, name.lower()))
     identity = engine.components.identity
     async for record in _iter_records(identity.view.within(keys.GROUP)):
         group = decode_group(record)
-        if not wanted.isdisjoint(group.policies or ()):
+        if not policy_names.isdisjoint(group.policies or ()):
             ancestors = map(identity.get_group, groups.list_ancestors(identity.view, [group.id]))
             names = _list_group_policies([group, *ancestors])
             yield Holder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
     async for record in _iter_records(identity.view.within(keys.ENTITY)):
         entity = decode_entity(record)
-        if not wanted.isdisjoint(entity.policies) and not entity.disabled:
+        if not policy_names.isdisjoint(entity.policies) and not entity.disabled:
             names = identity.get_policies(entity.id)
             yield Holder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
 

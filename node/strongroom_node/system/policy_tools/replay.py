@@ -173,7 +173,7 @@ class _Trial:
         self._is_prefix_split: dict[str, bool] = {}
         self._before, self._after = _PolicyCompiler(query.engine, {}), _PolicyCompiler(query.engine, proposed)
 
-    async def run(self, counters: Mapping[CounterKey, Total], *, are_given: bool) -> None:
+    async def run(self, counters: Mapping[CounterKey, Total], *, has_explicit_requests: bool) -> None:
         """Evaluate the counters of the callers who have a proposed policy."""
         by_caller: dict[Caller, list[Counter]] = {}
         async for counter in iter_in_slices(self._engine, counters.items()):
@@ -185,7 +185,7 @@ class _Trial:
                 before, after = await self._before.compile(caller), await self._after.compile(caller)
                 async for key, total in iter_in_slices(self._engine, by_caller[caller]):
                     self.totals["requests"] += total.requests
-                    if not (are_given or self._query.is_visible(key)):
+                    if not (has_explicit_requests or self._query.is_visible(key)):
                         self.totals["hidden"] += total.requests
                     elif (effect := self._assess(before.acl, after.acl, key)) is not None:
                         self.totals[effect.value] += total.requests
@@ -239,10 +239,10 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("proposed_policies must have at least one policy")
     after = await parse_policies(engine, list(proposed.values()))
     before = await parse_policies(engine, engine.components.policies.load_policies(tuple(proposed)))
-    are_given = request.has("requests")
-    if are_given and request.has("since"):
+    has_explicit_requests = request.has("requests")
+    if has_explicit_requests and request.has("since"):
         raise BadRequest("give either requests or since")
-    if are_given:
+    if has_explicit_requests:
         counters = _parse_given_requests(engine, request.get("requests"))
     else:
         await query.start(request.get("since"))
@@ -252,13 +252,13 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     if any(key.caller == GUEST for key in counters):
         query.warnings.append("Requests with tokens of ancestor namespaces are not evaluated, even for group members.")
     trial = _Trial(query, proposed, await run_by_size(engine, before + after, list_changed_patterns, before, after))
-    await trial.run(counters, are_given=are_given)
+    await trial.run(counters, has_explicit_requests=has_explicit_requests)
     changes = []
     for change in trial.rank_changes(limit):
         await engine.scans.wait_for_turn()
         changes.append(await trial.describe_change(*change))
     unknown = [  # given requests arrive in many batches, and show the holders themselves
-        {"name": name, "is_held": not are_given and await is_policy_held(engine, request, name)}
+        {"name": name, "is_held": not has_explicit_requests and await is_policy_held(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]
     return query.respond(totals=dict(trial.totals), changes=changes, unknown_policies=unknown)

@@ -76,7 +76,7 @@ async def authorize_step(engine: "SystemEngine", request: Request, family: Cerem
 def _create_handler(endpoint: str, method: str) -> Handler:
     family = CeremonyFamily.REKEY if endpoint.startswith("sys/rekey") else CeremonyFamily.GENERATE_ROOT
 
-    async def ask(engine: "SystemEngine", request: Request) -> Response | None:
+    async def handle(engine: "SystemEngine", request: Request) -> Response | None:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
@@ -85,7 +85,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         )
         return None if response is None else Response(data=response, flat=True)
 
-    return ask
+    return handle
 
 
 def _declare_path(endpoint: str, pattern: str, help_text: str, on_secondary: OnSecondary, *, is_open: bool) -> Path:
@@ -110,15 +110,18 @@ def _declare_path(endpoint: str, pattern: str, help_text: str, on_secondary: OnS
 
 def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
     if "root" in endpoint:
-        what, rule = "root token generation", OnSecondary.NO_REDIRECT  # a secondary has a DR operation token instead
+        description, rule = (
+            "root token generation",
+            OnSecondary.NO_REDIRECT,
+        )  # a secondary has a DR operation token instead
     else:
-        what, rule = "replacing the key shares", OnSecondary.LOCAL
+        description, rule = "replacing the key shares", OnSecondary.LOCAL
     return (
-        _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {what}.", rule, is_open=True),
+        _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {description}.", rule, is_open=True),
         _declare_path(
             endpoint,
             _WITH_TOKEN[endpoint],
-            f"A step of {what}, for holders of a token.",
+            f"A step of {description}, for holders of a token.",
             rule | OnSecondary.NO_REDIRECT,
             is_open=False,
         ),

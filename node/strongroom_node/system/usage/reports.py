@@ -153,8 +153,8 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
     groups = []
     async for group in iter_in_slices(engine, {*previous, *dict(sizes.most_common(GROUPS_MAX))}):
         if (query.paths.is_visible if group.kind == "leases" else query.paths.is_mount_visible)(group.path):
-            is_known = baseline is not None and (group in previous or len(previous) < GROUPS_MAX)
-            change = sizes[group] - previous.get(group, 0) if is_known else None
+            has_baseline = baseline is not None and (group in previous or len(previous) < GROUPS_MAX)
+            change = sizes[group] - previous.get(group, 0) if has_baseline else None
             share = _describe_main_owner(engine, issued[group])
             groups.append({"kind": group.kind, "path": group.path, "size": sizes[group], "change": change, **share})
     groups.sort(key=lambda group: (-(group["change"] or 0), -group["size"], group["kind"], group["path"]))

@@ -336,8 +336,8 @@ def _convert_error(error: PostgresError, change: UserChange | None, username: st
     text = f"{error.severity or 'ERROR'}: {redact_message(server_message, written, known, secrets)} (SQLSTATE {code})"
     if wants_plaintext:
         return StatementRejected(f"{text}; set password_authentication=password on the connection")
-    if username and (refusal := _classify_login_error(error, server_message)):
-        return refusal(text)
+    if username and (login_error := _classify_login_error(error, server_message)):
+        return login_error(text)
     if _is_unreachable(error):
         return SystemUnreachable(text)
     if code in _BUSY:

@@ -65,23 +65,23 @@ _ID: Final = {"method_id": Text("ID of the method.")}
 
 
 def _declare_method_paths(kind: str) -> tuple[Path, ...]:
-    def of(handler: Callable[..., Any]) -> Callable[..., Any]:
+    def bind_type(handler: Callable[..., Any]) -> Callable[..., Any]:
         return partial(handler, kind)
 
     return (
         Path(
             f"mfa/method/{kind}",
             fields=FIELDS[kind],
-            update=of(_write_method),
-            list=of(_list_methods),
+            update=bind_type(_write_method),
+            list=bind_type(_list_methods),
             help=f"Create or list MFA methods of type {kind}.",
         ),
         Path(
             f"mfa/method/{kind}/{{method_id}}",
             fields={**FIELDS[kind], **_ID},
-            read=of(_read_method),
-            update=of(_write_method),
-            delete=of(_delete_method),
+            read=bind_type(_read_method),
+            update=bind_type(_write_method),
+            delete=bind_type(_delete_method),
             response_fields=responses.MFA_METHOD,
             help=f"Read, update or delete an MFA method of type {kind}.",
         ),

@@ -119,10 +119,10 @@ def _decode_pingid_key(text: str) -> bytes:
         raise BadRequest("use_base64_key of the settings file is not valid base64") from None
 
 
-def _require_field(request: Request, name: str, refusal: str) -> str:
+def _require_field(request: Request, name: str, error_message: str) -> str:
     value: str = request.get(name, "")
     if not value:
-        raise BadRequest(refusal)
+        raise BadRequest(error_message)
     return value
 
 

@@ -42,8 +42,8 @@ def _build_grant_key(kind: str, text: str) -> str:
 def _decode_if_unexpired(packed: bytes | None, now: int) -> Grant | None:
     if packed is None:
         return None
-    ends, grant = _decode(packed)
-    return grant if ends > now else None
+    expires_at, grant = _decode(packed)
+    return grant if expires_at > now else None
 
 
 def consume_grant(tx: Transaction, kind: str, text: str, now: int) -> Grant | None:

@@ -54,24 +54,24 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     name = request.fields["name"]
     await keyring.ensure_default_key(engine, name)
     before = KEYS.get(engine.store.oidc, name)
-    wanted = _resolve_settings(request, before)
-    is_new = before is None or before.algorithm != wanted["algorithm"]
-    fresh = await keyring.generate_key_pairs(engine, wanted["algorithm"], 2) if is_new else []
+    requested = _resolve_settings(request, before)
+    is_new = before is None or before.algorithm != requested["algorithm"]
+    fresh = await keyring.generate_key_pairs(engine, requested["algorithm"], 2) if is_new else []
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
-        wanted = _resolve_settings(request, before)
+        requested = _resolve_settings(request, before)
         if fresh:
             retired = (
                 ()
                 if before is None
                 else keyring.build_rotated_key(before, fresh[1], now, before.verification_ttl).retired
             )
-            after = NamedKey(signing=fresh[0], following=fresh[1], retired=retired, rotated=now, **wanted)
+            after = NamedKey(signing=fresh[0], following=fresh[1], retired=retired, rotated=now, **requested)
         elif before is None:
             raise BadRequest(f'key "{name}" was deleted concurrently')
         else:
-            after = msgspec.structs.replace(before, **wanted)
+            after = msgspec.structs.replace(before, **requested)
         if after.algorithm != after.signing.public["alg"]:
             raise BadRequest(f'the algorithm of key "{name}" was changed concurrently')
         KEYS.put(tx, name, before, after)

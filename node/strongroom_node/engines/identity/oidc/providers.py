@@ -96,15 +96,15 @@ def _require_provider(engine: IdentityEngine, request: Request) -> tuple[str, OI
 async def read_discovery_document(engine: IdentityEngine, request: Request) -> Response | None:
     """Return a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
     name, provider = _require_provider(engine, request)
-    made_by = build_issuer_url(engine, name, provider)
-    page = made_by.replace("/v1/", "/ui/vault/", 1)
+    issuer_url = build_issuer_url(engine, name, provider)
+    page = issuer_url.replace("/v1/", "/ui/vault/", 1)
     return plain(
         {
-            "issuer": made_by,
-            "jwks_uri": f"{made_by}/.well-known/keys",
+            "issuer": issuer_url,
+            "jwks_uri": f"{issuer_url}/.well-known/keys",
             "authorization_endpoint": f"{page}/authorize",
-            "token_endpoint": f"{made_by}/token",
-            "userinfo_endpoint": f"{made_by}/userinfo",
+            "token_endpoint": f"{issuer_url}/token",
+            "userinfo_endpoint": f"{issuer_url}/userinfo",
             "request_parameter_supported": False,
             "request_uri_parameter_supported": False,
             "id_token_signing_alg_values_supported": ALGORITHMS,

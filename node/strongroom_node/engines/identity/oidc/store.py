@@ -104,9 +104,9 @@ def _update_client_index(tx: Transaction, name: str, before: OIDCClient | None, 
         if before is not None:
             tx.delete(CLIENT_IDS + before.client_id)
         return
-    for wanted in after.assignments:
-        if ASSIGNMENTS.get(tx, wanted) is None:
-            raise BadRequest(f'assignment "{wanted[:100]}" does not exist')
+    for assignment_name in after.assignments:
+        if ASSIGNMENTS.get(tx, assignment_name) is None:
+            raise BadRequest(f'assignment "{assignment_name[:100]}" does not exist')
     key = KEYS.get(tx, after.key)
     if key is None:
         raise BadRequest(f'key "{after.key[:100]}" does not exist')
@@ -121,9 +121,9 @@ def _check_provider(tx: Transaction, name: str, _before: OIDCProvider | None, af
         if name == DEFAULT:
             raise BadRequest(f'deletion of OIDC provider "{name}" not allowed')
         return
-    for wanted in after.scopes_supported:
-        if wanted == OPENID or SCOPES.get(tx, wanted) is None:
-            raise BadRequest(f'scope "{wanted[:100]}" does not exist')
+    for assignment_name in after.scopes_supported:
+        if assignment_name == OPENID or SCOPES.get(tx, assignment_name) is None:
+            raise BadRequest(f'scope "{assignment_name[:100]}" does not exist')
 
 
 RECORD_OPTIONS: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.oidc")}

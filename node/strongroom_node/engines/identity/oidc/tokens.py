@@ -104,7 +104,7 @@ def _validate_token(engine: IdentityEngine, text: str, client_id: str) -> None:
     claims, now = _verify_signature(engine, text), get_unix_time(engine)
     if claims.get("iss") != _resolve_issuer(engine):
         raise TokenInvalid("invalid issuer claim (iss)")
-    if not isinstance(ends := claims.get("exp"), int) or ends <= now:
+    if not isinstance(expires_at := claims.get("exp"), int) or expires_at <= now:
         raise TokenInvalid("token is expired (exp)")
     if client_id and claims.get("aud") != client_id:
         raise TokenInvalid("invalid audience claim (aud)")

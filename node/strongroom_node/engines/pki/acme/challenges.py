@@ -223,15 +223,15 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
     """Fetch a URL over HTTP or HTTPS, on the scheme's default port only."""
     try:
         parts = urlsplit(url)
-        usual = {"http": HTTP_PORT, "https": TLS_PORT}[parts.scheme]
-        is_usual, host = parts.port in {None, usual}, parts.hostname or ""
+        default_port = {"http": HTTP_PORT, "https": TLS_PORT}[parts.scheme]
+        has_default_port, host = parts.port in {None, default_port}, parts.hostname or ""
         path = f"{parts.path or '/'}{'?' if parts.query else ''}{parts.query}".encode("ascii")
     except (KeyError, ValueError):
-        is_usual, host, path, usual = False, "", b"", 0
-    if not is_usual or not host or parts.username is not None or b" " in path:
+        has_default_port, host, path, default_port = False, "", b"", 0
+    if not has_default_port or not host or parts.username is not None or b" " in path:
         raise ACMEProblem("connection", "a redirect leads to another port, or is not an HTTP URL")
     tls = _create_unverified_context() if parts.scheme == "https" else None
-    async with _connect_to_host(host, usual, config, tls) as (reader, writer):
+    async with _connect_to_host(host, default_port, config, tls) as (reader, writer):
         host_header = f"[{host}]" if ":" in host else host
         writer.write(b"GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n" % (path, host_header.encode("idna")))
         writer.write(b"User-Agent: Strongroom-ACME\r\nAccept: */*\r\n\r\n")

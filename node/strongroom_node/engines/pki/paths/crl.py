@@ -51,13 +51,13 @@ def _compute_crl_size(head: CRLHead) -> int:
 class _CRLStream:
     """A large CRL, streamed part by part. Parts are append-only, but a later CRL may delete them."""
 
-    def __init__(self, engine: PKIEngine, authority: str, head: CRLHead) -> None:
+    def __init__(self, engine: PKIEngine, ca_id: str, head: CRLHead) -> None:
         self._left = _compute_crl_size(head)
-        self._pieces = iter_crl_chunks(engine, authority, head)
+        self._chunks = iter_crl_chunks(engine, ca_id, head)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the parts in order. Raise Unavailable if one was deleted during the transfer."""
-        for chunk in self._pieces:
+        for chunk in self._chunks:
             self._left -= len(chunk)
             yield chunk
         if self._left:
@@ -75,22 +75,22 @@ async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
 
 def _load_complete(engine: PKIEngine, request: Request) -> bytes:
     """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
-    authority = _resolve_ca(engine, request)
-    head = load_crl_head(engine, authority) if authority else None
+    ca_id = _resolve_ca(engine, request)
+    head = load_crl_head(engine, ca_id) if ca_id else None
     if head is None:
         return b""
     if _compute_crl_size(head) > TEXT_BYTES_MAX:
         raise BadRequest(f"the CRL has more than {TEXT_BYTES_MAX} bytes: fetch it in DER")
-    return b"".join(iter_crl_chunks(engine, authority, head))
+    return b"".join(iter_crl_chunks(engine, ca_id, head))
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL in DER."""
-    authority = _resolve_ca(engine, request)
-    head = load_crl_head(engine, authority) if authority else None
+    ca_id = _resolve_ca(engine, request)
+    head = load_crl_head(engine, ca_id) if ca_id else None
     if head is not None and _compute_crl_size(head) > IN_MEMORY_BYTES_MAX:
         return build_conditional_response(
-            engine, request, (authority, head.number), lambda: Stream(_CRLStream(engine, authority, head), DER)
+            engine, request, (ca_id, head.number), lambda: Stream(_CRLStream(engine, ca_id, head), DER)
         )
     return _serve_complete(engine, request, DER)
 
@@ -145,19 +145,19 @@ def _encode_pem(der: bytes) -> bytes:
 
 
 def _serve_complete(engine: PKIEngine, request: Request, content_type: str) -> Response:
-    authority = _resolve_ca(engine, request)
-    head = load_crl_head(engine, authority) if authority else None
-    version = authority, 0 if head is None else head.number
+    ca_id = _resolve_ca(engine, request)
+    head = load_crl_head(engine, ca_id) if ca_id else None
+    version = ca_id, 0 if head is None else head.number
     return build_conditional_response(
         engine, request, version, lambda: _encode_file(_load_complete(engine, request), content_type)
     )
 
 
 async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
-    authority = _resolve_ca(engine, request)
-    delta = await find_delta(engine, authority)
+    ca_id = _resolve_ca(engine, request)
+    delta = await find_delta(engine, ca_id)
     number, der = (0, b"") if delta is None else (delta.number, delta.list)
-    return build_conditional_response(engine, request, (authority, number), lambda: _encode_file(der, content_type))
+    return build_conditional_response(engine, request, (ca_id, number), lambda: _encode_file(der, content_type))
 
 
 def _encode_file(der: bytes, content_type: str) -> EncodedResponse:
@@ -190,11 +190,11 @@ async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
     response = Response(data={"success": True})
-    for authority, issuer in map_cas_to_issuers(engine).items():
-        if find_revocation_signer(engine, authority) is None:
+    for ca_id, issuer in map_cas_to_issuers(engine).items():
+        if find_revocation_signer(engine, ca_id) is None:
             response.warn(f"no issuer of {issuer.certificate.subject} may sign CRLs")
         else:
-            await (publish_delta_crl if delta else publish_crl)(engine, authority)
+            await (publish_delta_crl if delta else publish_crl)(engine, ca_id)
     return response
 
 

@@ -58,9 +58,9 @@ _OVERRIDDEN_BY_CSR: Final = {
 async def issue(engine: PKIEngine, request: Request) -> Response | None:
     """Issue a certificate for a new private key, which is returned but not stored."""
     role = engine.get_role(request.fields["role"])
-    wishes = request.has("key_type") or request.has("key_bits")
+    requests_key_type = request.has("key_type") or request.has("key_bits")
     response = await _issue_certificate(engine, request, _apply_key_type(request, role), None)
-    if wishes and role.key_type != "any":
+    if requests_key_type and role.key_type != "any":
         response.warn("parameters key_type and key_bits ignored as role had specific values")
     return response
 
@@ -259,8 +259,8 @@ def _get_display_name(request: Request) -> str:
 def _describe_dry_run(decision: ApprovedRequest | tuple[RuleViolation, ...]) -> Response:
     """Build the response to a dry run: what would be issued, or each rejection with its rule."""
     if not isinstance(decision, ApprovedRequest):
-        refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in decision[:VIOLATIONS_MAX]]
-        return Response(data={"would_issue": False, "refusals": refusals})
+        violations = [{"error": violation.text, "rule": violation.rule} for violation in decision[:VIOLATIONS_MAX]]
+        return Response(data={"would_issue": False, "refusals": violations})
     data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": decision.common_name}
     data |= {field: list(getattr(decision, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
     data["others"] = [f"{number};UTF8:{value}" for number, value in decision.others]

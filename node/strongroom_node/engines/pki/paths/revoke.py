@@ -227,18 +227,18 @@ def _record_revocation(tx: Transaction, number: int, revocation: RevocationRecor
     )
 
 
-async def _ensure_on_crl(engine: PKIEngine, authority: str, ends: int, serial: str) -> bool:
+async def _ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: str) -> bool:
     """Wait until a CRL lists the entry, unless `auto_rebuild` is set. Return False if no issuer may sign the CRL.
 
     This also runs for a repeated revocation: the first request may have failed, or its node may have stopped, before
     the CRL was rebuilt.
     """
-    key = build_pending_key(authority, ends, serial)
+    key = build_pending_key(ca_id, not_after, serial)
     if engine.get_crl_config().auto_rebuild or not engine.view.index_of(key):
         return True
-    if find_revocation_signer(engine, authority) is None:
+    if find_revocation_signer(engine, ca_id) is None:
         return False
-    await publish_if_pending(engine, authority, key)
+    await publish_if_pending(engine, ca_id, key)
     return True
 
 
@@ -269,13 +269,13 @@ def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tupl
     if len(issuer.stored.chain) < 2:
         return "", ["The CA that signed this issuer is not in this mount: revoke the certificate at that CA too."]
     signer, serial = issuer.stored.chain[1], issuer.certificate.serial_number
-    authority = load_issuer(tx, signer).ca_id
+    ca_id = load_issuer(tx, signer).ca_id
     before = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
     if before is None:
-        _record_revocation(tx, serial, RevocationRecord(authority=authority, time=now, ends=issuer.ends, issuer=signer))
-    elif before.authority != authority:
+        _record_revocation(tx, serial, RevocationRecord(authority=ca_id, time=now, ends=issuer.ends, issuer=signer))
+    elif before.authority != ca_id:
         return "", [_SERIAL_CONFLICT]
-    return authority, []
+    return ca_id, []
 
 
 async def revoke_lease(engine: PKIEngine, request: Request) -> Response | None:

@@ -99,12 +99,12 @@ class IncrementalSigner:
         self._options = build_signing_options(signer.private, options)
         algorithm = self._options["algorithm"]
         self._hash = hashes.Hash(algorithm) if algorithm else None
-        self._pieces: list[bytes] = []
+        self._chunks: list[bytes] = []
 
     def update(self, chunk: bytes) -> None:
         """Append bytes to the input."""
         if self._hash is None:
-            self._pieces.append(chunk)
+            self._chunks.append(chunk)
         else:
             self._hash.update(chunk)
 
@@ -112,7 +112,7 @@ class IncrementalSigner:
         """Sign the accumulated input."""
         private = self._private
         if isinstance(private, ed25519.Ed25519PrivateKey) or self._hash is None:
-            return private.sign(b"".join(self._pieces))  # type: ignore[call-arg]  # only Ed25519 has no hash
+            return private.sign(b"".join(self._chunks))  # type: ignore[call-arg]  # only Ed25519 has no hash
         digest, kind = self._hash.finalize(), utils.Prehashed(self._hash.algorithm)
         if isinstance(private, ec.EllipticCurvePrivateKey):
             return private.sign(digest, ec.ECDSA(kind))

@@ -122,7 +122,7 @@ def find_content_offset(data: bytes, at: int = 0) -> int:
     return at + 2 + (data[at + 1] & 0x7F if data[at + 1] & 0x80 else 0)
 
 
-def split_elements(data: bytes, what: str, limit: int = ELEMENTS_MAX) -> list[Element]:
+def split_elements(data: bytes, description: str, limit: int = ELEMENTS_MAX) -> list[Element]:
     """Decode consecutive elements of untrusted input, without descending into them. Raises DERInvalid.
 
     Lengths must be definite and minimal, as in Go: some elements are copied into certificates that Go has to parse.
@@ -131,41 +131,41 @@ def split_elements(data: bytes, what: str, limit: int = ELEMENTS_MAX) -> list[El
     start, size = 0, len(data)
     while start < size:
         if len(elements) == limit:
-            raise DERInvalid(f"{what} has more than {limit} elements")
+            raise DERInvalid(f"{description} has more than {limit} elements")
         offset = start + 2
         if offset > size:
-            raise DERInvalid(f"{what} is truncated")
+            raise DERInvalid(f"{description} is truncated")
         tag, length = data[start], data[start + 1]
         if length & 0x80:
             digits = data[offset : offset + (length & 0x7F)]
             offset, length = offset + (length & 0x7F), int.from_bytes(digits)
             if offset <= size and (length < 0x80 or not digits[0]):
-                raise DERInvalid(f"{what} has an indefinite or padded length: it is BER, not DER")
+                raise DERInvalid(f"{description} has an indefinite or padded length: it is BER, not DER")
         if offset + length > size:
-            raise DERInvalid(f"{what} is truncated")
+            raise DERInvalid(f"{description} is truncated")
         if tag & 0x1F == 0x1F:
-            raise DERInvalid(f"{what} has a tag that X.509 does not use")
+            raise DERInvalid(f"{description} has a tag that X.509 does not use")
         elements.append(Element(tag, data[offset : offset + length], data[start : offset + length]))
         start = offset + length
     return elements
 
 
-def decode(data: bytes, tag: int, what: str) -> bytes:
+def decode(data: bytes, tag: int, description: str) -> bytes:
     """Return the content of the only element in `data`, which must have the given tag. Raises DERInvalid."""
-    elements = split_elements(data, what)
+    elements = split_elements(data, description)
     if len(elements) != 1 or elements[0].tag != tag:
-        raise DERInvalid(f"{what} is malformed")
+        raise DERInvalid(f"{description} is malformed")
     return elements[0].content
 
 
-def unpack_sequence(parent: Element, what: str, *tags: int | None) -> list[Element]:
+def unpack_sequence(parent: Element, description: str, *tags: int | None) -> list[Element]:
     """Return the members of a SEQUENCE, whose first ones must have these tags (None: any). Raises DERInvalid."""
-    members = split_elements(parent.content, what, _MEMBERS_MAX) if parent.tag == SEQUENCE else []
+    members = split_elements(parent.content, description, _MEMBERS_MAX) if parent.tag == SEQUENCE else []
     if parent.tag != SEQUENCE or len(members) < len(tags):
-        raise DERInvalid(f"{what} is malformed")
+        raise DERInvalid(f"{description} is malformed")
     for member, tag in zip(members, tags, strict=False):
         if tag is not None and member.tag != tag:
-            raise DERInvalid(f"{what} is malformed")
+            raise DERInvalid(f"{description} is malformed")
     return members
 
 

@@ -94,9 +94,13 @@ def parse_extensions(data: bytes) -> ParsedExtensions:
     return extensions
 
 
-def _split_value(extensions: ParsedExtensions, oid: x509.ObjectIdentifier, what: str) -> list[der.Element]:
+def _split_value(extensions: ParsedExtensions, oid: x509.ObjectIdentifier, description: str) -> list[der.Element]:
     extension = extensions.get(oid)
-    return [] if extension is None else der.split_elements(der.decode(extension.value, der.SEQUENCE, what), what)
+    return (
+        []
+        if extension is None
+        else der.split_elements(der.decode(extension.value, der.SEQUENCE, description), description)
+    )
 
 
 def decode_alternative_names(extensions: ParsedExtensions) -> list[GeneralName]:

@@ -71,11 +71,11 @@ class SignedData(NamedTuple):
     signature: bytes
 
 
-def split_signed(data: bytes, what: str) -> SignedData:
+def split_signed(data: bytes, description: str) -> SignedData:
     """Split a CSR or a certificate into its signed body, algorithm and signature. Raises DERInvalid."""
-    parts = der.split_elements(der.decode(data, der.SEQUENCE, what), what)
+    parts = der.split_elements(der.decode(data, der.SEQUENCE, description), description)
     if [part.tag for part in parts] != [der.SEQUENCE, der.SEQUENCE, der.BIT_STRING]:
-        raise der.DERInvalid(f"{what} is malformed")
+        raise der.DERInvalid(f"{description} is malformed")
     return SignedData(parts[0], parts[1], parts[2].content[1:])
 
 

@@ -25,10 +25,10 @@ _PREAUTH: Final = "/auth/v2/preauth"
 _AUTH: Final = "/auth/v2/auth"
 
 
-async def confirm(outside: ServiceEnvironment, settings: DuoSettings, caller: ServiceUser) -> None:
+async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller: ServiceUser) -> None:
     """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
     who = {"username": caller.username}
-    need = get_nested(await _call_api(outside, settings, _PREAUTH, who), "response", "result")
+    need = get_nested(await _call_api(environment, settings, _PREAUTH, who), "response", "result")
     if need == "allow":
         return  # Duo's policy lets this user bypass MFA
     if need != "auth":
@@ -41,13 +41,15 @@ async def confirm(outside: ServiceEnvironment, settings: DuoSettings, caller: Se
     else:
         parameters |= {"factor": "push", "device": "auto", "pushinfo": settings.push_info}
     parameters = {name: value for name, value in parameters.items() if value}
-    result = get_nested(await _call_api(outside, settings, _AUTH, parameters), "response", "result")
+    result = get_nested(await _call_api(environment, settings, _AUTH, parameters), "response", "result")
     if result != "allow":
         raise FactorRejected("the login was not confirmed at Duo")
 
 
-async def _call_api(outside: ServiceEnvironment, settings: DuoSettings, path: str, fields: Mapping[str, str]) -> Any:
-    body, date = encode_form(fields), formatdate(outside.now())
+async def _call_api(
+    environment: ServiceEnvironment, settings: DuoSettings, path: str, fields: Mapping[str, str]
+) -> Any:
+    body, date = encode_form(fields), formatdate(environment.now())
     headers = {
         "Authorization": build_authorization(settings, "POST", path, body, date),
         "Date": date,
@@ -55,7 +57,7 @@ async def _call_api(outside: ServiceEnvironment, settings: DuoSettings, path: st
     }
     url = f"https://{settings.api_hostname}{path}"
     return require_success(
-        await outside.ask("POST", url, headers=headers, body=body.encode(), seconds=CONFIRM_TIMEOUT_SECONDS)
+        await environment.ask("POST", url, headers=headers, body=body.encode(), seconds=CONFIRM_TIMEOUT_SECONDS)
     )
 
 

@@ -23,40 +23,40 @@ _POLL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404
 
 
-async def confirm(outside: ServiceEnvironment, settings: OktaSettings, caller: ServiceUser) -> None:
+async def confirm(environment: ServiceEnvironment, settings: OktaSettings, caller: ServiceUser) -> None:
     """Send a push notification to the user's device and poll for the result."""
-    user = await _fetch_user_id(outside, settings, caller.username)
-    factors = await _call_api(outside, settings, "GET", f"users/{user}/factors")
+    user = await _fetch_user_id(environment, settings, caller.username)
+    factors = await _call_api(environment, settings, "GET", f"users/{user}/factors")
     factor = next((_quote_id(item) for item in factors if _is_push(item)), "") if isinstance(factors, list) else ""
     if not factor:
         raise FactorRejected("this user has no device enrolled for Okta Verify push")
     verifying = f"users/{user}/factors/{factor}"
-    response = await _call_api(outside, settings, "POST", f"{verifying}/verify")
+    response = await _call_api(environment, settings, "POST", f"{verifying}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
-    until = outside.now() + CONFIRM_TIMEOUT_SECONDS
-    while (result := get_nested(response, "factorResult")) == "WAITING" and transaction and outside.now() < until:
-        await outside.sleep(_POLL_SECONDS)
-        response = await _call_api(outside, settings, "GET", f"{verifying}/transactions/{transaction}")
+    until = environment.now() + CONFIRM_TIMEOUT_SECONDS
+    while (result := get_nested(response, "factorResult")) == "WAITING" and transaction and environment.now() < until:
+        await environment.sleep(_POLL_SECONDS)
+        response = await _call_api(environment, settings, "GET", f"{verifying}/transactions/{transaction}")
     if result != "SUCCESS":
         raise FactorRejected("the login was not confirmed at Okta")
 
 
-async def _fetch_user_id(outside: ServiceEnvironment, settings: OktaSettings, username: str) -> str:
+async def _fetch_user_id(environment: ServiceEnvironment, settings: OktaSettings, username: str) -> str:
     if settings.primary_email:
-        item = await _find_user_by_email(outside, settings, username)
+        item = await _find_user_by_email(environment, settings, username)
     else:
-        item = await _call_api(outside, settings, "GET", f"users/{quote(username, safe='')}")
+        item = await _call_api(environment, settings, "GET", f"users/{quote(username, safe='')}")
     user = _quote_id(item)
     if not user:
         raise FactorRejected("Okta does not know this user")
     return user
 
 
-async def _find_user_by_email(outside: ServiceEnvironment, settings: OktaSettings, email: str) -> Any:
+async def _find_user_by_email(environment: ServiceEnvironment, settings: OktaSettings, email: str) -> Any:
     """Return the only user with a primary address. `users/{name}` would match only an ID or a login."""
     query = urlencode({"filter": f"profile.email eq {json.dumps(email, ensure_ascii=False)}"}, quote_via=quote)
-    users = await _call_api(outside, settings, "GET", f"users?{query}")
+    users = await _call_api(environment, settings, "GET", f"users?{query}")
     if isinstance(users, list) and len(users) > 1:
         raise FactorRejected("more than one user in Okta has this primary email address")
     user = users[0] if isinstance(users, list) and users else None
@@ -65,14 +65,14 @@ async def _find_user_by_email(outside: ServiceEnvironment, settings: OktaSetting
     return user
 
 
-async def _call_api(outside: ServiceEnvironment, settings: OktaSettings, method: str, path: str) -> Any:
+async def _call_api(environment: ServiceEnvironment, settings: OktaSettings, method: str, path: str) -> Any:
     url = f"https://{settings.org_name}.{settings.base_url}/api/v1/{path}"
     headers = {
         "Authorization": f"SSWS {settings.api_token}",
         "Accept": "application/json",
         "Content-Type": "application/json",
     }
-    send = partial(outside.ask, method, url, headers=headers, body=b"{}" if method == "POST" else None)
+    send = partial(environment.ask, method, url, headers=headers, body=b"{}" if method == "POST" else None)
     try:
         response = await send()
     except WebDisconnected:

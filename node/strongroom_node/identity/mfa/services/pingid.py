@@ -27,22 +27,24 @@ _SUCCESS: Final = 200
 _REGISTRY: Final = jws.JWSRegistry(algorithms=["HS256"], strict_check_header=False)
 
 
-async def confirm(outside: ServiceEnvironment, settings: PingIDSettings, caller: ServiceUser) -> None:
+async def confirm(environment: ServiceEnvironment, settings: PingIDSettings, caller: ServiceUser) -> None:
     """Request a confirmation on the user's device. PingID responds once the user has swiped."""
     request_body = {"spAlias": "web", "userName": caller.username, "authType": "CONFIRM", "clientData": None}
-    response = await outside.ask(
+    response = await environment.ask(
         "POST",
         f"{settings.idp_url.rstrip('/')}/rest/4/authonline/do",
         headers={"Content-Type": "application/json"},
-        body=sign_payload(settings, {"reqHeader": _build_request_header(outside, settings), "reqBody": request_body}),
+        body=sign_payload(
+            settings, {"reqHeader": _build_request_header(environment, settings), "reqBody": request_body}
+        ),
         seconds=CONFIRM_TIMEOUT_SECONDS,
     )
     if get_nested(verify_response(settings, response.body), "responseBody", "errorId") != _SUCCESS:
         raise FactorRejected("the login was not confirmed at PingID")
 
 
-def _build_request_header(outside: ServiceEnvironment, settings: PingIDSettings) -> dict[str, Any]:
-    now = datetime.fromtimestamp(outside.now(), UTC)
+def _build_request_header(environment: ServiceEnvironment, settings: PingIDSettings) -> dict[str, Any]:
+    now = datetime.fromtimestamp(environment.now(), UTC)
     return {
         "locale": "en",
         "orgAlias": settings.org_alias,

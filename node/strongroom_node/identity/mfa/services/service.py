@@ -53,7 +53,7 @@ class ServiceUser:
 class FactorValidator(Protocol):
     """A function that validates a second factor with an external service."""
 
-    async def __call__(self, outside: ServiceEnvironment, settings: Any, caller: ServiceUser) -> None:
+    async def __call__(self, environment: ServiceEnvironment, settings: Any, caller: ServiceUser) -> None:
         """Return if the service approves the login, and raise FactorRejected if it does not.
 
         Raises WebFailed if the service is unreachable or its response is invalid.
