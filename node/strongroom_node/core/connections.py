@@ -41,59 +41,61 @@ class ExternalSystem:
     ) -> None:
         self.state, self.since, self.error = "unused", 0.0, ""
         self.requests_waiting = 0
-        self._shown = f'{mount.type} "{name or mount.path}"'
+        self._display_name = f'{mount.type} "{name or mount.path}"'
         self._labels = (
             {"connection": "", "mount": TENANT_MOUNTS} if is_tenant else {"connection": name, "mount": mount.path}
         )
-        self._reach = Reachability()
+        self._reachability = Reachability()
         self._metrics = metrics
         self._now = now
 
     @property
     def next_probe_time(self) -> float | None:
         """Return the time of the next probe in Unix seconds, or None if all requests are allowed."""
-        return self._reach.probe_at if self._reach.is_unreachable else None
+        return self._reachability.probe_at if self._reachability.is_unreachable else None
 
     def require(self) -> None:
         """Raise SystemUnreachable while the system is unreachable. One caller is let through when a probe is due."""
-        if not self._reach.is_unreachable:
+        if not self._reachability.is_unreachable:
             return
         now = self._now()
-        if not self._reach.is_probe_due(now):
-            seconds = self._reach.probe_at - now
+        if not self._reachability.is_probe_due(now):
+            seconds = self._reachability.probe_at - now
             self._count_rejection()
-            raise SystemUnreachable(f"{self._shown} is unreachable ({self.error}), next retry in {seconds:.0f} s")
-        self._reach.probe_at = now + PROBE_TIMEOUT_SECONDS
+            raise SystemUnreachable(
+                f"{self._display_name} is unreachable ({self.error}), next retry in {seconds:.0f} s"
+            )
+        self._reachability.probe_at = now + PROBE_TIMEOUT_SECONDS
 
     def retry(self) -> None:
         """Let the next request probe the system, because an operator may have fixed the problem."""
-        self._reach.probe_at = 0.0
+        self._reachability.probe_at = 0.0
 
     @contextmanager
     def waiting(self) -> Iterator[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
         if self.requests_waiting >= QUEUED_MAX:
             self._count_rejection()
-            raise Unavailable(f"{self._shown} is overloaded: {QUEUED_MAX} requests are queued")
-        began = time.perf_counter()
+            raise Unavailable(f"{self._display_name} is overloaded: {QUEUED_MAX} requests are queued")
+        started_at = time.perf_counter()
         self.requests_waiting += 1
         try:
             yield
         finally:
             self.requests_waiting -= 1
-            self._metrics.summary("connections.wait", **self._labels).observe(_measure_elapsed_ms(began))
+            self._metrics.summary("connections.wait", **self._labels).observe(_measure_elapsed_ms(started_at))
 
     @contextmanager
     def asking(self, operation: str) -> Iterator[None]:
         """Time one call and update the system's health from its outcome."""
-        began = time.perf_counter()
+        started_at = time.perf_counter()
         try:
             yield
         except (OSError, SystemUnreachable) as error:
             reason = _describe_error(error)
-            self._reach.record_unreachable(self._now())
+            self._reachability.record_unreachable(self._now())
             self._set_state("away", reason)
-            raise SystemUnreachable(f"{self._shown} is unreachable ({reason})") from None
+            raise SystemUnreachable(f"{self._display_name} is unreachable ({reason})") from None
         except SystemRejected as error:
             self._record_response("refused", _describe_error(error))
             raise
@@ -101,14 +103,14 @@ class ExternalSystem:
             self._record_response("ok")
             raise
         else:
-            self._record_response("slow" if _measure_elapsed_ms(began) > SLOW_SECONDS * _MILLISECONDS else "ok")
+            self._record_response("slow" if _measure_elapsed_ms(started_at) > SLOW_SECONDS * _MILLISECONDS else "ok")
         finally:
             self._metrics.summary("connections.change", operation=operation, **self._labels).observe(
-                _measure_elapsed_ms(began)
+                _measure_elapsed_ms(started_at)
             )
 
     def _record_response(self, state: str, error: str = "") -> None:
-        self._reach.record_reachable()
+        self._reachability.record_reachable()
         self._set_state(state, error)
 
     def _set_state(self, state: str, error: str) -> None:
@@ -178,5 +180,5 @@ def _describe_error(error: Exception) -> str:
     return (getattr(error, "strerror", None) or str(error) or type(error).__name__)[:ERROR_CHARACTERS_MAX]
 
 
-def _measure_elapsed_ms(began: float) -> float:
-    return (time.perf_counter() - began) * _MILLISECONDS
+def _measure_elapsed_ms(started_at: float) -> float:
+    return (time.perf_counter() - started_at) * _MILLISECONDS

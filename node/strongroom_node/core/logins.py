@@ -163,7 +163,7 @@ def _bind_login(login: Login, mount: Mount, address: str) -> Login:
     """
     name = f"{mount.path.removeprefix('auth/')}{login.display_name}".rstrip("/").replace("/", "-")
     if not name.isprintable():
-        name = "".join([letter if letter.isprintable() else "_" for letter in name])
+        name = "".join([character if character.isprintable() else "_" for character in name])
     token = login.token
     if token.strictly_bind_ip:
         token = replace(token, bound_cidrs=parse_cidrs([address]))

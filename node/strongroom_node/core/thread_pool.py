@@ -62,9 +62,9 @@ class ThreadPool:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
         self._threads = self._free = threads
         self._turn = threading.Condition()
-        self._others = others
-        self._looked = time.monotonic(), others()
-        self._kept = 0
+        self._count_requests = others
+        self._last_sample = time.monotonic(), others()
+        self._reserved_threads = 0
         self._tenant_threads = max(1, threads // 2) if reserves_threads else threads
         self._all_tenants_threads = max(1, threads - 1) if reserves_threads else threads
         self._pending: Counter[str] = Counter()  # calls that are queued or running, by tenant
@@ -149,11 +149,13 @@ class ThreadPool:
 
     def _count_reserved_threads(self) -> int:
         """Return how many threads stay idle, based on the recent request rate. The caller must hold `_turn`."""
-        (then, before), now, answered = self._looked, time.monotonic(), self._others()
-        if now - then >= _POLL_INTERVAL_SECONDS:
-            self._kept = int(self._threads > 1 and answered - before > BUSY_REQUESTS_PER_SECOND * (now - then))
-            self._looked = now, answered
-        return self._kept
+        (sampled_at, previous_count), now, request_count = self._last_sample, time.monotonic(), self._count_requests()
+        if now - sampled_at >= _POLL_INTERVAL_SECONDS:
+            self._reserved_threads = int(
+                self._threads > 1 and request_count - previous_count > BUSY_REQUESTS_PER_SECOND * (now - sampled_at)
+            )
+            self._last_sample = now, request_count
+        return self._reserved_threads
 
     def drop_queued_work(self, task: asyncio.Task[Any]) -> None:
         """Drop the queued work of a task whose client has disconnected, unless a thread has already started it."""

@@ -27,21 +27,21 @@ class CoreTokenSupport:
         router: Router,
         policies: PolicyStore,
         identity: IdentityStore,
-        rights: ACLResolver,
+        acl_resolver: ACLResolver,
         expiration: ExpirationWorker,
     ) -> None:
         self._mounts = mounts
         self._router = router
         self._policies = policies
         self._identity = identity
-        self._rights = rights
+        self._acl_resolver = acl_resolver
         self._expiration = expiration
 
     def is_sudo(self, request: Request) -> bool:
         """Return whether the caller's token is root or has sudo on the request's path."""
         if request.auth is None:
             return False
-        acl = self._rights.get_acl(request.auth, request.identity_policies)
+        acl = self._acl_resolver.get_acl(request.auth, request.identity_policies)
         return acl.check(Operation.UPDATE, request.path).sudo
 
     def policy_exists(self, name: str) -> bool:

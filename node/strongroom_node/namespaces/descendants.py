@@ -187,7 +187,7 @@ class Descendants:
     def _write_initial_records(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Write the built-in mounts, the default policy and the token salt, without opening the namespace."""
         scope, now = self._store.create_scope(record.id), self._tree.node.now
-        mounts = MountTable(scope, self._tree.root.components.mounts.limits_usual)
+        mounts = MountTable(scope, self._tree.root.components.mounts.default_limits)
         for mount in build_default_mounts(now()):
             mounts.put_in(tx, mount)
         PolicyStore(scope, now).put_in(tx, "default", DEFAULT_TEXT)

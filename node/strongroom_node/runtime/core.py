@@ -152,8 +152,8 @@ class Core:
             on_sealing=self._on_sealing,
             discard_root_token=self.components.tokens.revoke_by_value,
             before_init=self._before_init,
-            succeed=self._build_rotation_records,
-            facts=lambda: status.get_node_info(self.components, is_removed=self.cluster.is_removed),
+            on_root_key_change=self._build_rotation_records,
+            get_node_info=lambda: status.get_node_info(self.components, is_removed=self.cluster.is_removed),
             old_seal=old_seal,
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned later
         )

@@ -62,17 +62,17 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
 
 def _collect_connection_readings(components: "Components") -> Iterator[MetricReading]:
     """Yield the status of each external system that has been contacted."""
-    for found in components.connections.list_configured(components.router):
-        if found.system.state != "unused":
+    for configured in components.connections.list_configured(components.router):
+        if configured.system.state != "unused":
             yield MetricReading(
                 "connections.up",
-                0.0 if found.system.state in {"away", "refused"} else 1.0,
-                _build_connection_labels(found),
+                0.0 if configured.system.state in {"away", "refused"} else 1.0,
+                _build_connection_labels(configured),
             )
 
 
-def _build_connection_labels(found: "ConfiguredSystem") -> Labels:
-    return (("connection", found.name), ("mount", found.mount.path))
+def _build_connection_labels(configured: "ConfiguredSystem") -> Labels:
+    return (("connection", configured.name), ("mount", configured.mount.path))
 
 
 class UsageCollector:
@@ -122,9 +122,9 @@ class UsageCollector:
         if self._core.is_active:
             components = self._core.components
             await components.router.open_routes()
-            for found in components.connections.list_configured(components.router):
-                held = await count_keys(leases, "held/" + build_system_key(found.mount.accessor, found.name))
-                yield MetricReading("connections.held_leases", held, _build_connection_labels(found))
+            for configured in components.connections.list_configured(components.router):
+                held = await count_keys(leases, "held/" + build_system_key(configured.mount.accessor, configured.name))
+                yield MetricReading("connections.held_leases", held, _build_connection_labels(configured))
 
     def _drop_unmounted_series(self) -> None:
         try:
@@ -142,18 +142,18 @@ class LeaseExpiryHistogram:
         self._bucket = max(bucket_seconds, 1.0)
         self._first = int(now() // self._bucket)
         self._buckets = buckets
-        self._found: Tally[int] = Tally()
+        self._counts: Tally[int] = Tally()
 
     def add(self, due_keys: Iterable[str]) -> None:
         """Count keys of the expiry index, each of which starts with Unix milliseconds as 16 hexadecimal digits."""
         for key in due_keys:
             number = max(int(int(key[:_DUE_DIGITS], 16) / 1000 // self._bucket), self._first)
             if number < self._first + self._buckets:
-                self._found[number] += 1
+                self._counts[number] += 1
 
     def readings(self) -> Iterator[MetricReading]:
         """Yield one reading per non-empty bucket."""
-        for number, count in sorted(self._found.items()):
+        for number, count in sorted(self._counts.items()):
             moment = datetime.fromtimestamp((number + 1) * self._bucket, UTC)
             label = moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
             yield MetricReading("expire.leases.by_expiration", count, (("expiring", label),))

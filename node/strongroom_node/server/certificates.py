@@ -64,8 +64,8 @@ def is_renewal_due(certificate: x509.Certificate, names: Sequence[str], now: flo
 
 def compute_check_delay(certificate: x509.Certificate) -> float:
     """Return the number of seconds until the certificate's next check."""
-    life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    return min(CHECK_INTERVAL_SECONDS_MAX, max(CHECK_INTERVAL_SECONDS_MIN, life.total_seconds() / _LOOKS))
+    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    return min(CHECK_INTERVAL_SECONDS_MAX, max(CHECK_INTERVAL_SECONDS_MIN, lifetime.total_seconds() / _LOOKS))
 
 
 def create_bootstrap_certificate(config: ListenerConfig) -> None:
@@ -77,11 +77,11 @@ def create_bootstrap_certificate(config: ListenerConfig) -> None:
     if not config.tls_pki_path or config.tls_disable or load_stored_certificate(path) is not None:
         return
     key, subject = ec.generate_private_key(ec.SECP256R1()), _build_subject(config.tls_pki_names)
-    made = create_certificate_builder(subject, subject, key, key, dt.datetime.now(dt.UTC), is_ca=False).add_extension(
-        x509.SubjectAlternativeName(_build_sans(config.tls_pki_names)), critical=False
-    )
+    builder = create_certificate_builder(
+        subject, subject, key, key, dt.datetime.now(dt.UTC), is_ca=False
+    ).add_extension(x509.SubjectAlternativeName(_build_sans(config.tls_pki_names)), critical=False)
     try:
-        _store_key_pair(path, key, made.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
+        _store_key_pair(path, key, builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
     except OSError as error:
         raise TLSInvalid(f"{path}: {error.strerror}") from error
     _log.warning("listener has no signed certificate yet", listener=config.address, path=config.tls_pki_path)
@@ -98,13 +98,13 @@ class ListenerCertificateRenewer:
         self._core = core
         self._reload = reload
         self._now = now
-        self._woken = asyncio.Event()
-        self._asked: dict[str, tuple[str, ...]] = {}
+        self._wake_event = asyncio.Event()
+        self._requested_names: dict[str, tuple[str, ...]] = {}
         """The names last requested, by certificate file. A role may issue a certificate with different names."""
 
     def wake(self) -> None:
         """Trigger an immediate check, as after a SIGHUP."""
-        self._woken.set()
+        self._wake_event.set()
 
     async def run(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
         """Renew certificates as they become due. Runs until canceled."""
@@ -114,14 +114,14 @@ class ListenerCertificateRenewer:
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a SIGHUP.
                 async with asyncio.timeout(min(pauses, default=CHECK_INTERVAL_SECONDS_MAX)):
-                    await self._woken.wait()
-            self._woken.clear()
+                    await self._wake_event.wait()
+            self._wake_event.clear()
 
     async def _renew_if_due(self, config: ListenerConfig) -> float:
         """Renew one certificate if it is due, and return the seconds until the next check."""
         path = Path(config.tls_cert_file)
         held = load_stored_certificate(path)
-        names = () if self._asked.get(config.tls_cert_file) == config.tls_pki_names else config.tls_pki_names
+        names = () if self._requested_names.get(config.tls_cert_file) == config.tls_pki_names else config.tls_pki_names
         pause = CHECK_INTERVAL_SECONDS_MAX if held is None else compute_check_delay(held)
         if self._core.seal_manager.is_sealed or (held is not None and not is_renewal_due(held, names, self._now())):
             return pause
@@ -133,7 +133,7 @@ class ListenerCertificateRenewer:
             expiry = "" if held is None else held.not_valid_after_utc.isoformat()
             _log.warning("certificate was not renewed", listener=config.address, reason=str(error), not_after=expiry)
             return pause
-        self._asked[config.tls_cert_file] = config.tls_pki_names
+        self._requested_names[config.tls_cert_file] = config.tls_pki_names
         self._reload()
         _log.info("certificate renewed", listener=config.address)
         return compute_check_delay(x509.load_pem_x509_certificate(text.encode()))
@@ -167,10 +167,10 @@ class ListenerCertificateRenewer:
             Operation.UPDATE, config.tls_pki_path, data, id=random_uuid(), token=token, remote_address="127.0.0.1"
         )
         response = await self._core.dispatcher.handle(request)
-        answered = {} if response is None or response.data is None else response.data
-        if "certificate" not in answered:
+        issued = {} if response is None or response.data is None else response.data
+        if "certificate" not in issued:
             raise BadRequest(f"{config.tls_pki_path} returned no certificate")
-        return "\n".join([answered["certificate"], *answered.get("ca_chain", ())]) + "\n"
+        return "\n".join([issued["certificate"], *issued.get("ca_chain", ())]) + "\n"
 
 
 def load_stored_certificate(path: Path) -> x509.Certificate | None:

@@ -37,12 +37,12 @@ def _list_quota_files() -> Iterator[tuple[Path, ...]]:
         groups = _OWN.read_text().splitlines()
     except OSError:
         groups = []
-    found = [tuple(line.split(":", 2)[1:]) for line in groups if line.count(":") >= 2]
-    place = next((path for names, path in found if "cpu" in names.split(",")), None)
-    unified = next((path for names, path in found if not names), "/")
+    hierarchies = [tuple(line.split(":", 2)[1:]) for line in groups if line.count(":") >= 2]
+    cpu_path = next((path for names, path in hierarchies if "cpu" in names.split(",")), None)
+    unified = next((path for names, path in hierarchies if not names), "/")
     for folder in _walk_up_cgroups(_GROUPS, unified):
         yield (folder / "cpu.max",)
-    for folder in _walk_up_cgroups(_GROUPS / "cpu", place or "/"):  # cgroup v1
+    for folder in _walk_up_cgroups(_GROUPS / "cpu", cpu_path or "/"):  # cgroup v1
         yield folder / "cpu.cfs_quota_us", folder / "cpu.cfs_period_us"
 
 

@@ -113,20 +113,20 @@ def _build_timeouts(config: ListenerConfig) -> Timeouts:
 
     A write timeout of 0 selects our default, so a stalled client cannot hold a socket forever.
     """
-    usual = Timeouts()
+    defaults = Timeouts()
     return Timeouts(
         head=config.http_read_header_timeout,
         body=config.http_read_timeout,
         idle=config.http_idle_timeout,
-        write=config.http_write_timeout or usual.write,
+        write=config.http_write_timeout or defaults.write,
     )
 
 
 def _build_json_limits(config: ListenerConfig) -> JSONLimits:
     """Build the JSON limits. 0 selects the built-in limit, and a negative value means no limit."""
-    usual = JSONLimits()
+    defaults = JSONLimits()
     strings = config.max_request_json_strings
-    return usual if strings == 0 else JSONLimits(usual.depth, max(strings, 0), usual.entries)
+    return defaults if strings == 0 else JSONLimits(defaults.depth, max(strings, 0), defaults.entries)
 
 
 def _build_proxy_protocol(config: ListenerConfig) -> ProxyProtocol | None:

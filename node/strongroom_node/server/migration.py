@@ -92,35 +92,35 @@ async def _copy_storage(
 
 def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]:
     """Return the stanza called `name` and the `cluster_addr`, and log the stanza's notices. Raises ConfigInvalid."""
-    found: StorageConfig | None = None
+    storage: StorageConfig | None = None
     cluster_addr = ""
     notices: list[ConfigNotice] = []
     for source in read_sources(paths, {}):
         report = NoticeCollector(source.name)
         try:
             for block in iter_stanzas(source.tree, name):
-                found = decode_storage(name, block, report)
-            if given := source.tree.find("cluster_addr"):
-                cluster_addr = values.read_string("cluster_addr", given)
+                storage = decode_storage(name, block, report)
+            if attribute := source.tree.find("cluster_addr"):
+                cluster_addr = values.read_string("cluster_addr", attribute)
         except HCLError as error:
             raise report.build_error(error) from None
         notices += report.notices
-    if found is None:
+    if storage is None:
         raise ConfigInvalid(f"the configuration has no {name}")
-    for notice in (*notices, *report_mysql_settings(found)):
+    for notice in (*notices, *report_mysql_settings(storage)):
         _log.warning(str(notice))
-    return found, cluster_addr
+    return storage, cluster_addr
 
 
 def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: str) -> tuple[str, ServerConfig]:
     """Return the storage type of the stanza called `name`, and a configuration that uses it. Raises ConfigInvalid."""
-    found, cluster_addr = _decode_stanza(paths, name)
-    if found.type not in TRANSFERS:
-        raise ConfigInvalid(f'{name} "{found.type}" is not available; there are {", ".join(sorted(TRANSFERS))}')
-    if found.type in {"file", "raft"} and not found.path:
+    storage, cluster_addr = _decode_stanza(paths, name)
+    if storage.type not in TRANSFERS:
+        raise ConfigInvalid(f'{name} "{storage.type}" is not available; there are {", ".join(sorted(TRANSFERS))}')
+    if storage.type in {"file", "raft"} and not storage.path:
         raise ConfigInvalid(f"{name} has no path")
-    if found.type not in DATABASE_LOGINS or describe_missing_login(found):  # two databases need two logins
-        found = apply_environment(ServerConfig(storage=found), environ).storage or found
-    if missing := describe_missing_login(found):
+    if storage.type not in DATABASE_LOGINS or describe_missing_login(storage):  # two databases need two logins
+        storage = apply_environment(ServerConfig(storage=storage), environ).storage or storage
+    if missing := describe_missing_login(storage):
         raise ConfigInvalid(f"{name}: {missing}")
-    return found.type, ServerConfig(storage=found, listeners=(_LISTENER,), cluster_addr=cluster_addr)
+    return storage.type, ServerConfig(storage=storage, listeners=(_LISTENER,), cluster_addr=cluster_addr)

@@ -44,7 +44,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
     except AddressInvalid as error:
         raise ConfigInvalid(f"-dev-listen-address: {error}") from None
     loaded = load_config(options.config_paths, environ, base, is_reload=is_reload, storage_types=storages.BUILTIN)
-    given = {
+    flags = {
         "log_file": options.log_file,
         "log_format": options.log_format,
         "log_level": "" if is_reload and "log_level" in loaded.given else options.log_level,
@@ -54,7 +54,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
     }
     changes = {
         name: parse_value(f"-{name.replace('_', '-')}", str(value), SCALARS[name][1])
-        for name, value in given.items()
+        for name, value in flags.items()
         if value
     }
     config = replace(loaded.config, **changes)
@@ -102,19 +102,19 @@ def build_log_settings(config: ServerConfig) -> LogSettings:
 
 def build_metrics_settings(config: ServerConfig) -> MetricsSettings:
     """Build the metrics settings."""
-    given = config.telemetry
+    telemetry = config.telemetry
     hostname = get_hostname()
     return MetricsSettings(
-        prefix=given.metrics_prefix,
-        hostname="" if given.disable_hostname or given.enable_hostname_label else hostname,
-        host_label=hostname if given.enable_hostname_label else "",
-        allows_by_default=given.filter_default,
-        filters=given.prefix_filter,
-        series_max=max(given.maximum_gauge_cardinality, 1),
-        prometheus_seconds=given.prometheus_retention_time,
-        usage_seconds=given.usage_gauge_period,
-        lease_bucket_seconds=given.lease_metrics_epsilon,
-        lease_buckets=given.num_lease_metrics_buckets,
+        prefix=telemetry.metrics_prefix,
+        hostname="" if telemetry.disable_hostname or telemetry.enable_hostname_label else hostname,
+        host_label=hostname if telemetry.enable_hostname_label else "",
+        allows_by_default=telemetry.filter_default,
+        filters=telemetry.prefix_filter,
+        series_max=max(telemetry.maximum_gauge_cardinality, 1),
+        prometheus_seconds=telemetry.prometheus_retention_time,
+        usage_seconds=telemetry.usage_gauge_period,
+        lease_bucket_seconds=telemetry.lease_metrics_epsilon,
+        lease_buckets=telemetry.num_lease_metrics_buckets,
     )
 
 
@@ -149,7 +149,7 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         and f"https://{extract_dial_address(config.cluster_addr)}",  # the port always uses TLS
         storage_type=config.storage.type if config.storage is not None else "inmem",
         raw_endpoint=config.raw_storage_endpoint,
-        user_lockout={kind: dict(given) for kind, given in config.user_lockout.items()},
+        user_lockout={kind: dict(settings) for kind, settings in config.user_lockout.items()},
         sanitized=sanitize_config(config),
         dev_root_token=root_token,
         dev_kv_version="1" if options.dev_kv_v1 else "2",

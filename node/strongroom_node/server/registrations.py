@@ -50,7 +50,7 @@ def create_publishers(
 
 def _parse_endpoint(api_addr: str) -> ServiceEndpoint:
     """Parse `api_addr` into the address to publish. Raises ValueError."""
-    parts = urlsplit(api_addr)
-    if not parts.hostname:
+    url = urlsplit(api_addr)
+    if not url.hostname:
         raise ValueError("it publishes api_addr, which is not set")
-    return ServiceEndpoint(parts.hostname, parts.port or (80 if parts.scheme == "http" else 443), PRODUCT_VERSION)
+    return ServiceEndpoint(url.hostname, url.port or (80 if url.scheme == "http" else 443), PRODUCT_VERSION)

@@ -11,7 +11,7 @@ import socket
 import sys
 
 
-def main(own: int, requests: int, board: int, version: str) -> None:
+def main(channel_descriptor: int, requests_descriptor: int, memory_descriptor: int, version: str) -> None:
     """Run a worker on its three file descriptors. Exit if `version` differs from the worker's own."""
     gc.disable()  # during imports, as in the `server` command; `tuning.tune_interpreter` enables it again
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -34,7 +34,11 @@ def main(own: int, requests: int, board: int, version: str) -> None:
     hardening.exit_with_parent()
 
     async def serve() -> None:
-        await WorkerService(socket.socket(fileno=own), socket.socket(fileno=requests), NodeSharedMemory(board)).run()
+        await WorkerService(
+            socket.socket(fileno=channel_descriptor),
+            socket.socket(fileno=requests_descriptor),
+            NodeSharedMemory(memory_descriptor),
+        ).run()
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(serve())
@@ -42,5 +46,6 @@ def main(own: int, requests: int, board: int, version: str) -> None:
 
 
 if __name__ == "__main__":
-    one, two, three, *told = sys.argv[1:]
-    main(int(one), int(two), int(three), "".join(told))  # the first release passes no version
+    channel_fd, requests_fd, memory_fd, *version_arguments = sys.argv[1:]
+    # The first release passes no version.
+    main(int(channel_fd), int(requests_fd), int(memory_fd), "".join(version_arguments))

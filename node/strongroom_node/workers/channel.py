@@ -31,13 +31,13 @@ class Channel:
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(own.fileno(), self._read)
 
-    def send(self, message: bytes, handed: socket.socket | None = None) -> bool:
-        """Send a message, and return whether it was queued. A socket passed as `handed` stays open in this process."""
+    def send(self, message: bytes, passed: socket.socket | None = None) -> bool:
+        """Send a message, and return whether it was queued. The `passed` socket stays open in this process."""
         try:
-            if handed is None:
+            if passed is None:
                 self._socket.send(message)
             else:
-                socket.send_fds(self._socket, [message], [handed.fileno()])
+                socket.send_fds(self._socket, [message], [passed.fileno()])
         except OSError:  # the peer has exited, which `ended` reports, or is not reading
             return False
         return True
@@ -53,23 +53,23 @@ class Channel:
             if self._socket.fileno() < 0:  # the handler of the last message closed the channel
                 return
             try:
-                message, handed, _, _ = socket.recv_fds(self._socket, MESSAGE_BYTES_MAX, 1, socket.MSG_CMSG_CLOEXEC)
+                message, passed, _, _ = socket.recv_fds(self._socket, MESSAGE_BYTES_MAX, 1, socket.MSG_CMSG_CLOEXEC)
             except BlockingIOError:
                 return
             except OSError:
-                message, handed = b"", []
+                message, passed = b"", []
             if not message:
                 self.close()
                 self._ended()
                 return
-            self._received(message, _adopt_socket(handed))
+            self._received(message, _adopt_socket(passed))
 
 
-def _adopt_socket(handed: list[int]) -> socket.socket | None:
-    for further in handed[1:]:
-        os.close(further)
-    if not handed:
+def _adopt_socket(passed: list[int]) -> socket.socket | None:
+    for extra in passed[1:]:
+        os.close(extra)
+    if not passed:
         return None
-    made = socket.socket(fileno=handed[0])
-    made.setblocking(False)
-    return made
+    adopted = socket.socket(fileno=passed[0])
+    adopted.setblocking(False)
+    return adopted

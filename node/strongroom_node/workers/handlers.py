@@ -147,7 +147,7 @@ class WorkerHandlers:
     async def _record_report(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         """Add a worker's report to the node's metrics and in-flight requests."""
         report = msgpack.decode(payload, type=WorkerReport)
-        process.silence, process.in_flight = 0, report.in_flight
+        process.missed_reports, process.in_flight = 0, report.in_flight
         for mount, operation, is_login, durations in report.handled:
             for seconds in durations:
                 self._core.components.metrics.request(seconds, mount, operation, is_login)

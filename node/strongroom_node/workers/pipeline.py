@@ -112,11 +112,11 @@ class WorkerMetrics(Metrics):
 
 
 class WorkerPipeline(NamedTuple):
-    """A worker's parts and the other objects that its listeners need. `look` picks up newly applied entries."""
+    """What a worker's listeners need. `poll_changes` picks up newly applied entries."""
 
     components: Components
     dispatcher: RequestDispatcher
-    look: Callable[[], None]
+    poll_changes: Callable[[], None]
     namespaces: NamespaceTree
 
 
@@ -172,7 +172,7 @@ class WorkerResponder(Responder):
         """
         super().__init__(inner.dispatcher.handle, inner.components, settings)
         self._gateway = cast("Gateway", inner.dispatcher.gateway)  # a worker always has one
-        self._look = inner.look
+        self._poll_changes = inner.poll_changes
         self._namespaces = inner.namespaces.store
         self._number = number
         self._give_back = give_back
@@ -190,12 +190,12 @@ class WorkerResponder(Responder):
             start = serialize_request(head, body if upload is None else None)
             return self._pass_through(connection, start + connection.detach_transport())
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
-            self._look()
+            self._poll_changes()
         return super().start_response(head, body, connection, upload)
 
     def _is_tenant_stream(self, head: RequestHead, path: str) -> bool:
         """Return whether the segments before `sys/` are namespaces, rather than a mount and a folder."""
-        self._look()
+        self._poll_changes()
         named = normalize_header(head.headers.get(NAMESPACE_HEADER, ""))
         header = f"{self.settings.chroot_namespace}/{named}".strip("/")
         try:
@@ -229,8 +229,8 @@ class WorkerResponder(Responder):
         headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}
         return self._forward_local_request(msgpack.encode((self._number, head.method, headers, path, query, body)))
 
-    async def _forward_local_request(self, asked: bytes) -> EncodedResponse:
+    async def _forward_local_request(self, payload: bytes) -> EncodedResponse:
         try:
-            return await self._gateway.send(NODE_REQUEST, asked)
+            return await self._gateway.send(NODE_REQUEST, payload)
         except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response
             return build_exception_response(error)

@@ -36,17 +36,17 @@ class WorkerPool:
     """Connections that the core process serves itself in each round-robin cycle. Tests set this to 0."""
 
     def __init__(
-        self, core: "Core", backend: LMDBBackend, answers: WorkerHandlers, board: NodeSharedMemory, count: int
+        self, core: "Core", backend: LMDBBackend, handlers: WorkerHandlers, shared_memory: NodeSharedMemory, count: int
     ) -> None:
         """Initialize the pool. No worker starts until `may_begin` is set."""
         self.may_begin = asyncio.Event()
         self._core = core
         self._backend = backend
-        self._answers = answers
+        self._handlers = handlers
         self._count = count
-        self._board = board
+        self._shared_memory = shared_memory
         self._processes: list[WorkerProcess] = []
-        self._dealt = 0
+        self._connection_count = 0
         self._tasks: set[asyncio.Task[None]] = set()
         core.cluster.add_change_listener(self._publish_sole_writer_era)
 
@@ -58,7 +58,7 @@ class WorkerPool:
         try:
             await asyncio.gather(*(self._supervise_slot() for _ in range(self._count)))
         finally:
-            self._board.standing = -1
+            self._shared_memory.standing = -1
             processes, self._processes = self._processes, []
             await asyncio.gather(*(process.seal() for process in processes))
 
@@ -89,8 +89,8 @@ class WorkerPool:
         That is the case on the core process's own turn, or if the selected worker's channel is full.
         """
         ready = [process for process in self._processes if process.is_ready]
-        self._dealt += 1
-        turn = self._dealt % (len(ready) + self.own_turns) if ready else 0
+        self._connection_count += 1
+        turn = self._connection_count % (len(ready) + self.own_turns) if ready else 0
         if turn >= len(ready) or not ready[turn].send_connection(encode_connection(listener, peer), client):
             return False
         client.close()
@@ -101,7 +101,7 @@ class WorkerPool:
         pause = RESTART_BACKOFF.initial_seconds
         while self.may_begin.is_set():
             try:
-                process = WorkerProcess(self._board.descriptor, self._answers, self._core.store.log)
+                process = WorkerProcess(self._shared_memory.descriptor, self._handlers, self._core.store.log)
             except OSError as error:
                 _log.error("worker not started", reason=error.strerror)
             else:
@@ -113,13 +113,13 @@ class WorkerPool:
     async def _monitor_worker(self, process: WorkerProcess) -> None:
         """Monitor a worker until it exits, and kill it if it stops reporting."""
         self._processes.append(process)
-        attending = asyncio.get_running_loop().create_task(self._serve_worker(process))
-        self._tasks.add(attending)
-        attending.add_done_callback(self._tasks.discard)
-        while not attending.done():
-            await asyncio.wait([attending], timeout=REPORT_INTERVAL_SECONDS)
-            process.silence += process.is_ready
-            if process.silence > SILENT_REPORTS_MAX:
+        serving = asyncio.get_running_loop().create_task(self._serve_worker(process))
+        self._tasks.add(serving)
+        serving.add_done_callback(self._tasks.discard)
+        while not serving.done():
+            await asyncio.wait([serving], timeout=REPORT_INTERVAL_SECONDS)
+            process.missed_reports += process.is_ready
+            if process.missed_reports > SILENT_REPORTS_MAX:
                 _log.error("worker is unresponsive; killing it", pid=process.pid)
                 process.kill()
         self._processes.remove(process)
@@ -135,4 +135,4 @@ class WorkerPool:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
         is_certain = core.cluster.is_alone and not core.components.barrier.is_sealed
-        self._board.standing = core.store.log.era if is_certain else -1
+        self._shared_memory.standing = core.store.log.era if is_certain else -1

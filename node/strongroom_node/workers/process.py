@@ -32,22 +32,22 @@ _log = structlog.get_logger("server.workers")
 class WorkerProcess:
     """A running worker.
 
-    `silence` counts the monitor's checks since the last report, and `in_flight` holds that report's requests.
+    `missed_reports` counts the monitor's checks since the last report, and `in_flight` holds that report's requests.
     """
 
-    def __init__(self, board: int, answers: WorkerHandlers, log: OrderedLog) -> None:
-        """Start the worker, which inherits the file descriptor `board`. Raises OSError."""
+    def __init__(self, memory_descriptor: int, handlers: WorkerHandlers, log: OrderedLog) -> None:
+        """Start the worker, which inherits `memory_descriptor`. Raises OSError."""
         self.is_ready = self.has_served = False
-        self.silence = 0
+        self.missed_reports = 0
         self.in_flight: dict[str, Any] = {}
-        self._answers = answers
+        self._handlers = handlers
         self._log = log
         self._ended = asyncio.Event()
         self._has_sealed = asyncio.Event()
-        self._receiver = ForwardReceiver(partial(answers.handle_message, self), LOCAL_PEER.__eq__, RejectionLog())
+        self._receiver = ForwardReceiver(partial(handlers.handle_message, self), LOCAL_PEER.__eq__, RejectionLog())
         ours, theirs = create_socket_pair(socket.SOCK_SEQPACKET)
         self._requests, requests = create_socket_pair(socket.SOCK_STREAM)
-        inherited = (theirs.fileno(), requests.fileno(), board)
+        inherited = (theirs.fileno(), requests.fileno(), memory_descriptor)
         try:
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, numbers and a constant
                 (sys.executable, "-P", "-m", "strongroom_node.workers", *map(str, inherited), PRODUCT_VERSION),
@@ -115,9 +115,9 @@ class WorkerProcess:
         self._has_sealed.set()
         self._ended.set()
 
-    def _handle_message(self, message: bytes, handed: socket.socket | None) -> None:
-        if handed is not None:
-            self._answers.accept_returned_connection(message, handed)
+    def _handle_message(self, message: bytes, passed: socket.socket | None) -> None:
+        if passed is not None:
+            self._handlers.accept_returned_connection(message, passed)
         elif message == READ_INDEX_REQUEST:
             self._receiver.start_task(self._confirm_read_index())
         elif message == READY:
@@ -126,7 +126,7 @@ class WorkerProcess:
         elif message == SEAL:
             self._has_sealed.set()
         else:
-            self._answers.write_log_message(self, message)
+            self._handlers.write_log_message(self, message)
 
     async def _confirm_read_index(self) -> None:
         """Confirm a read index for all requests that are waiting in the worker."""

@@ -15,35 +15,35 @@ class WorkerReadIndex:
 
     def __init__(self, send: Callable[[], bool]) -> None:
         self._send = send
-        self._asked: list[asyncio.Future[int]] = []
+        self._in_flight: list[asyncio.Future[int]] = []
         self._waiting: list[asyncio.Future[int]] = []
         self._is_scheduled = False
 
     async def request_read_index(self) -> int:
         """Wait for a read index and return the store's era. Raises ProposalRejected if it cannot be confirmed."""
         loop = asyncio.get_running_loop()
-        answered: asyncio.Future[int] = loop.create_future()
-        self._waiting.append(answered)
-        if not self._asked and not self._is_scheduled:
+        future: asyncio.Future[int] = loop.create_future()
+        self._waiting.append(future)
+        if not self._in_flight and not self._is_scheduled:
             self._is_scheduled = True
             loop.call_soon(self._send_next_request)
-        return await answered
+        return await future
 
     def on_response(self, era: int) -> None:
         """Complete the request in flight with the store's era, or fail it if `era` is -1."""
-        asked, self._asked = self._asked, []
+        completed, self._in_flight = self._in_flight, []
         if self._waiting:
             self._send_next_request()
-        for each in asked:
-            if each.done():
+        for future in completed:
+            if future.done():
                 continue
             if era < 0:
-                each.set_exception(ProposalRejected("the core process cannot get a read index"))
+                future.set_exception(ProposalRejected("the core process cannot get a read index"))
             else:
-                each.set_result(era)
+                future.set_result(era)
 
     def _send_next_request(self) -> None:
         self._is_scheduled = False
-        self._asked, self._waiting = self._waiting, []
+        self._in_flight, self._waiting = self._waiting, []
         if not self._send():
             self.on_response(-1)

@@ -63,14 +63,14 @@ _log = structlog.get_logger("server.workers")
 class WorkerService:
     """The main object of a worker process."""
 
-    def __init__(self, own: socket.socket, requests: socket.socket, board: NodeSharedMemory) -> None:
+    def __init__(self, own: socket.socket, requests: socket.socket, shared_memory: NodeSharedMemory) -> None:
         """Initialize the worker. `own` is the channel's socket, and `requests` is the socket for forwarding."""
         self._sender = LocalProcessSender(requests)
         self._channel = Channel(own, self._handle_message, self._exit_as_orphan)
-        self._questions = WorkerReadIndex(partial(self._channel.send, READ_INDEX_REQUEST))
+        self._read_index = WorkerReadIndex(partial(self._channel.send, READ_INDEX_REQUEST))
         self._log = ForwardedLog(self._channel.send)
         self._tally = WorkerMetrics()
-        self._board = board
+        self._shared_memory = shared_memory
         self._mirror: MirrorStore | None = None
         self._inner: WorkerPipeline | None = None
         self._listeners: list[Listener] = []
@@ -98,13 +98,17 @@ class WorkerService:
         orders = msgpack.decode(response.payload, type=StartupSettings)
         if orders.locks_memory:
             self._lock_memory(Path(orders.store))
-        mirror = MirrorStore(Path(orders.store), self._questions.request_read_index, lambda: self._board.standing)
+        mirror = MirrorStore(
+            Path(orders.store), self._read_index.request_read_index, lambda: self._shared_memory.standing
+        )
         mirror.log.on_applied.append(partial(self._refresh_keys, mirror.barrier.keys.refresh))
         mirror.log.on_replaced.append(partial(self._refresh_keys, mirror.barrier.on_store_replaced))
         await mirror.start()
         mirror.barrier.unseal(orders.root_key)
         self._mirror = mirror
-        self._inner = inner = build_pipeline(mirror, orders.core, self._sender, self._tally, self._board.buckets)
+        self._inner = inner = build_pipeline(
+            mirror, orders.core, self._sender, self._tally, self._shared_memory.buckets
+        )
         for number, encoded in enumerate(orders.settings.listeners):
             responder = WorkerResponder(
                 inner, deserialize_listener(encoded), number, partial(self._return_connection, number)
@@ -202,7 +206,7 @@ class WorkerService:
             self._seal()
             self._channel.send(SEAL)
         elif message[:1] == b"a":
-            self._questions.on_response(ERA.unpack(message)[1])
+            self._read_index.on_response(ERA.unpack(message)[1])
         elif message[:1] == b"l":
             self._request_exit(*SHUTDOWN.unpack(message)[1:])
 

@@ -27,10 +27,10 @@ class NodeSharedMemory:
         """Create the shared memory. It is freed when the last process releases it."""
         descriptor = create_memory_file()
         os.truncate(descriptor, _TABLE.stop)
-        made = cls(descriptor)
-        made.standing = -1
-        made._memory[_KEY] = random_bytes(_KEY.stop - _KEY.start)
-        return made
+        memory = cls(descriptor)
+        memory.standing = -1
+        memory._memory[_KEY] = random_bytes(_KEY.stop - _KEY.start)
+        return memory
 
     @property
     def standing(self) -> int:

@@ -61,7 +61,7 @@ class AutoUnsealer:
 
         `open_barrier` receives the root key and acquires the ceremony lock. It does nothing once `is_over` is set.
         """
-        self.trouble: AutoUnsealFailure | None = None
+        self.failure: AutoUnsealFailure | None = None
         self.is_over = False
         self._key_store = key_store
         self._open_barrier = open_barrier
@@ -94,7 +94,7 @@ class AutoUnsealer:
     def mark_unsealed(self) -> None:
         """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""
         self.is_over = True
-        self.trouble = None
+        self.failure = None
 
     async def stop(self) -> None:
         """Stop retrying."""
@@ -134,22 +134,22 @@ class AutoUnsealer:
     async def _retry_unseal(self, pause: Sleep) -> None:
         wait = _RETRY_BACKOFF.initial_seconds
         while True:
-            await pause(_POLL_INTERVAL_SECONDS if self.trouble is None else wait)
+            await pause(_POLL_INTERVAL_SECONDS if self.failure is None else wait)
             if self.is_over:
                 return
             try:
                 if await self._attempt_unseal():
                     self.mark_unsealed()
                     return
-                self.trouble, wait = None, _RETRY_BACKOFF.initial_seconds
+                self.failure, wait = None, _RETRY_BACKOFF.initial_seconds
             except (StorageError, RequestError) as error:
                 wait = _RETRY_BACKOFF.increase_delay(wait)
                 self._record_failure(error, wait)
 
     def _record_failure(self, error: Exception, wait: float) -> None:
         now = self._clock()
-        since = now if self.trouble is None else self.trouble.since
-        self.trouble = AutoUnsealFailure(str(error), since, now + wait)
+        since = now if self.failure is None else self.failure.since
+        self.failure = AutoUnsealFailure(str(error), since, now + wait)
         seal = self._key_store.seal
         fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": wait}
         if isinstance(error, SealUnavailable):

@@ -141,7 +141,7 @@ RekeyHandler = Callable[[Rekey, CeremonyRequest], Awaitable[CeremonyResponse]]
 
 
 def _bind_unseal_rekey(handler: RekeyHandler) -> Handler:
-    return lambda seal_manager, asked: handler(seal_manager.rekey, asked)
+    return lambda seal_manager, request: handler(seal_manager.rekey, request)
 
 
 def _bind_recovery_rekey(handler: RekeyHandler) -> Handler:

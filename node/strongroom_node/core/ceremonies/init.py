@@ -94,17 +94,21 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
 
     Raises BadRequest if the request gives both with different values: either choice would surprise the operator.
     """
-    provided = {name: twin for name, twin in _RECOVERY_FIELDS.items() if getattr(body, name)}
+    provided = {name: regular_name for name, regular_name in _RECOVERY_FIELDS.items() if getattr(body, name)}
     if not provided:
         return body, ()
-    conflicts = [name for name, twin in provided.items() if getattr(body, twin) not in (0, [], getattr(body, name))]
+    conflicts = [
+        name
+        for name, regular_name in provided.items()
+        if getattr(body, regular_name) not in (0, [], getattr(body, name))
+    ]
     if conflicts:
         raise BadRequest(
             f"parameters {','.join(conflicts)} not applicable to seal type {kind}: they differ from"
             f" {','.join(provided[name] for name in conflicts)}; use only -recovery-shares, -recovery-threshold and"
             " -recovery-pgp-keys"
         )
-    merged = structs.replace(body, **{twin: getattr(body, name) for name, twin in provided.items()})
+    merged = structs.replace(body, **{regular_name: getattr(body, name) for name, regular_name in provided.items()})
     return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(provided)),)
 
 

@@ -56,11 +56,11 @@ async def parse_recipients(keys: Sequence[str], shares: int) -> tuple[PGPRecipie
     """
     if keys and len(keys) != shares:
         raise SharePlanInvalid("count mismatch between number of provided PGP keys and number of shares")
-    people = []
+    recipients = []
     for key in keys:
-        people.append(parse_recipient(key))
+        recipients.append(parse_recipient(key))
         await asyncio.sleep(0)
-    return tuple(people)
+    return tuple(recipients)
 
 
 async def encrypt_shares(shares: Sequence[bytes], recipients: Sequence[PGPRecipient]) -> list[bytes]:
@@ -68,8 +68,8 @@ async def encrypt_shares(shares: Sequence[bytes], recipients: Sequence[PGPRecipi
     if not recipients:
         return list(shares)
     encrypted = []
-    for share, person in zip(shares, recipients, strict=True):
-        encrypted.append(person.encrypt(share.hex().encode()))
+    for share, recipient in zip(shares, recipients, strict=True):
+        encrypted.append(recipient.encrypt(share.hex().encode()))
         await asyncio.sleep(0)
     return encrypted
 

@@ -35,12 +35,12 @@ async def build_no_records(_root_key: bytes) -> Mapping[str, bytes | None]:
 class Rekey:
     """One type of rekey on this node: of the unseal key (and root key), or of the recovery key.
 
-    `succeed` is called before a new root key takes effect.
+    `on_root_key_change` is called before a new root key takes effect.
     """
 
-    def __init__(self, key_store: RootKeyStore, succeed: OnRootKeyChange, *, is_recovery: bool) -> None:
+    def __init__(self, key_store: RootKeyStore, on_root_key_change: OnRootKeyChange, *, is_recovery: bool) -> None:
         self._warning_sources: list[Callable[[], list[str]]] = []
-        self._succeed = succeed
+        self._on_root_key_change = on_root_key_change
         self._key_store = key_store
         self._is_recovery = is_recovery
         self._progress: RekeyProgress | None = None
@@ -227,7 +227,7 @@ class Rekey:
         with translate_errors(f"invalid {name} configuration: "):
             plan.check()
             recipients = await parse_recipients(body.pgp_keys, plan.shares)
-        fingerprints = tuple(person.fingerprint for person in recipients)
+        fingerprints = tuple(recipient.fingerprint for recipient in recipients)
         return RekeyParameters(plan, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:
@@ -281,7 +281,7 @@ class Rekey:
             records = await key_store.build_root_records(root_key, None if key_store.seal.stores_keys else new_key)
             records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(plan, key_store.seal.kind)
             records |= await key_store.rebuild_verifier(root_key)
-            await key_store.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
+            await key_store.barrier.keyring.rekey(root_key, records, await self._on_root_key_change(root_key))
 
     async def _store_backup(self, progress: RekeyProgress, encrypted_shares: Sequence[bytes]) -> None:
         keys = group_by_fingerprint(progress.order.pgp_fingerprints, encrypted_shares)

@@ -24,21 +24,21 @@ log = structlog.get_logger("core")
 class SealHealthMonitor:
     """Periodic health checks of a seal.
 
-    `tend` runs after each successful check, and is retried after a StorageError.
+    `maintain` runs after each successful check, and is retried after a StorageError.
     """
 
     def __init__(
-        self, seal: Seal, tend: Callable[[], Awaitable[None]], clock: Callable[[], float] = time.monotonic
+        self, seal: Seal, maintain: Callable[[], Awaitable[None]], clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._seal = seal
-        self._tend = tend
+        self._maintain = maintain
         self._clock = clock
-        self._away_since: float | None = None
+        self._unhealthy_since: float | None = None
 
     @property
     def unreachable_seconds(self) -> float:
         """Return how long the seal has been unhealthy; 0 if it is healthy."""
-        return 0.0 if self._away_since is None else self._clock() - self._away_since
+        return 0.0 if self._unhealthy_since is None else self._clock() - self._unhealthy_since
 
     async def run(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Check the seal until canceled."""
@@ -49,15 +49,15 @@ class SealHealthMonitor:
         """Check the seal once, and return the seconds until the next check."""
         health = await self._seal.health()
         if not health.is_healthy:
-            if self._away_since is None:
-                self._away_since = self._clock()
+            if self._unhealthy_since is None:
+                self._unhealthy_since = self._clock()
                 log.warning("seal is not healthy", kind=self._seal.kind, seal=repr(self._seal), reason=health.reason)
             return UNHEALTHY_INTERVAL_SECONDS
-        if self._away_since is not None:
+        if self._unhealthy_since is not None:
             log.info("seal is healthy again", kind=self._seal.kind, after_seconds=round(self.unreachable_seconds))
-            self._away_since = None
+            self._unhealthy_since = None
         try:
-            await self._tend()
+            await self._maintain()
         except StorageError as error:
             log.warning("rewrapping the stored keys failed", kind=self._seal.kind, reason=str(error))
             return UNHEALTHY_INTERVAL_SECONDS

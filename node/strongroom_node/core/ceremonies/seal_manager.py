@@ -63,8 +63,8 @@ class SealManager:
         on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
         discard_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
         before_init: Callable[[], Awaitable[None]] = _do_nothing,
-        succeed: OnRootKeyChange = build_no_records,
-        facts: Callable[[], NodeInfo] = _build_empty_node_info,
+        on_root_key_change: OnRootKeyChange = build_no_records,
+        get_node_info: Callable[[], NodeInfo] = _build_empty_node_info,
         old_seal: Seal | None = None,
         peers: Callable[[], Mapping[str, Peer]] = dict,
         clock: Callable[[], float] = time.monotonic,
@@ -75,8 +75,8 @@ class SealManager:
         unsealed, after every unseal and once during init. `on_sealing` stops serving, including anything that a failed
         `on_unsealed` started; the barrier is sealed when it returns.
 
-        `before_init` makes the log accept writes, if that requires a cluster. `succeed` is called before a new root key
-        takes effect, and returns the records to replace with it.
+        `before_init` makes the log accept writes, if that requires a cluster. `on_root_key_change` is called before a
+        new root key takes effect, and returns the records to replace with it.
 
         `make_root_token` stores and returns a root token, and `discard_root_token` revokes one that could not be
         delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
@@ -89,7 +89,7 @@ class SealManager:
         self._on_unsealed = on_unsealed
         self._on_sealing = on_sealing
         self._before_init = before_init
-        self._facts = facts
+        self._get_node_info = get_node_info
         self._clock = clock
         self._migration = SealMigration(self.key_store)
         self._unsealing = ShareUnsealer(self.key_store, self._migration)
@@ -102,7 +102,7 @@ class SealManager:
         self._watching = LoopSupervisor()  # runs while the node is unsealed
         self.watch = SealHealthMonitor(seal, self.maintain_seal, clock)
         self.opening = AutoUnsealer(self.key_store, self._auto_unseal, clock)
-        self.rekey = Rekey(self.key_store, succeed, is_recovery=False)
+        self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
         self.rekey_recovery = Rekey(self.key_store, build_no_records, is_recovery=True)
         self.generate_root = GenerateRoot(self.key_store, make_root_token, discard_root_token)
         self.staged = StagedSeal(self.key_store, self._use_seal)
@@ -142,9 +142,9 @@ class SealManager:
     @property
     def seal_unreachable_seconds(self) -> float:
         """Return how long the auto-unseal seal has been known to be unhealthy; 0 if it is healthy."""
-        trouble = self.opening.trouble
-        if self.is_sealed and trouble is not None:
-            return self._clock() - trouble.since
+        failure = self.opening.failure
+        if self.is_sealed and failure is not None:
+            return self._clock() - failure.since
         return self.watch.unreachable_seconds
 
     async def maintain_seal(self) -> None:
@@ -179,23 +179,23 @@ class SealManager:
         if self.asks_to_join and not self.is_initialized:
             await self._wait_for_invitation()
         is_duplicate = self._unsealing.has_share(share)
-        taking = self.key_store.run_exclusive(lambda: self._submit_unseal_share(share, migrate=body.migrate))
+        submission = self.key_store.run_exclusive(lambda: self._submit_unseal_share(share, migrate=body.migrate))
         limit = JOIN_TIMEOUT_SECONDS if self._unsealing.is_invited else None
         try:
             async with asyncio.timeout(limit) as waiting:
-                await taking
+                await submission
         except TimeoutError:
             if not waiting.expired():
                 raise
         return {**self.get_seal_status(), "duplicate_share": True} if is_duplicate else self.get_seal_status()
 
-    async def accept_invitation(self, newcomer: InvitedNode) -> None:
+    async def accept_invitation(self, invited_node: InvitedNode) -> None:
         """Accept an invitation to a cluster: join immediately with auto-unseal, or else wait for key shares.
 
         Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
         SealUnavailable.
         """
-        await self.key_store.run_exclusive(lambda: self._accept_invitation(newcomer))
+        await self.key_store.run_exclusive(lambda: self._accept_invitation(invited_node))
 
     async def seal(self) -> None:
         """Seal the barrier and discard all keys and ceremonies. Does nothing if the node is already sealed."""
@@ -223,26 +223,26 @@ class SealManager:
 
     def get_seal_status(self) -> dict[str, Any]:
         """Return Vault's seal status, which is available in every state."""
-        facts = self._facts()
+        node_info = self._get_node_info()
         status: dict[str, Any] = {
             "type": self.key_store.seal.kind,
             "initialized": self.is_initialized,
             "sealed": self.is_sealed,
             **self._unsealing.get_status(),
-            "version": facts.version,
-            "build_date": facts.build_date,
+            "version": node_info.version,
+            "build_date": node_info.build_date,
             "migration": self.is_initialized and self._migration.is_pending,
         }
-        if self.is_sealed and self.opening.trouble is not None:
-            status["seal_unavailable"] = self.opening.trouble.build_status_fields(self._clock())
+        if self.is_sealed and self.opening.failure is not None:
+            status["seal_unavailable"] = self.opening.failure.build_status_fields(self._clock())
         if not self.is_sealed:
-            status |= {"cluster_name": facts.cluster_name, "cluster_id": facts.cluster_id}
-        if facts.is_removed:
+            status |= {"cluster_name": node_info.cluster_name, "cluster_id": node_info.cluster_id}
+        if node_info.is_removed:
             status["removed_from_cluster"] = True
         status["recovery_seal"] = self.has_recovery_keys
         if self.has_recovery_keys:
             status["recovery_seal_type"] = "shamir"
-        return status | {"storage_type": facts.storage_type}
+        return status | {"storage_type": node_info.storage_type}
 
     async def _wait_for_invitation(self) -> None:
         try:
@@ -281,8 +281,8 @@ class SealManager:
         if self.is_sealed and (root_key := await self._unsealing.submit_share(share, migrate=migrate)) is not None:
             await self._unseal_barrier(root_key)
 
-    async def _accept_invitation(self, newcomer: InvitedNode) -> None:
-        root_key = await self._unsealing.accept_invitation(newcomer)
+    async def _accept_invitation(self, invited_node: InvitedNode) -> None:
+        root_key = await self._unsealing.accept_invitation(invited_node)
         self._has_seal.set()
         if root_key is not None:
             await self._unseal_barrier(root_key)

@@ -50,12 +50,12 @@ class ShareUnsealer:
         self._key_store = key_store
         self._migration = migration
         self._progress = UnsealProgress()
-        self._newcomer: InvitedNode | None = None
+        self._invited_node: InvitedNode | None = None
 
     @property
     def is_invited(self) -> bool:
         """Return whether the expected shares are those of a cluster that this node is joining."""
-        return self._newcomer is not None
+        return self._invited_node is not None
 
     def get_status(self) -> dict[str, Any]:
         """Return the threshold, share count, progress and nonce for the seal status."""
@@ -66,7 +66,7 @@ class ShareUnsealer:
     async def submit_share(self, share: bytes, *, migrate: bool) -> bytes | None:
         """Submit one share, and return the root key at the threshold. Raises BadRequest for wrong shares."""
         key_store = self._key_store
-        if not key_store.is_initialized and self._newcomer is None:
+        if not key_store.is_initialized and self._invited_node is None:
             raise BadRequest("Vault is not initialized")
         with translate_errors("invalid key: "):
             check_share(share)
@@ -84,8 +84,8 @@ class ShareUnsealer:
         except ShareInvalid as error:
             raise BadRequest(f"invalid key: failed to compute combined key: {error}") from error
         with translate_errors("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):
-            if self._newcomer is not None and not key_store.is_initialized:
-                await self._join_cluster(self._newcomer, key)
+            if self._invited_node is not None and not key_store.is_initialized:
+                await self._join_cluster(self._invited_node, key)
             if key_store.active_seal.stores_keys:
                 await key_store.check_recovery_key(key)
             root_key = await key_store.unwrap_root_key(None if key_store.active_seal.stores_keys else key)
@@ -93,7 +93,7 @@ class ShareUnsealer:
             await self._migration.prepare(root_key, key)
         return root_key
 
-    async def accept_invitation(self, newcomer: InvitedNode) -> bytes | None:
+    async def accept_invitation(self, invited_node: InvitedNode) -> bytes | None:
         """Accept an invitation. With auto-unseal, join and return the root key; otherwise return None.
 
         Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
@@ -102,18 +102,18 @@ class ShareUnsealer:
         key_store = self._key_store
         if key_store.is_initialized:
             return None
-        if newcomer.seal_kind != key_store.seal.kind:
+        if invited_node.seal_kind != key_store.seal.kind:
             raise BadRequest(
-                f'the cluster is sealed with "{newcomer.seal_kind}" but this node\'s configured seal is'
+                f'the cluster is sealed with "{invited_node.seal_kind}" but this node\'s configured seal is'
                 f' "{key_store.seal.kind}"'
             )
-        self._newcomer = newcomer
+        self._invited_node = invited_node
         if not key_store.seal.stores_keys:
             return None
         try:
-            await self._join_cluster(newcomer, None)
+            await self._join_cluster(invited_node, None)
         except BaseException:
-            self._newcomer = None
+            self._invited_node = None
             raise
         return await key_store.unwrap_root_key()
 
@@ -127,17 +127,19 @@ class ShareUnsealer:
 
     def cancel_join(self) -> None:
         """Stop waiting for the cluster's data, which can take minutes, or forever if no member is reachable."""
-        if self._newcomer is not None:
-            self._newcomer.give_up()
+        if self._invited_node is not None:
+            self._invited_node.give_up()
 
-    async def _join_cluster(self, newcomer: InvitedNode, unseal_key: bytes | None) -> None:
+    async def _join_cluster(self, invited_node: InvitedNode, unseal_key: bytes | None) -> None:
         """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""
-        await newcomer.enter(await self._key_store.unwrap_join_key(newcomer.wrapped_join_key, unseal_key))
-        self._newcomer = None
+        await invited_node.enter(await self._key_store.unwrap_join_key(invited_node.wrapped_join_key, unseal_key))
+        self._invited_node = None
 
     def _get_share_plan(self) -> SharePlan:
         """Return the share plan in use, which is the inviting cluster's while this node is uninitialized."""
-        newcomer = self._newcomer
+        invited_node = self._invited_node
         return (
-            self._key_store.read_share_plan() if self._key_store.is_initialized or newcomer is None else newcomer.plan
+            self._key_store.read_share_plan()
+            if self._key_store.is_initialized or invited_node is None
+            else invited_node.plan
         )

@@ -33,10 +33,10 @@ class PeriodicRunner:
 
     async def run(self) -> None:
         """Run until canceled. The first round is delayed, so that a newly unsealed node serves requests first."""
-        began = time.monotonic()
+        started_at = time.monotonic()
         while True:
-            await asyncio.sleep(max(0.0, began + PERIOD_SECONDS - time.monotonic()))
-            began = time.monotonic()
+            await asyncio.sleep(max(0.0, started_at + PERIOD_SECONDS - time.monotonic()))
+            started_at = time.monotonic()
             await self.run_hooks()
 
     async def run_hooks(self) -> float:

@@ -92,10 +92,12 @@ class Router:
     recreated, which is safe because engines keep no essential state in memory.
     """
 
-    def __init__(self, mounts: MountTable, make: EngineFactory, tables: PathTables, closing: BackgroundTasks) -> None:
+    def __init__(
+        self, mounts: MountTable, create_engine: EngineFactory, tables: PathTables, closing: BackgroundTasks
+    ) -> None:
         """Create the router. Routes are built on first use, and `closing` owns the tasks that close engines."""
         self._mounts = mounts
-        self._make = make
+        self._create_engine = create_engine
         self._known: dict[str, Mount] | None = None
         self._longest = 0
         """The length of the longest mount path, which bounds the prefix search."""
@@ -145,7 +147,7 @@ class Router:
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path, or the server's limits if there is none."""
         route = self.find(path)
-        return self._mounts.limits_usual if route is None else self._mounts.get_mount_ttl_limits(route.mount)
+        return self._mounts.default_limits if route is None else self._mounts.get_mount_ttl_limits(route.mount)
 
     def get_route(self, mount: Mount) -> Route:
         """Return a mount's current route, even if the mount is tainted, because its leases must still be revoked.
@@ -208,7 +210,7 @@ class Router:
     def _create_route(self, mount: Mount) -> Route:
         if self._is_closed:
             raise Sealed
-        kind, engine = self._make(mount)
+        kind, engine = self._create_engine(mount)
         paths = kind.paths_for(mount) if kind.paths_for is not None else kind.paths
         path_table = self._tables.get(id(paths))
         if path_table is None or path_table[0].paths is not paths:

@@ -49,10 +49,10 @@ def build_default_mounts(now: float) -> list[Mount]:
 class MountTable:
     """The mounts, read through the barrier and cached until the table's generation changes.
 
-    `limits_usual` are the server's default lease limits, which a mount may override.
+    `default_limits` are the server's default lease limits, which a mount may override.
     """
 
-    def __init__(self, scope: Scope, limits_usual: TTLLimits, child_names: StorageView | None = None) -> None:
+    def __init__(self, scope: Scope, default_limits: TTLLimits, child_names: StorageView | None = None) -> None:
         """Create the table without reading anything, because the barrier may be sealed.
 
         `child_names` has a key for each child namespace. No mount's path may start with such a name.
@@ -60,7 +60,7 @@ class MountTable:
         self._child_names = child_names
         self._scope = scope
         self._view = scope.view("core/")
-        self.limits_usual = limits_usual
+        self.default_limits = default_limits
         self.trash = MountTrash(scope.view)
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
@@ -107,8 +107,8 @@ class MountTable:
 
     def get_mount_ttl_limits(self, mount: Mount) -> TTLLimits:
         """Return the mount's lease TTL limits. A mount may exceed the server's maximum."""
-        usual = self.limits_usual
-        return TTLLimits(mount.config.default_lease_ttl or usual.default, mount.config.max_lease_ttl or usual.max)
+        defaults = self.default_limits
+        return TTLLimits(mount.config.default_lease_ttl or defaults.default, mount.config.max_lease_ttl or defaults.max)
 
     async def add(self, mount: Mount) -> None:
         """Add a mount to the table. Raises BadRequest if its path is in use."""
@@ -178,9 +178,9 @@ class MountTable:
 
 
 def _require_free_path(path: str, paths: Iterable[str]) -> None:
-    for taken in paths:
-        if taken.startswith(path) or path.startswith(taken):
-            raise BadRequest(f"path is already in use at {taken.removeprefix('auth/')}")
+    for existing in paths:
+        if existing.startswith(path) or path.startswith(existing):
+            raise BadRequest(f"path is already in use at {existing.removeprefix('auth/')}")
 
 
 def build_no_route_error(path: str) -> NotFound:

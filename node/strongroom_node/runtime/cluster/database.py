@@ -58,8 +58,8 @@ class DatabaseBackend(ClusterComponents):
 
     def __init__(self, store: DatabaseStore, core: "Core", hooks: GatewayHooks, lock: ConsulLock | None = None) -> None:
         """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
-        facts = build_node_info(store.settings.node_id, core)
-        super().__init__(store, facts, build_hooks(core, hooks), store.forward, time.monotonic)
+        node_info = build_node_info(store.settings.node_id, core)
+        super().__init__(store, node_info, build_hooks(core, hooks), store.forward, time.monotonic)
         self.store, self.log = store, store.log
         self.restorer = SnapshotRestorer(
             store, store.restoration, self, core.seal_manager.key_store, self.get_active_address
@@ -216,12 +216,14 @@ class DatabaseBackend(ClusterComponents):
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
     async def _prune_roster(self) -> None:
-        began = time.monotonic()
+        started_at = time.monotonic()
         while True:
             await asyncio.sleep(ROSTER_EXPIRY_SECONDS / 10)
             for node_id in self.roster.all():
-                silence = self.roster.silence_seconds(node_id)
-                if (time.monotonic() - began if silence is None else silence) > ROSTER_EXPIRY_SECONDS:
+                silence_seconds = self.roster.silence_seconds(node_id)
+                if silence_seconds is None:
+                    silence_seconds = time.monotonic() - started_at
+                if silence_seconds > ROSTER_EXPIRY_SECONDS:
                     await self.roster.delete_record(node_id)
                     _log.info("node record deleted after prolonged inactivity", node_id=node_id)
 
@@ -238,8 +240,8 @@ class DatabaseBackend(ClusterComponents):
         return {node: record.cluster_address.removeprefix("https://") for node, record in records.items()}
 
     def _has_recent_echo(self, node_id: str) -> bool:
-        silence = self.roster.silence_seconds(node_id)
-        return silence is not None and silence < 10 * ECHO_INTERVAL_SECONDS
+        silence_seconds = self.roster.silence_seconds(node_id)
+        return silence_seconds is not None and silence_seconds < 10 * ECHO_INTERVAL_SECONDS
 
     def _after_apply(self, _index: int) -> None:
         """React to applied entries, which may contain new keys or the initialization."""
@@ -307,8 +309,8 @@ class DatabaseBackend(ClusterComponents):
         """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
         descriptions = []
         for node_id, record in sorted(self.roster.all().items()):
-            silence = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
-            heard_at = None if silence is None else self._core.now() - silence
+            silence_seconds = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
+            heard_at = None if silence_seconds is None else self._core.now() - silence_seconds
             node = format_node(record, heard_at, is_active=node_id == self.log.leader)
             descriptions.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
         return descriptions

@@ -55,9 +55,9 @@ class ClusterJoiner:
             return True
         for target in targets:
             target.validate()
-        asking = self._request_invitation(targets, non_voter=non_voter)
+        client = self._request_invitation(targets, non_voter=non_voter)
         try:
-            await self._request_from_target(asking)
+            await self._request_from_target(client)
         except _REASONS as error:
             if not retries:
                 raise BadRequest(f"failed to join raft cluster: {error}") from error
@@ -81,9 +81,9 @@ class ClusterJoiner:
 
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""
-        asking = self._request_invitation(targets, non_voter=non_voter)
+        client = self._request_invitation(targets, non_voter=non_voter)
         self._seal_manager.asks_to_join = True
-        self._background.start("joining", lambda: self._retry_join(asking))
+        self._background.start("joining", lambda: self._retry_join(client))
 
     async def stop(self) -> None:
         """Stop retrying."""
@@ -93,15 +93,15 @@ class ClusterJoiner:
         settings = self._store.settings
         return JoinClient(JoinCandidate(settings.node_id, settings.address, non_voter, LATEST_FORMAT), targets)
 
-    async def _request_from_target(self, asking: JoinClient) -> None:
-        invitation = await asking.request_invitation()
+    async def _request_from_target(self, client: JoinClient) -> None:
+        invitation = await client.request_invitation()
         self._repeats.log(_log.info, "join invitation received", address=invitation.address, seal=invitation.seal_kind)
-        await self._seal_manager.accept_invitation(PendingMember(asking, invitation, self._store))
+        await self._seal_manager.accept_invitation(PendingMember(client, invitation, self._store))
 
-    async def _retry_join(self, asking: JoinClient) -> None:
+    async def _retry_join(self, client: JoinClient) -> None:
         while not self._seal_manager.is_initialized:
             try:
-                await self._request_from_target(asking)
+                await self._request_from_target(client)
             except _REASONS as error:
                 self._repeats.log(_log.info, "join failed; retrying", reason=str(error))
                 await asyncio.sleep(RETRY_INTERVAL_SECONDS)

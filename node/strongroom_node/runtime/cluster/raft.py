@@ -24,9 +24,9 @@ class RaftBackend(RaftCluster):
     """A Raft cluster as used by the node's lifecycle; implements `ClusterBackend`."""
 
     def __init__(self, store: RaftStore, core: "Core", hooks: GatewayHooks) -> None:
-        facts = build_node_info(store.settings.node_id, core)
+        node_info = build_node_info(store.settings.node_id, core)
         super().__init__(
-            store, facts, build_hooks(core, hooks), events=core, autopilot_seconds=core.config.autopilot_seconds
+            store, node_info, build_hooks(core, hooks), events=core, autopilot_seconds=core.config.autopilot_seconds
         )
         self._core = core
         self._readiness = ReadinessProbe(store.log)

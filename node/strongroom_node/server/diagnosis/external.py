@@ -35,9 +35,9 @@ def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
         address = target.api_address
         if not address or address == config.api_addr:
             continue
-        parts = urlsplit(address)
+        url = urlsplit(address)
         try:
-            socket.create_connection((parts.hostname, parts.port or API_PORT), CONNECT_TIMEOUT_SECONDS).close()
+            socket.create_connection((url.hostname, url.port or API_PORT), CONNECT_TIMEOUT_SECONDS).close()
         except OSError as error:
             reason = error.strerror or "no answer"
             repair = "Start that node, or correct retry_join. Otherwise check DNS and the firewall between the nodes."
@@ -88,8 +88,8 @@ def check_seal(config: ServerConfig) -> Iterator[Finding]:
             return await seal.health()
 
     try:
-        found = asyncio.run(health())
+        seal_health = asyncio.run(health())
     except TimeoutError:
-        found = SealHealth(is_healthy=False, reason="no answer")
-    if not found.is_healthy:
-        yield failure("seal", f'"{seal.kind}" does not work: {found.reason}', repair)
+        seal_health = SealHealth(is_healthy=False, reason="no answer")
+    if not seal_health.is_healthy:
+        yield failure("seal", f'"{seal.kind}" does not work: {seal_health.reason}', repair)

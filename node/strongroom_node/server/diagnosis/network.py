@@ -98,11 +98,11 @@ def is_valid_for_host(certificate: x509.Certificate, host: str) -> bool:
 def _parse_host(address: str) -> str:
     """Return the host of a URL or a bare address, or an empty string if it has none or is malformed."""
     try:
-        parts = urlsplit(address if "://" in address else f"//{address}")
-        port = parts.port
+        url = urlsplit(address if "://" in address else f"//{address}")
+        port = url.port
     except ValueError:
         return ""
-    return "" if port == 0 else parts.hostname or ""
+    return "" if port == 0 else url.hostname or ""
 
 
 def check_addresses(config: ServerConfig) -> Iterator[Finding]:

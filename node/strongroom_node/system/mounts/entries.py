@@ -161,7 +161,7 @@ def _merge_config(components: Components, mount: Mount, fields: dict[str, Any]) 
     if lockout := fields.get("user_lockout_config"):
         changes["user_lockout"] = _merge_lockout(mount.config.user_lockout, lockout)
     config = msgspec.structs.replace(mount.config, **changes)
-    if config.default_lease_ttl > (config.max_lease_ttl or components.mounts.limits_usual.max):
+    if config.default_lease_ttl > (config.max_lease_ttl or components.mounts.default_limits.max):
         raise BadRequest("given default lease TTL greater than given max lease TTL")
     return config
 
