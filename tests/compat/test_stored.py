@@ -1,12 +1,16 @@
 """Records that the first release wrote are read as it read them, and by the class that they belong to."""
 
 import json
+import subprocess
+import sys
 from base64 import b64decode
 from pathlib import Path
 
 import msgspec
 import pytest
 from support.harness.node import running_node
+from support.samples.stored import has_all
+from support.servers.released import ReleaseMissing, unpack
 
 from strongroom_cluster.autopilot import AutopilotConfig
 from strongroom_node.audit.anchors import Anchor
@@ -29,15 +33,6 @@ OF_A_CLUSTER = {
     "core/audit/devices": (dict[str, AuditDevice], None),
     "core/audit/chains/c/2023-11-14": (Anchor, {"node": "n1", "device": "file/", "number": 7, "hash": "h"}),
 }
-
-
-def has_all(found, expected):
-    """Whether an answer has everything that it had. Later versions may add fields, and nothing else."""
-    if isinstance(expected, dict):
-        return isinstance(found, dict) and all(has_all(found.get(name), value) for name, value in expected.items())
-    if isinstance(expected, list):
-        return isinstance(found, list) and len(found) == len(expected) and all(map(has_all, found, expected))
-    return found == expected
 
 
 @pytest.fixture
@@ -94,3 +89,15 @@ async def test_leases_of_the_first_release_have_owners(old):
     owners = (await old.request("list", "sys/leases/owners")).data["key_info"]
     assert "unknown" not in owners
     assert sum(owner["leases"] for owner in owners.values()) == sum(path.startswith("lease/id/") for path in RECORDS)
+
+
+@pytest.mark.integration
+def test_recorder_still_runs_inside_the_first_release(tmp_path):
+    try:
+        unpack(tmp_path)
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    recorder = Path(__file__).parents[1] / "vectors/make_stored.py"
+    recording = json.loads(subprocess.run([sys.executable, recorder], stdout=subprocess.PIPE, check=True).stdout)
+    assert len(recording["records"]) == len(RECORDS)
+    assert len(recording["answers"]) == len(STORED["answers"])
