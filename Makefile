@@ -140,6 +140,10 @@ ui: $(READY) ## Test the web UI in a browser (needs Chromium)
 promises: $(READY) ## Check the interfaces and stored data of earlier releases (needs ../shared/promises, or SHARED=directory)
 	@$(BIN)/python tests/compat/promises.py "$(SHARED)/promises"
 
+.PHONY: release
+release: $(READY) ## Record the snapshot, data directory and interfaces of the current commit in tests/vectors/releases
+	@$(BIN)/python tests/vectors/make_release.py HEAD
+
 # --- Faults and simulations
 
 .PHONY: drill

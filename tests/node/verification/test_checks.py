@@ -4,7 +4,6 @@ import asyncio
 import gzip
 import io
 import json
-import os
 import shutil
 import socket
 from pathlib import Path
@@ -24,7 +23,7 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StoreFull
 from strongroom_storage.seal.errors import SealUnavailable
 
-RELEASES = Path(os.environ.get("STRONGROOM_SHARED", Path(__file__).parents[4] / "shared")) / "promises"
+RELEASES = Path(__file__).parents[2] / "vectors/releases"
 
 
 class Terminal(io.StringIO):
@@ -249,16 +248,18 @@ def test_a_terminal_gets_a_progress_bar_and_a_summary(verify, sample):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("release", ["3d9ad31", "7ce299e"])
-def test_a_released_snapshot_with_every_engine_boots_without_a_connection(verify, release):
+@pytest.mark.parametrize(
+    ("release", "secret_count", "namespace_count"), [("3d9ad31", 2, 1), ("7ce299e", 2, 1), ("64e7ff1", 3, 3)]
+)
+def test_a_released_snapshot_with_every_engine_boots_without_a_connection(
+    verify, release, secret_count, namespace_count
+):
     folder = RELEASES / release
-    if not folder.exists():
-        pytest.skip(f"{folder} does not exist")
-    shares = json.loads((folder / "answers.json").read_text())["keys"]
+    shares = json.loads((folder / "responses.json").read_text())["shares"]
     verdict = verify((folder / "state.snap").read_bytes(), "-unseal-keys", "-boot", stdin="\n".join(shares))
-    assert (verdict.result, verdict.error, verdict.secrets) == ("good", "", 123)
-    assert verdict.booted_mounts == verdict.mounts - 1  # all but sys/
-    assert verdict.boot_reads > 60
+    assert (verdict.result, verdict.error, verdict.secrets) == ("good", "", secret_count)
+    assert verdict.booted_mounts == verdict.mounts - namespace_count  # all but each namespace's sys/
+    assert verdict.boot_reads > 50
 
 
 @pytest.mark.integration

@@ -20,10 +20,10 @@ from strongroom_node.seals.registry import create_seal
 class RaftNode:
     """One unsealed node. `failures` is what stopped it."""
 
-    def __init__(self, folder: Path, seal=None, now=time.time, **config) -> None:
+    def __init__(self, folder: Path, seal=None, now=time.time, node_id="n0", **config) -> None:
         address = f"127.0.0.1:{free_port()}"
         self.failures: list[BaseException] = []
-        settings = RaftSettings("n0", "127.0.0.1", int(address.rpartition(":")[2]), address)
+        settings = RaftSettings(node_id, "127.0.0.1", int(address.rpartition(":")[2]), address)
         store = open_raft_store(folder, settings, on_failure=self.failures.append)
         config = {"api_addr": "http://127.0.0.1:1", "cluster_addr": f"https://{address}", **config}
         self.core = create_core(

@@ -7,7 +7,7 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[3]
 FIRST = "3d9ad31"
-LAYERS = ("storage", "cluster", "node")
+LAYERS = ("storage", "cluster", "node", "client")
 
 
 class ReleaseMissing(Exception):
@@ -16,14 +16,16 @@ class ReleaseMissing(Exception):
 
 def unpack(folder: Path, commit: str = FIRST) -> Path:
     """Put a release into an empty folder; its command. Raises ReleaseMissing."""
-    archived = subprocess.run(
-        ["git", "archive", "--format=tar", commit, *LAYERS], cwd=PROJECT, capture_output=True, check=False
+    listing = subprocess.run(
+        ["git", "ls-tree", "--name-only", commit, *LAYERS], cwd=PROJECT, capture_output=True, text=True, check=False
     )
-    if archived.returncode:
+    if listing.returncode:
         raise ReleaseMissing(
             f"commit {commit} is not in this copy of the repository; `git fetch --unshallow` brings it"
         )
-    subprocess.run(["tar", "-x", "-C", folder], input=archived.stdout, check=True)
+    layers = listing.stdout.split()  # the first releases have no `client`
+    archive = subprocess.check_output(["git", "archive", "--format=tar", commit, *layers], cwd=PROJECT)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
     command = folder / "strongroom"
     paths = ":".join(str(folder / layer) for layer in LAYERS)
     command.write_text(

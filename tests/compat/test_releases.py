@@ -1,0 +1,101 @@
+"""Each release's data directory and snapshot open with the same contents, and its interfaces remain.
+
+`tests/vectors/make_release.py` recorded them with the release's own code.
+"""
+
+import json
+import tarfile
+import time
+from contextlib import asynccontextmanager
+from functools import cache
+from pathlib import Path
+
+import msgspec
+import pytest
+from support.harness.clocks import wait_until
+from support.harness.raft_node import Body, RaftNode, running_raft_node
+from support.samples.stored import has_all
+from support.suites.interfaces import list_local_interfaces, list_routes, parse_interfaces
+
+RELEASES = sorted(Path(__file__).parents[1].joinpath("vectors/releases").iterdir())
+
+pytestmark = [pytest.mark.integration, pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)]
+
+list_current_interfaces = cache(list_local_interfaces)
+
+
+@pytest.fixture
+def recording(release):
+    return json.loads((release / "responses.json").read_text())
+
+
+def create_clock(recording):
+    """Return a clock that resumes at the time of the recording, when none of its tokens and leases had expired."""
+    offset = recording["time"] + 1 - time.monotonic()
+    return lambda: time.monotonic() + offset
+
+
+async def unseal(node, recording):
+    (node.share,) = recording["shares"]
+    node.token = recording["token"]
+    await node.unseal()
+
+
+@asynccontextmanager
+async def open_data_directory(release, recording, directory):
+    with tarfile.open(release / "data.tar.xz") as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        archive.extractall(directory)
+    node = RaftNode(directory / "data", now=create_clock(recording), api_addr=recording["address"], node_id="one")
+    await node.core.start()
+    try:
+        await unseal(node, recording)
+        yield node
+    finally:
+        await node.core.stop()
+
+
+async def request_json(node, path, body=None):
+    path, _, query = path.partition("?")
+    operation = "list" if query == "list=true" else "read" if body is None else "update"
+    response = await node.request(operation, path, body=body or {})
+    return json.loads(msgspec.json.encode(response.data) if response.raw is None else response.raw.body)
+
+
+async def assert_contents_are_unchanged(node, recording):
+    differences = []
+    for read in recording["reads"]:
+        data = await request_json(node, read["path"], read["body"])
+        if not has_all(data, read["data"]):
+            differences.append((read["path"], read["data"], data))
+    assert differences == []
+    for path, credentials in {
+        "auth/userpass/login/ann": {"password": "pw-ann-1"},
+        "auth/approle/login": {"role_id": "web-role-id", "secret_id": "web-secret-id"},
+    }.items():
+        assert "team" in (await node.request("update", path, token="", body=credentials)).auth.policies
+
+
+def find_missing_interfaces(release, current):
+    released = parse_interfaces((release / "interfaces.txt").read_text())
+    return {
+        name: members - current.get(name, set())
+        for name, members in released.items()
+        if name not in current or not members <= current[name]
+    }
+
+
+async def test_data_directory_opens_unchanged_and_all_interfaces_remain(release, recording, tmp_path):
+    async with open_data_directory(release, recording, tmp_path) as node:
+        await assert_contents_are_unchanged(node, recording)
+        routes = list_routes(await request_json(node, "sys/internal/specs/openapi"))  # of the release's mounts
+    assert find_missing_interfaces(release, routes | list_current_interfaces()) == {}
+
+
+async def test_snapshot_restores_unchanged_into_a_new_cluster(release, recording, tmp_path):
+    async with running_raft_node(tmp_path, now=create_clock(recording), api_addr=recording["address"]) as node:
+        snapshot = Body((release / "state.snap").read_bytes())
+        await node.request("update", "sys/storage/raft/snapshot-force", upload=snapshot)
+        await wait_until(lambda: node.core.seal_manager.is_sealed)
+        await unseal(node, recording)
+        await assert_contents_are_unchanged(node, recording)

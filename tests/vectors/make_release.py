@@ -1,0 +1,157 @@
+"""Record a release for `tests/compat/test_releases.py`: `python tests/vectors/make_release.py COMMIT`.
+
+The commit's own code runs as a Raft node, from the repository's history. `releases/COMMIT/` receives its data
+directory, a snapshot, its responses to reads, and its interfaces. The keys and tokens open only this data.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import tarfile
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from support.samples.stored import CERTIFICATE, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids
+from support.servers import released
+from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, create_offline_environment, running_production
+from support.suites import interfaces
+
+STRICTER_WRITES = {
+    "auth/kubernetes/config": {
+        **WRITES["auth/kubernetes/config"],
+        "kubernetes_ca_cert": CERTIFICATE.public_bytes(PEM).decode(),
+    },
+    "auth/token/roles/batch": {"allowed_policies": ["team"], "orphan": True},
+}
+"""Replacements for the writes that lead to an error after the first release."""
+
+
+class Client:
+    def __init__(self, address):
+        self.address = address
+        self.token = ""
+        self.last_error = b""
+
+    def send(self, path, body=None):
+        """POST a body, or GET without one. Return the response's bytes, or None for a 4xx status."""
+        headers = {"X-Vault-Token": self.token} | ({"X-Vault-Wrap-TTL": "1h"} if path == "sys/wrapping/wrap" else {})
+        content = None if body is None else json.dumps(body).encode()
+        try:
+            with urllib.request.urlopen(urllib.request.Request(f"{self.address}/v1/{path}", content, headers)) as reply:
+                return reply.read()
+        except urllib.error.HTTPError as error:
+            with error:
+                if error.code >= 500:
+                    raise
+                self.last_error = error.read()
+                return None
+
+    def request(self, path, body=None):
+        content = self.send(path, body)
+        if content is None:
+            raise SystemExit(f"the release rejected {path}: {self.last_error.decode()}")
+        return json.loads(content or "{}")
+
+    def initialize(self):
+        """Initialize and unseal the node, and return the unseal key shares."""
+        response = self.request("sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        self.token = response["root_token"]
+        self.request("sys/unseal", {"key": response["keys_base64"][0]})
+        deadline = time.monotonic() + START_SECONDS_MAX
+        while not self.request("sys/leader")["is_self"]:
+            if time.monotonic() > deadline:
+                raise SystemExit("the release did not become active")
+            time.sleep(POLL_SECONDS)
+        return response["keys_base64"]
+
+
+def populate(client):
+    """Send the writes, and return the requests that read their results, as pairs of path and body."""
+    ids = {}
+    responses = {}
+    for path, body in (WRITES | STRICTER_WRITES).items():
+        responses[path] = client.request(path.strip(), insert_ids(body, ids))
+        data = responses[path].get("data") or {}
+        ids[path] = data.get("id") or data.get("method_id")
+        if path == "sys/auth/userpass":
+            ids["userpass"] = client.request("sys/auth")["data"]["userpass/"]["accessor"]
+    later_paths = list(LATER_READS)
+    for group in LATER_WRITES:
+        first_write, *writes = group.items()
+        if client.send(*first_write) is not None:
+            for write in writes:
+                client.request(*write)
+            later_paths += [path for path in group if "sys/mounts/" not in path and "sys/auth/" not in path]
+    ciphertext = client.request("transit/encrypt/aes", {"plaintext": "b2xk"})["data"]["ciphertext"]
+    return [
+        *((path, None) for path in READS if not path.startswith("totp/code/")),  # a code depends on the time
+        *((path, None) for path in later_paths if client.send(path)),
+        ("auth/token/lookup", {"token": "of-ann"}),
+        ("auth/token/lookup", {"token": "periodic"}),
+        ("auth/token/lookup", {"token": responses["auth/token/create/batch"]["auth"]["client_token"]}),
+        ("sys/leases/lookup", {"lease_id": responses["ssh/creds/otp"]["lease_id"]}),
+        ("sys/wrapping/lookup", {"token": responses["sys/wrapping/wrap"]["wrap_info"]["token"]}),
+        ("auth/approle/role/web/secret-id/lookup", {"secret_id": "web-secret-id"}),
+        ("transit/decrypt/aes", {"ciphertext": ciphertext}),
+    ]
+
+
+def record_read(client, path, body):
+    response = client.request(path, body)
+    data = response.get("data", response)
+    if path.endswith("/lookup"):
+        data.pop("ttl", None)  # counts down
+    return {"path": path, "body": body, "data": data}
+
+
+def list_local_interfaces(source):
+    environment = {**os.environ, "PYTHONPATH": ":".join(str(source / layer) for layer in released.LAYERS)}
+    text = subprocess.check_output([sys.executable, "-P", interfaces.__file__], env=environment, text=True)
+    return interfaces.parse_interfaces(text)
+
+
+def remove_owner(member):
+    member.uid = member.gid = 0
+    member.uname = member.gname = ""
+    return member
+
+
+def record(commit, work, output):
+    command = released.unpack(work, commit)
+    with running_production(work / "server", binary=command) as server:
+        client = Client(server.address)
+        shares = client.initialize()
+        reads = [record_read(client, path, body) for path, body in populate(client)]
+        routes = interfaces.list_routes(client.request("sys/internal/specs/openapi"))
+        snapshot = client.send("sys/storage/raft/snapshot")
+    listing = interfaces.format_interfaces(routes | list_local_interfaces(work))
+    header = json.dumps({"time": int(time.time()), "address": server.address, "shares": shares, "token": client.token})
+    lines = ",\n".join(json.dumps(read, sort_keys=True, separators=(",", ":")) for read in reads)
+    output.mkdir(parents=True)
+    (output / "responses.json").write_text(f'{header[:-1]}, "reads": [\n{lines}\n]}}\n')  # one line per read
+    (output / "interfaces.txt").write_text(listing)
+    (output / "state.snap").write_bytes(snapshot)
+    with tarfile.open(output / "data.tar.xz", "w:xz") as archive:
+        archive.add(work / "server/data", "data", filter=remove_owner)
+
+
+def main(revision):
+    full_commit = subprocess.check_output(["git", "rev-parse", "--verify", revision], cwd=released.PROJECT, text=True)
+    commit = full_commit[:7]
+    output = Path(__file__).with_name("releases") / commit
+    if output.exists():
+        raise SystemExit(f"{output} exists, and a release is recorded only once")
+    with tempfile.TemporaryDirectory() as work, create_offline_environment() as offline:
+        os.environ.update(offline)
+        record(commit, Path(work), output)
+    print(f"recorded {output}")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
