@@ -22,7 +22,10 @@ def prepare(drill: Drill) -> None:
 
 def count_leaderships(drill: Drill) -> int:
     """Return how often a node has become active, according to the logs."""
-    return sum(len(re.findall(r"(?m)(?:raft: elected leader|database: leadership acquired): ", node.log)) for node in drill.cluster)
+    return sum(
+        len(re.findall(r"(?m)(?:raft: elected leader|database: leadership acquired): ", node.log))
+        for node in drill.cluster
+    )
 
 
 async def stall_loops(drill: Drill) -> None:
