@@ -535,3 +535,13 @@ async def test_a_long_policy_is_read_before_it_is_needed(node):
     with pauses() as found:
         assert isinstance(await node.expect_error("read", "secret/data/x", token), errors.PolicyDenied)
     assert found.longest < 0.1  # all at once take 0.3 s
+
+
+async def test_unauthenticated_path_ignores_a_token_outside_its_cidrs_or_of_a_disabled_entity(node):
+    await node.request("update", "auth/token/roles/r", token_bound_cidrs="10.0.0.0/8", allowed_entity_aliases="ann")
+    auth = (await node.request("update", "auth/token/create/r", policies=["default"], entity_alias="ann")).auth
+    request = ("read", "sys/wrapping/pubkey", auth.client_token)  # only an authenticated caller may wrap a response
+    assert (await node.request(*request, wrap=60.0, address="10.0.0.1")).wrap_info
+    assert isinstance(await node.expect_error(*request, wrap=60.0, address="11.0.0.1"), errors.PermissionDenied)
+    await node.request("update", f"identity/entity/id/{auth.entity_id}", disabled=True)
+    assert isinstance(await node.expect_error(*request, wrap=60.0, address="10.0.0.1"), errors.PermissionDenied)

@@ -248,3 +248,8 @@ async def test_revoking_a_batch_token_fails_instead_of_appearing_to_succeed(node
     caller = token if path == "revoke-self" else "root"
     error = await node.expect_error("update", f"auth/token/{path}", caller, token=token)
     assert error.messages == ("batch tokens cannot be revoked",)
+
+
+async def test_non_renewable_token_with_a_ttl_is_not_renewed(node):
+    token = (await create_token(node, policies=["default"], ttl="1h", renewable=False)).client_token
+    assert (await node.expect_error("update", "auth/token/renew-self", token)).messages == ("lease is not renewable",)
