@@ -44,7 +44,7 @@ async def test_aws_signs_with_the_environments_keys_and_never_sends_the_secret(s
     assert "MARKED" not in repr((body, headers))
 
 
-async def test_a_removed_file_is_remembered_until_a_new_one_appears(scripted, session, tmp_path):
+async def test_a_removed_credential_file_stays_cached_until_a_new_one_appears(scripted, session, tmp_path):
     file = tmp_path / "secret-id"
     scripted.script("auth/approle/login", GRANTED)
     method = auth.approle("r", secret_id_file=file, remove_secret_id_file=True)
@@ -63,13 +63,13 @@ async def test_a_removed_file_is_remembered_until_a_new_one_appears(scripted, se
     [(b" \n", "is empty"), (b"MARKED\xe9", "not text in UTF-8$"), (b"a" * (2 << 20), "longer")],
     ids=range(3),
 )
-async def test_an_unusable_file_is_named_with_the_cause(session, tmp_path, content, reason):
+async def test_an_unusable_credential_file_is_reported_with_the_cause(session, tmp_path, content, reason):
     (tmp_path / "jwt").write_bytes(content)
     with pytest.raises(CredentialsUnavailable, match=f"cannot read the JWT from {tmp_path}/jwt: .*{reason}"):
         await auth.jwt(jwt_file=tmp_path / "jwt").log_in(session)
 
 
-async def test_a_login_that_needs_mfa_says_so(scripted, session):
+async def test_a_login_that_requires_mfa_raises_credentials_unavailable(scripted, session):
     scripted.script("auth/userpass/login/ann", respond(body={"auth": {"mfa_requirement": {"mfa_request_id": "1"}}}))
     with pytest.raises(CredentialsUnavailable, match="requires MFA"):
         await auth.userpass("ann", "pw").log_in(session)

@@ -81,7 +81,7 @@ async def test_writes_and_a_watch_continue_on_another_node_when_the_leader_is_ki
     assert seen == sorted(set(seen))
 
 
-async def test_a_node_without_a_quorum_says_that_nothing_was_written(cluster, server, name):
+async def test_a_node_without_a_quorum_reports_that_nothing_was_written(cluster, server, name):
     survivor = cluster.standbys()[0]
     async with Client(cluster.get_tls_address(survivor), retries=0) as client:
         for node in cluster:

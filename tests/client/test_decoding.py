@@ -8,7 +8,7 @@ TEXT = 'path "a" {}\n# Grüße\n'
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
-def test_a_document_is_read_in_the_encoding_it_names(encoding: str) -> None:
+def test_document_is_decoded_according_to_its_byte_order_mark(encoding: str) -> None:
     assert decode_document(TEXT.encode(encoding), "p.hcl") == TEXT
     assert decode_document("\ufeffa".encode("utf-16-be"), "p.hcl") == "a"
     assert decode_document(TEXT.replace("\n", "\r").encode(encoding), "p.hcl") == TEXT
@@ -22,14 +22,14 @@ def test_a_document_is_read_in_the_encoding_it_names(encoding: str) -> None:
         (b"\xff\xfea", "p.hcl is not UTF-16: line 1 has the byte 0x61"),
     ],
 )
-def test_the_cause_is_named_with_its_line(content: bytes, reason: str) -> None:
+def test_decoding_error_names_the_cause_and_the_line(content: bytes, reason: str) -> None:
     with pytest.raises(ValueError, match=r"p\.hcl") as refused:
         decode_document(content, "p.hcl")
     assert str(refused.value) == reason
 
 
 @given(st.binary(max_size=40))
-def test_a_value_has_every_byte_or_is_refused(content: bytes) -> None:
+def test_value_is_decoded_losslessly_or_rejected(content: bytes) -> None:
     try:
         content.decode()
     except UnicodeDecodeError:

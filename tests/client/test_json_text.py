@@ -17,12 +17,12 @@ VALUES = st.recursive(
 
 @pytest.mark.integration
 @given(VALUES)
-def test_it_writes_what_the_standard_library_writes(value: object) -> None:
+def test_json_output_equals_that_of_the_standard_library(value: object) -> None:
     assert write_json(value) == json.dumps(value, ensure_ascii=False, separators=(",", ":"))
     assert write_json(value, "  ") == json.dumps(value, ensure_ascii=False, indent=2)
 
 
-def test_numbers_stay_as_they_were_written() -> None:
+def test_numbers_keep_their_original_text() -> None:
     text = '{"a":1.10,"b":[1E5,1e400,-0.0],"c":123456789012345678901234567890,"d":0.12345678901234567890}'
     assert write_json(read_json(text)) == text
     with pytest.raises(ValueError, match="NaN is no number in JSON"):
@@ -37,19 +37,19 @@ def test_numbers_stay_as_they_were_written() -> None:
         ({"Gr\udcfcn": "x"}, r"Gr\udcfcn"),
     ],
 )
-def test_nothing_is_sent_in_place_of_what_utf8_cannot_hold(body: dict[str, object], name: str) -> None:
+def test_text_that_utf8_cannot_encode_is_rejected(body: dict[str, object], name: str) -> None:
     with pytest.raises(ContentInvalid) as refused:
         encode_json(body)
     assert str(refused.value).startswith(f'The value of "{name}" is not UTF-8 and would be changed')
 
 
-def test_a_query_is_refused_as_a_body_is() -> None:
+def test_unencodable_query_is_rejected_like_a_body() -> None:
     with pytest.raises(ContentInvalid, match='"a" is not UTF-8'):
         encode_query({"a": "\udcff"})
 
 
 @pytest.mark.integration
-def test_a_body_nested_too_deeply_is_refused() -> None:
+def test_too_deeply_nested_body_is_rejected() -> None:
     value: object = "x"
     for _ in range(100_000):
         value = [value]

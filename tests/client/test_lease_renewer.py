@@ -20,7 +20,7 @@ def grant(ttl: int) -> bytes:
 
 @pytest.mark.integration
 @given(st.integers(1, 10**9), st.booleans(), st.floats(0, 1, exclude_max=True), st.floats(0, 1))
-def test_something_is_due_before_every_expiry(ttl, is_renewable, random, threshold):
+def test_renewal_or_replacement_is_scheduled_before_every_expiry(ttl, is_renewable, random, threshold):
     lifetime = Lifetime(5, ttl, is_renewable)
     assert 5 < lifetime.compute_due_time(random, threshold) < lifetime.expires_at
 
@@ -45,7 +45,7 @@ async def test_an_outage_ends_the_lease_only_at_its_expiry(scripted, session, cl
     assert await task is ReplaceReason.EXPIRED
 
 
-async def test_a_fixed_lease_is_replaced_at_the_threshold(scripted, session, clock, start):
+async def test_a_nonrenewable_lease_is_replaced_at_the_threshold(scripted, session, clock, start):
     clock.jitter = 0.5
     task = start(LeaseRenewer(session, "db/1", 100, is_renewable=False, threshold=0.7).run())
     await clock.skip(70)

@@ -69,7 +69,7 @@ async def test_a_rejection_is_final_and_has_the_servers_messages(scripted, clien
     assert (failure.value.status, failure.value.is_transient, len(scripted.requests)) == (status, False, 1)
 
 
-async def test_the_page_of_an_intermediary_stays_out_of_the_error(scripted, client):
+async def test_the_error_page_of_a_proxy_is_omitted_from_the_error(scripted, client):
     scripted.script("a", lambda request: respond(400, b"<html>" + request.body))
     with pytest.raises(RequestRejected) as failure:
         await client.request("PUT", "a", {"password": "MARKED"})
@@ -91,7 +91,7 @@ async def test_a_stale_standby_is_retried_for_two_seconds_even_without_retries(s
     assert client.clock.sleeps == [0.05] * 40
 
 
-async def test_a_write_moves_on_from_unreachable_and_sealed_nodes(scripted):
+async def test_a_write_fails_over_from_unreachable_and_sealed_nodes(scripted):
     scripted.script("a", respond())
     async with ScriptedServer() as sealed:
         sealed.script("a", NO_EFFECT["sealed"])
@@ -147,7 +147,7 @@ async def test_connections_are_limited_and_reused(scripted, client):
     assert (len(scripted.requests), scripted.accepted) == (50, 10)
 
 
-async def test_the_environment_supplies_what_is_not_passed(scripted, monkeypatch):
+async def test_omitted_settings_come_from_the_environment(scripted, monkeypatch):
     for name, value in (("ADDR", scripted.address), ("TOKEN", "t\r"), ("NAMESPACE", "team"), ("MAX_RETRIES", "0")):
         monkeypatch.setenv(f"VAULT_{name}", value)
     scripted.script("auth/token/lookup-self", respond(body={"data": {"ttl": 0}}))
@@ -159,14 +159,14 @@ async def test_the_environment_supplies_what_is_not_passed(scripted, monkeypatch
     assert (request.get_header("X-Vault-Token"), request.get_header("X-Vault-Namespace")) == ("t", "team/")
 
 
-def test_an_explicit_ca_is_verified_whatever_the_environment_says(monkeypatch):
+def test_an_explicit_ca_is_verified_regardless_of_the_environment(monkeypatch):
     monkeypatch.setenv("VAULT_SKIP_VERIFY", "true")
     address = f"http://127.0.0.1:{free_port()}"
     assert Client(address).settings.skip_verify
     assert not Client(address, ca_cert="ca.pem").settings.skip_verify
 
 
-async def test_a_client_that_is_not_open_says_so(scripted):
+async def test_a_request_on_an_unopened_client_raises(scripted):
     with pytest.raises(RuntimeError, match="async with"):
         await Client(scripted.address, login=token("t")).read("secret/a")
 

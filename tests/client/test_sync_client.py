@@ -32,7 +32,7 @@ def client_of(vault: FakeVault, **settings: object) -> SyncClient:
     return SyncClient(Settings(address=vault.address)._replace(**settings), "hvs.secret", sleep=Naps())
 
 
-def test_headers_and_body(vault: FakeVault) -> None:
+def test_request_has_the_configured_headers_and_a_json_body(vault: FakeVault) -> None:
     vault.answer("PUT", "kv/a b", {"data": {}})
     client = client_of(vault, namespace="/team/", wrap_ttl="1m0s", headers=(("Foo", "1"),))
     client.call("PUT", "/kv/a b/", {"k": "<é>"})
@@ -47,13 +47,13 @@ def test_headers_and_body(vault: FakeVault) -> None:
     assert asked.headers["Foo"] == "1"
 
 
-def test_patch_is_a_merge_patch(vault: FakeVault) -> None:
+def test_patch_is_sent_as_a_json_merge_patch(vault: FakeVault) -> None:
     vault.answer("PATCH", "kv/a", {})
     client_of(vault).call("PATCH", "kv/a", {"k": None})
     assert vault.asked[0].headers["Content-Type"] == "application/merge-patch+json"
 
 
-def test_error_text_is_vaults(vault: FakeVault) -> None:
+def test_error_text_matches_vault(vault: FakeVault) -> None:
     vault.answer("GET", "kv/a", {"errors": ["one", "two"]}, status=400)
     with pytest.raises(APIError) as failed:
         client_of(vault).call("GET", "kv/a")
@@ -63,7 +63,7 @@ def test_error_text_is_vaults(vault: FakeVault) -> None:
     assert "hvs.secret" not in str(failed.value)
 
 
-def test_a_refusal_that_has_warnings_only(vault: FakeVault) -> None:
+def test_error_response_with_only_warnings_is_reported(vault: FakeVault) -> None:
     """As for `vault write secret/a` on a K/V engine of version 2."""
     vault.answer("PUT", "secret/a", {"data": None, "warnings": ["Use 'vault kv put'."]}, status=404)
     with pytest.raises(APIError) as failed:
@@ -71,7 +71,7 @@ def test_a_refusal_that_has_warnings_only(vault: FakeVault) -> None:
     assert str(failed.value).endswith("Code: 404. Errors:\n\n* Use 'vault kv put'.")
 
 
-def test_raw_error_and_namespace(vault: FakeVault) -> None:
+def test_error_text_includes_the_raw_body_and_the_namespace(vault: FakeVault) -> None:
     vault.answer("GET", "kv/a", b"<html>", status=502)
     with pytest.raises(APIError) as failed:
         client_of(vault, namespace="ns1").call("GET", "kv/a")
@@ -88,7 +88,7 @@ def test_redirect_is_followed_once_with_the_token_and_the_body(vault: FakeVault)
         assert active.asked[0].json == {"x": 1}
 
 
-def test_a_password_in_the_address_is_sent_there_and_never_shown(vault: FakeVault) -> None:
+def test_password_in_the_address_is_sent_to_that_server_and_never_shown(vault: FakeVault) -> None:
     address = vault.address.replace("://", "://ann:p%40ss@")
     with running_fake() as active:
         vault.answer("GET", "kv/a", status=307, Location=f"{active.address}/v1/kv/a")
@@ -107,7 +107,7 @@ def test_a_password_in_the_address_is_sent_there_and_never_shown(vault: FakeVaul
         assert "40ss" not in str(shown)
 
 
-def test_a_redirect_loop_ends(vault: FakeVault) -> None:
+def test_redirect_loop_terminates(vault: FakeVault) -> None:
     vault.answer("GET", "kv/a", status=307, Location="/v1/kv/a")
     with pytest.raises(APIError, match="nothing was done: the server redirects to /v1/kv/a,") as failed:
         client_of(vault).call("GET", "kv/a")
@@ -122,20 +122,20 @@ def test_redirects_can_be_disabled(vault: FakeVault) -> None:
 
 
 @pytest.mark.parametrize("location", ["file:///etc/passwd", "ftp://127.0.0.1/x", "http://[", "http://a:b/"])
-def test_strange_redirects_are_refused(vault: FakeVault, location: str) -> None:
+def test_invalid_redirect_is_rejected(vault: FakeVault, location: str) -> None:
     vault.answer("GET", "kv/a", status=307, Location=location)
     with pytest.raises(ConnectionFailed, match="unusable redirect"):
         client_of(vault).call("GET", "kv/a")
 
 
-def test_the_token_never_leaves_tls_by_a_redirect() -> None:
+def test_redirect_from_https_to_http_is_rejected() -> None:
     request = SyncClient(Settings(address="https://vault.example:8200"), "s.token").build("GET", "kv/a")
     with pytest.raises(ConnectionFailed, match="protocol downgrade"):
         follow_redirect(request, "http://vault.example:8200/v1/kv/a")
 
 
 @pytest.mark.parametrize("status", [412, 429, 500, 502, 503])
-def test_retries(vault: FakeVault, status: int) -> None:
+def test_retryable_status_is_retried_with_backoff(vault: FakeVault, status: int) -> None:
     vault.answer("GET", "kv/a", {"errors": ["wait"]}, status=status)
     vault.answer("GET", "kv/a", {"errors": ["wait"]}, status=status)
     vault.answer("GET", "kv/a", {"data": {}})
@@ -146,14 +146,14 @@ def test_retries(vault: FakeVault, status: int) -> None:
 
 
 @pytest.mark.parametrize("status", [400, 403, 501])
-def test_no_retry_where_it_cannot_help(vault: FakeVault, status: int) -> None:
+def test_permanent_error_is_not_retried(vault: FakeVault, status: int) -> None:
     vault.answer("GET", "kv/a", {"errors": ["no"]}, status=status)
     with pytest.raises(APIError):
         client_of(vault, retries_max=2).call("GET", "kv/a")
     assert len(vault.asked) == 1
 
 
-def test_no_retries_unless_told(vault: FakeVault) -> None:
+def test_retries_are_disabled_by_default(vault: FakeVault) -> None:
     vault.answer("GET", "kv/a", {"errors": ["sealed"]}, status=503)
     with pytest.raises(APIError):
         client_of(vault).call("GET", "kv/a")
@@ -166,7 +166,7 @@ def closed_port() -> int:
         return int(sock.getsockname()[1])
 
 
-def test_connection_refused() -> None:
+def test_refused_connection_is_reported_in_the_format_of_vault() -> None:
     port = closed_port()
     naps = Naps()
     client = SyncClient(Settings(address=f"http://127.0.0.1:{port}", retries_max=1), "t", sleep=naps)
@@ -178,7 +178,7 @@ def test_connection_refused() -> None:
     assert naps.seconds == [1.0]
 
 
-def test_plain_server_for_a_tls_client(vault: FakeVault) -> None:
+def test_https_request_to_a_plaintext_server_is_reported(vault: FakeVault) -> None:
     client = SyncClient(Settings(address=vault.address.replace("http:", "https:")), "t")
     with pytest.raises(ConnectionFailed, match="server gave HTTP response to HTTPS client") as failed:
         client.call("GET", "kv/a")
@@ -192,7 +192,7 @@ class HangingUp(socketserver.BaseRequestHandler):
         self.request.recv(1000)
 
 
-def test_tls_server_for_a_plain_client() -> None:
+def test_plaintext_request_to_a_tls_server_is_reported() -> None:
     with socketserver.TCPServer(("127.0.0.1", 0), HangingUp) as server:
         threading.Thread(target=server.handle_request, daemon=True).start()
         place = f"127.0.0.1:{server.server_address[1]}"
@@ -202,7 +202,7 @@ def test_tls_server_for_a_plain_client() -> None:
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1:8200", "localhost:8200", "vault.example.com"])
-def test_an_address_without_a_scheme(address: str) -> None:
+def test_address_without_a_scheme_is_reported(address: str) -> None:
     with pytest.raises(SettingsInvalid, match="http:// or https:// is missing"):
         SyncClient(Settings(address=address), "t")
 
@@ -217,7 +217,7 @@ class UnixServer(socketserver.UnixStreamServer, ThreadingHTTPServer):
         return connection, ("unix", 0)
 
 
-def test_unix_socket(tmp_path: Path) -> None:
+def test_request_is_sent_over_a_unix_socket(tmp_path: Path) -> None:
     path = str(tmp_path / "vault.sock")
     with running_fake(UnixServer, server_address=path) as fake:
         fake.answer("GET", "sys/health", {"sealed": False})
@@ -225,7 +225,7 @@ def test_unix_socket(tmp_path: Path) -> None:
         assert response.json() == {"sealed": False}
 
 
-def test_dry_client_sends_nothing_but_questions(vault: FakeVault) -> None:
+def test_dry_run_sends_only_requests_that_are_exempt(vault: FakeVault) -> None:
     vault.answer("GET", "a", {"data": {}})
     client = SyncClient(Settings(address=vault.address), "hvs.secret", is_dry=True)
     client.call("GET", "a", ignore_dry_run=True)
@@ -247,32 +247,32 @@ def test_shell_characters_in_headers_are_escaped(vault: FakeVault) -> None:
 
 
 @pytest.mark.parametrize("body", [b"not json", b"[1]", b"[" * 100_000, b'{"a":' + b"9" * 5000 + b"}"])
-def test_nonsense_answers(vault: FakeVault, body: bytes) -> None:
+def test_malformed_response_raises_response_invalid(vault: FakeVault, body: bytes) -> None:
     vault.answer("GET", "a", body)
     with pytest.raises(ResponseInvalid):
         client_of(vault).call("GET", "a").json()
 
 
 @pytest.mark.parametrize("token", ["a\nb", "a\r\nX-Evil: 1", "a\x00"])
-def test_token_cannot_split_a_request(vault: FakeVault, token: str) -> None:
+def test_token_cannot_inject_headers(vault: FakeVault, token: str) -> None:
     with pytest.raises(SettingsInvalid, match="non-printable") as failed:
         SyncClient(Settings(address=vault.address), token)
     assert token not in str(failed.value)
 
 
 @pytest.mark.parametrize("settings", [{"namespace": "a\r\nb"}, {"headers": (("Foo", "a\nb"),)}])
-def test_settings_cannot_split_a_request(vault: FakeVault, settings: dict[str, object]) -> None:
+def test_settings_cannot_inject_headers(vault: FakeVault, settings: dict[str, object]) -> None:
     with pytest.raises(SettingsInvalid):
         client_of(vault, **settings)
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1:8200", "http://", "file:///x", "http://[::1", "http://a:b", ""])
-def test_bad_addresses(address: str) -> None:
+def test_invalid_address_is_rejected(address: str) -> None:
     with pytest.raises(SettingsInvalid, match="failed to create client: parse"):
         SyncClient(Settings(address=address), "t")
 
 
-def test_environment() -> None:
+def test_settings_are_read_from_the_environment() -> None:
     settings = settings_from_environment(
         {"VAULT_ADDR": "http://v", "BAO_ADDR": "http://b", "VAULT_SKIP_VERIFY": "1", "VAULT_CLIENT_TIMEOUT": "5s"}
         | {"VAULT_MAX_RETRIES": "3", "VAULT_NAMESPACE": "n", "VAULT_MFA": "m:1"},
@@ -285,7 +285,7 @@ def test_environment() -> None:
     assert "m:1" not in repr(settings)
 
 
-def test_variables_from_a_file_have_line_ends() -> None:
+def test_trailing_newlines_in_environment_variables_are_ignored() -> None:
     given = {"ADDR": "https://v:8200 ", "CACERT": "/ca.pem", "SKIP_VERIFY": "true", "CLIENT_KEY": ""}
     settings = settings_from_environment({f"VAULT_{name}": f"{value}\r\n" for name, value in given.items()})
     assert (settings.address, settings.ca_cert) == ("https://v:8200", "/ca.pem")
@@ -293,18 +293,18 @@ def test_variables_from_a_file_have_line_ends() -> None:
 
 
 @pytest.mark.parametrize("name", ["VAULT_SKIP_VERIFY", "VAULT_CLIENT_TIMEOUT", "VAULT_MAX_RETRIES"])
-def test_bad_variables(name: str) -> None:
+def test_unparsable_environment_variable_is_rejected(name: str) -> None:
     with pytest.raises(SettingsInvalid, match="could not parse"):
         settings_from_environment({name: "maybe"})
 
 
-def test_plain_proxy(vault: FakeVault) -> None:
+def test_request_is_sent_through_an_http_proxy(vault: FakeVault) -> None:
     vault.answer("GET", "http://vault.invalid:1234/v1/kv/a", {"data": {"k": 1}})
     client = SyncClient(Settings(address="http://vault.invalid:1234", proxy=vault.address), "t")
     assert client.call("GET", "kv/a").json() == {"data": {"k": 1}}
 
 
-def test_nothing_secret_in_reprs(vault: FakeVault) -> None:
+def test_reprs_contain_no_secret(vault: FakeVault) -> None:
     vault.answer("GET", "a", {"data": {"k": "hidden"}})
     client = client_of(vault)
     response = client.call("GET", "a")
@@ -332,11 +332,11 @@ DATED = {"Date": "Sun, 20 Dec 2026 10:00:00 GMT"}
         (500, {"Retry-After": "7"}, 1.0),
     ],
 )
-def test_the_client_waits_as_long_as_it_is_told(status: int, headers: dict[str, str], seconds: float) -> None:
+def test_retry_delay_follows_retry_after(status: int, headers: dict[str, str], seconds: float) -> None:
     assert compute_retry_delay(0, Response(status, headers, b"")) == seconds
 
 
-def test_what_is_only_good_for_being_wrapped_is_wrapped(vault: FakeVault) -> None:
+def test_wrap_endpoint_gets_a_default_wrap_ttl(vault: FakeVault) -> None:
     vault.answer("PUT", "sys/wrapping/wrap", {"data": {}})
     client_of(vault).call("PUT", "sys/wrapping/wrap", {"a": "b"})
     client_of(vault, wrap_ttl="30s").call("PUT", "/sys/wrapping/wrap", {"a": "b"})

@@ -68,7 +68,7 @@ async def test_an_outage_keeps_the_token_beyond_its_expiry(scripted, renewer, cl
     await wait_until(lambda: renewer.token == "second")
 
 
-async def test_failed_logins_back_off_and_fail_requests_meanwhile(scripted, session, renewer, clock, start):
+async def test_failed_logins_back_off_and_requests_fail_during_the_backoff(scripted, session, renewer, clock, start):
     scripted.script(LOGIN, fail(400, "bad role"), fail(429, Retry_After="9"), DISCONNECT, grant("first"))
     start(renewer.run())
     with pytest.raises(RequestRejected, match=r"login failed: .* bad role"):
@@ -78,7 +78,7 @@ async def test_failed_logins_back_off_and_fail_requests_meanwhile(scripted, sess
     await wait_until(lambda: renewer.token == "first")
 
 
-async def test_exit_on_error_ends_the_renewer(scripted, session):
+async def test_exit_on_error_stops_the_renewer(scripted, session):
     scripted.script(LOGIN, fail(400))
     with pytest.raises(RequestRejected):
         await TokenRenewer(session, approle("role"), exit_on_error=True).run()

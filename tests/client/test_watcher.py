@@ -40,7 +40,7 @@ async def app(server, root, name, clock):
 
 
 @pytest.mark.integration
-async def test_more_paths_than_one_watch_holds_and_a_listing(app, root, name, start):
+async def test_paths_beyond_the_limit_of_one_watch_and_a_listing_are_watched(app, root, name, start):
     watcher = Watcher(app)
     start(watcher.run())
     subscriptions = [watcher.watch_path(f"secret/data/{name}/{number}") for number in range(300)]

@@ -140,7 +140,7 @@ async def run(folder: Path, *words: str) -> None:
 
 @needs_port
 @pytest.mark.skipif(CERTBOT is None, reason="NO CERTBOT: ACME was tried with a client of our own only")
-async def test_certbot(server, tmp_path):
+async def test_certbot_obtains_a_certificate_with_external_account_binding(server, tmp_path):
     binding = server.bind()
     directory = f"--server={server.directory}"
     web_server = ["--standalone", f"--http-01-address={HOST}", "--agree-tos", "--register-unsafely-without-email"]
@@ -180,7 +180,7 @@ async def play(server, folder: Path, *command: str | Path) -> x509.Certificate:
 
 @needs_port
 @pytest.mark.skipif(not CLIENTS.exists(), reason="NO ACME CLIENTS: `make full AREA=acme` builds and tries three")
-async def test_libraries(server, tmp_path):
+async def test_acme_libraries_obtain_certificates(server, tmp_path):
     ca = tmp_path / "tls" / CA_FILE
     for program, more in (
         (["lego"], ["http-01", server.resolver]),

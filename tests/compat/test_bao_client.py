@@ -59,20 +59,20 @@ def kv(bao: TransitServer, unique: Unique) -> str:
     return mount
 
 
-def test_status(bao: TransitServer) -> None:
+def test_status_reports_an_initialized_unsealed_server(bao: TransitServer) -> None:
     assert "Sealed" in bao("status").stdout
     status = as_json(bao("status", "-format=json"))
     assert status["initialized"] is True
     assert status["sealed"] is False
 
 
-def test_login_keeps_the_token(bao: TransitServer, dev_server: Server, tmp_path: Path) -> None:
+def test_login_stores_the_token(bao: TransitServer, dev_server: Server, tmp_path: Path) -> None:
     bao("login", "-", token="", stdin=dev_server.token)
     assert as_json(bao("token", "lookup", "-format=json", token=""))["data"]["id"] == dev_server.token
     bao("login", "-no-store", "hvs.nobodyhasthistoken00000", token="", status=2)
 
 
-def test_userpass_login(bao: TransitServer, unique: Unique) -> None:
+def test_userpass_login_returns_a_token(bao: TransitServer, unique: Unique) -> None:
     mount = unique("cli-userpass")
     bao("auth", "enable", f"-path={mount}", "userpass")
     bao("write", f"auth/{mount}/users/ada", "password=a password", "policies=default")
@@ -95,7 +95,7 @@ def test_userpass_login(bao: TransitServer, unique: Unique) -> None:
     bao("auth", "disable", mount)
 
 
-def test_kv2(bao: TransitServer, kv: str) -> None:
+def test_kv2_commands_manage_versioned_secrets(bao: TransitServer, kv: str) -> None:
     bao("kv", "put", f"-mount={kv}", "team/db", "user=app", "password=one")
     bao("kv", "put", f"{kv}/team/db", "user=app", "password=two")
     assert bao("kv", "get", "-field=password", f"-mount={kv}", "team/db").stdout == "two"
@@ -119,7 +119,7 @@ def test_kv2(bao: TransitServer, kv: str) -> None:
     bao("kv", "get", f"-mount={kv}", "team/db", status=2)
 
 
-def test_kv1_and_generic_commands(bao: TransitServer, unique: Unique) -> None:
+def test_kv1_and_generic_commands_manage_secrets(bao: TransitServer, unique: Unique) -> None:
     mount = unique("cli-kv1")
     bao("secrets", "enable", f"-path={mount}", "kv")
     bao("kv", "put", f"{mount}/a", "x=1", "y=@/dev/null")
@@ -136,7 +136,7 @@ def test_kv1_and_generic_commands(bao: TransitServer, unique: Unique) -> None:
     bao("secrets", "disable", after)
 
 
-def test_tokens(bao: TransitServer) -> None:
+def test_token_commands_manage_a_token(bao: TransitServer) -> None:
     made = as_json(bao("token", "create", "-policy=default", "-ttl=1h", "-format=json"))["auth"]
     assert as_json(bao("token", "lookup", "-format=json", made["client_token"]))["data"]["policies"] == ["default"]
     assert as_json(bao("token", "lookup", "-format=json", "-accessor", made["accessor"]))["data"]["id"] == ""
@@ -147,7 +147,7 @@ def test_tokens(bao: TransitServer) -> None:
     bao("token", "lookup", made["client_token"], status=2)
 
 
-def test_policies(bao: TransitServer, unique: Unique, tmp_path: Path) -> None:
+def test_policy_commands_write_read_list_and_delete(bao: TransitServer, unique: Unique, tmp_path: Path) -> None:
     name = unique("cli-policy")
     (tmp_path / "p.hcl").write_text('path "secret/*" {\n  capabilities = ["read"]\n}\n')
     bao("policy", "write", name, str(tmp_path / "p.hcl"))
@@ -158,7 +158,7 @@ def test_policies(bao: TransitServer, unique: Unique, tmp_path: Path) -> None:
     bao("policy", "read", name, status=2)
 
 
-def test_leases(bao: TransitServer, unique: Unique) -> None:
+def test_lease_commands_manage_a_login_lease(bao: TransitServer, unique: Unique) -> None:
     mount = unique("cli-lease")
     bao("auth", "enable", f"-path={mount}", "userpass")
     bao("write", f"auth/{mount}/users/ada", "password=a password")
@@ -172,24 +172,24 @@ def test_leases(bao: TransitServer, unique: Unique) -> None:
     bao("lease", "revoke", "-prefix", "-sync", prefix)
 
 
-def test_wrapping(bao: TransitServer, kv: str) -> None:
+def test_wrapped_response_is_unwrapped_only_once(bao: TransitServer, kv: str) -> None:
     bao("kv", "put", f"-mount={kv}", "w", "x=hidden")
     wrapped = bao("read", "-wrap-ttl=60s", "-field=wrapping_token", f"{kv}/data/w").stdout
     assert as_json(bao("unwrap", "-format=json", wrapped))["data"]["data"] == {"x": "hidden"}
     bao("unwrap", wrapped, status=2)
 
 
-def test_path_help(bao: TransitServer, kv: str) -> None:
+def test_path_help_lists_the_routes_of_a_mount(bao: TransitServer, kv: str) -> None:
     assert "undelete/" in bao("path-help", kv).stdout
 
 
-def test_key_status(bao: TransitServer) -> None:
+def test_rotate_raises_the_term_in_key_status(bao: TransitServer) -> None:
     assert "Key Term" in bao("operator", "key-status").stdout
     bao("operator", "rotate")
     assert int(as_json(bao("read", "-format=json", "sys/key-status"))["data"]["term"]) >= 2
 
 
-def test_initialise_unseal_and_seal(tmp_path: Path) -> None:
+def test_operator_commands_initialize_unseal_and_seal(tmp_path: Path) -> None:
     """The operator's commands need a server of their own, with a configuration file."""
     with running_production(tmp_path) as server:
         run = client(server.address, tmp_path)
@@ -205,7 +205,7 @@ def test_initialise_unseal_and_seal(tmp_path: Path) -> None:
         run("status", status=2)
 
 
-def test_restart_keeps_what_was_written(tmp_path: Path) -> None:
+def test_data_survives_a_restart(tmp_path: Path) -> None:
     with running_production(tmp_path) as server:
         run = client(server.address, tmp_path)
         made = as_json(run("operator", "init", "-key-shares=1", "-key-threshold=1", "-format=json"))

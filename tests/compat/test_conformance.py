@@ -128,7 +128,7 @@ needs_recordings = pytest.mark.skipif(
 @needs_recordings
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("area", AREAS)
-def test_recorded_answers(area: str, tmp_path: Path) -> None:
+def test_recorded_responses_match_on_a_dev_server(area: str, tmp_path: Path) -> None:
     replay(area, tmp_path / "alone.json", "--server", DEV_COMMAND)
 
 
@@ -136,7 +136,7 @@ def test_recorded_answers(area: str, tmp_path: Path) -> None:
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("role", ["standby", "leader"])
 @pytest.mark.parametrize("area", AREAS)
-def test_recorded_answers_of_a_cluster(area: str, role: str, tmp_path: Path) -> None:
+def test_recorded_responses_match_on_a_cluster(area: str, role: str, tmp_path: Path) -> None:
     """What was recorded knows no failover: if there was one, as when the disk stands still, it is played again."""
     for number in itertools.count():
         folder = tmp_path / str(number)
@@ -165,7 +165,7 @@ def elections(cluster: Cluster) -> int:
 @needs_recordings
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("area", ["acl", "audit", "kv2", "sys-misc", "tokens", "transit"])
-def test_recorded_answers_of_workers(area: str, tmp_path: Path) -> None:
+def test_recorded_responses_match_with_workers(area: str, tmp_path: Path) -> None:
     with running_cluster(
         tmp_path, 1, SHAMIR, 'audit_file_dirs = ["/tmp"]', plan=(1, 1), binary=only_workers(tmp_path)
     ) as cluster:
@@ -185,7 +185,7 @@ NAMESPACE_CASES = (
 @needs_recordings
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize(("area", "addressing"), NAMESPACE_CASES)
-def test_recorded_responses_in_a_namespace(area: str, addressing: str, tmp_path: Path) -> None:
+def test_recorded_responses_match_in_a_namespace(area: str, addressing: str, tmp_path: Path) -> None:
     """The server keeps only two namespaces open, and each request is preceded by two that evict `a/b`."""
     with running_dev(binary=with_small_cache(tmp_path)) as server:
         launcher = (Path(__file__).with_name("in_namespace.py"), addressing)
@@ -200,7 +200,7 @@ def as_development(cluster: Cluster) -> None:
     cluster.root(first, "POST", "sys/mounts/secret", secret)
 
 
-def test_every_known_difference_names_an_area_we_run() -> None:
+def test_every_known_difference_names_a_replayed_area() -> None:
     scenarios = {**known("Every server"), **known("A standby"), **known("In a namespace")}
     assert scenarios
     strangers = [scenario for scenario in scenarios if scenario.partition("/")[0] not in AREAS]

@@ -58,7 +58,7 @@ def userpass(root: hvac.Client, unique: Unique) -> Iterator[str]:
     root.sys.disable_auth_method(mount)
 
 
-def test_server_state(root: hvac.Client) -> None:
+def test_server_status_is_reported(root: hvac.Client) -> None:
     assert root.is_authenticated()
     assert root.sys.is_initialized()
     assert not root.sys.is_sealed()
@@ -74,7 +74,7 @@ def test_wrong_token_is_not_authenticated(open_client: Open) -> None:
         open_client("hvs.nobodyhasthistoken00000").auth.token.lookup_self()
 
 
-def test_token_login_renewal_and_revocation(root: hvac.Client, open_client: Open, policy: str) -> None:
+def test_token_logs_in_and_is_renewed_and_revoked(root: hvac.Client, open_client: Open, policy: str) -> None:
     made = root.auth.token.create(policies=[policy], ttl="1h", renewable=True, meta={"team": "blue"})
     client = open_client(made["auth"]["client_token"])
     assert client.is_authenticated()
@@ -90,14 +90,14 @@ def test_token_login_renewal_and_revocation(root: hvac.Client, open_client: Open
         client.auth.token.lookup_self()
 
 
-def test_token_accessors(root: hvac.Client, open_client: Open) -> None:
+def test_token_is_managed_by_its_accessor(root: hvac.Client, open_client: Open) -> None:
     made = root.auth.token.create(policies=["default"], ttl="10m")["auth"]
     assert root.auth.token.lookup_accessor(made["accessor"])["data"]["id"] == ""
     root.auth.token.revoke_accessor(made["accessor"])
     assert not open_client(made["client_token"]).is_authenticated()
 
 
-def test_token_role(root: hvac.Client, unique: Unique) -> None:
+def test_token_is_created_from_a_role(root: hvac.Client, unique: Unique) -> None:
     role = unique("role")
     root.auth.token.create_or_update_role(role, allowed_policies=["default"], orphan=True, path_suffix="svc")
     assert role in root.auth.token.list_roles()["data"]["keys"]
@@ -108,7 +108,7 @@ def test_token_role(root: hvac.Client, unique: Unique) -> None:
     root.auth.token.delete_role(role)
 
 
-def test_batch_token(root: hvac.Client, open_client: Open, kv2: str, policy: str) -> None:
+def test_batch_token_is_issued(root: hvac.Client, open_client: Open, kv2: str, policy: str) -> None:
     made = root.auth.token.create(policies=[policy], type="batch", ttl="10m")["auth"]
     assert made["accessor"] == ""
     client = open_client(made["client_token"])
@@ -116,7 +116,7 @@ def test_batch_token(root: hvac.Client, open_client: Open, kv2: str, policy: str
     assert client.auth.token.lookup_self()["data"]["type"] == "batch"
 
 
-def test_userpass_login_renewal_and_password_change(
+def test_userpass_user_logs_in_renews_and_changes_the_password(
     root: hvac.Client, open_client: Open, userpass: str, policy: str
 ) -> None:
     root.auth.userpass.create_or_update_user(
@@ -136,7 +136,7 @@ def test_userpass_login_renewal_and_password_change(
     root.auth.userpass.delete_user("ada", mount_point=userpass)
 
 
-def test_kv2_versions(root: hvac.Client, kv2: str) -> None:
+def test_kv2_keeps_versions(root: hvac.Client, kv2: str) -> None:
     kv = root.secrets.kv.v2
     first = kv.create_or_update_secret("team/db", {"user": "app", "password": "one"}, mount_point=kv2)
     assert first["data"]["version"] == 1
@@ -150,7 +150,7 @@ def test_kv2_versions(root: hvac.Client, kv2: str) -> None:
         kv.create_or_update_secret("team/db", {"password": "three"}, cas=1, mount_point=kv2)
 
 
-def test_kv2_delete_undelete_destroy(root: hvac.Client, kv2: str) -> None:
+def test_kv2_versions_are_deleted_undeleted_and_destroyed(root: hvac.Client, kv2: str) -> None:
     kv = root.secrets.kv.v2
     for number in range(3):
         kv.create_or_update_secret("a/b", {"n": number}, mount_point=kv2)
@@ -172,7 +172,7 @@ def test_kv2_delete_undelete_destroy(root: hvac.Client, kv2: str) -> None:
 @pytest.mark.filterwarnings(
     "ignore:The raise_on_deleted_version parameter:DeprecationWarning"
 )  # from inside hvac's patch
-def test_kv2_patch_metadata_and_configuration(root: hvac.Client, kv2: str) -> None:
+def test_kv2_secret_metadata_and_configuration_are_updated(root: hvac.Client, kv2: str) -> None:
     kv = root.secrets.kv.v2
     kv.configure(max_versions=2, mount_point=kv2)
     assert kv.read_configuration(mount_point=kv2)["data"]["max_versions"] == 2
@@ -188,7 +188,7 @@ def test_kv2_patch_metadata_and_configuration(root: hvac.Client, kv2: str) -> No
     assert metadata["max_versions"] == 4
 
 
-def test_kv2_list(root: hvac.Client, kv2: str) -> None:
+def test_kv2_secrets_are_listed(root: hvac.Client, kv2: str) -> None:
     for path in ("one", "folder/two", "folder/deeper/three"):
         root.secrets.kv.v2.create_or_update_secret(path, {"x": 1}, mount_point=kv2)
     assert root.secrets.kv.v2.list_secrets("", mount_point=kv2)["data"]["keys"] == ["folder/", "one"]
@@ -197,7 +197,7 @@ def test_kv2_list(root: hvac.Client, kv2: str) -> None:
         root.secrets.kv.v2.list_secrets("nowhere", mount_point=kv2)
 
 
-def test_kv1(root: hvac.Client, kv1: str) -> None:
+def test_kv1_stores_secrets(root: hvac.Client, kv1: str) -> None:
     kv = root.secrets.kv.v1
     kv.create_or_update_secret("app/db", {"user": "app", "deep": {"list": [1, 2.5, None, True, "é"]}}, mount_point=kv1)
     answer = kv.read_secret("app/db", mount_point=kv1)
@@ -209,7 +209,7 @@ def test_kv1(root: hvac.Client, kv1: str) -> None:
         kv.read_secret("app/db", mount_point=kv1)
 
 
-def test_transit_keys(root: hvac.Client, transit: str) -> None:
+def test_transit_keys_are_managed(root: hvac.Client, transit: str) -> None:
     keys = root.secrets.transit
     keys.create_key("orders", exportable=True, allow_plaintext_backup=True, mount_point=transit)
     keys.create_key("signer", key_type="ecdsa-p256", auto_rotate_period="24h", mount_point=transit)
@@ -232,7 +232,7 @@ def test_transit_keys(root: hvac.Client, transit: str) -> None:
     assert keys.list_keys(mount_point=transit)["data"]["keys"] == ["copy", "orders", "signer"]
 
 
-def test_transit_encryption(root: hvac.Client, transit: str) -> None:
+def test_transit_encrypts_and_decrypts(root: hvac.Client, transit: str) -> None:
     keys, text = root.secrets.transit, base64.b64encode(b"4111 1111 1111 1111").decode()
     ciphertext = keys.encrypt_data("new", plaintext=text, mount_point=transit)["data"]["ciphertext"]
     assert keys.decrypt_data("new", ciphertext=ciphertext, mount_point=transit)["data"]["plaintext"] == text
@@ -256,7 +256,7 @@ def test_transit_encryption(root: hvac.Client, transit: str) -> None:
     assert opened["data"]["plaintext"] == made["plaintext"]
 
 
-def test_transit_derived_and_convergent_keys(root: hvac.Client, transit: str) -> None:
+def test_transit_encrypts_with_derived_and_convergent_keys(root: hvac.Client, transit: str) -> None:
     keys, item = root.secrets.transit, {"plaintext": "aGk=", "context": "dGVuYW50", "mount_point": transit}
     keys.create_key("d", derived=True, convergent_encryption=True, mount_point=transit)
     first, second = (keys.encrypt_data("d", **item)["data"]["ciphertext"] for _ in "ab")
@@ -268,7 +268,7 @@ def test_transit_derived_and_convergent_keys(root: hvac.Client, transit: str) ->
 
 
 @pytest.mark.parametrize("kind", ["ed25519", "ecdsa-p256", "rsa-2048"])
-def test_transit_signatures(root: hvac.Client, transit: str, kind: str) -> None:
+def test_transit_signs_and_verifies(root: hvac.Client, transit: str, kind: str) -> None:
     keys = root.secrets.transit
     keys.create_key("s", key_type=kind, mount_point=transit)
     how = {"hash_algorithm": "sha2-512", "marshaling_algorithm": "asn1", "mount_point": transit}
@@ -279,7 +279,7 @@ def test_transit_signatures(root: hvac.Client, transit: str, kind: str) -> None:
     assert batch[0]["signature"].startswith("vault:v1:")
 
 
-def test_transit_hmacs_hashes_and_random_bytes(root: hvac.Client, transit: str) -> None:
+def test_transit_generates_hmacs_hashes_and_random_bytes(root: hvac.Client, transit: str) -> None:
     keys = root.secrets.transit
     keys.create_key("k", mount_point=transit)
     made = keys.generate_hmac("k", hash_input="aGk=", algorithm="sha2-384", mount_point=transit)["data"]["hmac"]
@@ -291,7 +291,7 @@ def test_transit_hmacs_hashes_and_random_bytes(root: hvac.Client, transit: str) 
     assert len(found["data"]["random_bytes"]) == 32
 
 
-def test_generic_read_write_list_delete(root: hvac.Client, kv1: str) -> None:
+def test_generic_calls_read_write_list_and_delete(root: hvac.Client, kv1: str) -> None:
     root.write_data(f"{kv1}/plain", data={"x": "y"})
     assert root.read(f"{kv1}/plain")["data"] == {"x": "y"}
     assert root.list(kv1)["data"]["keys"] == ["plain"]
@@ -300,7 +300,7 @@ def test_generic_read_write_list_delete(root: hvac.Client, kv1: str) -> None:
     assert root.list(kv1) is None
 
 
-def test_policies(root: hvac.Client, open_client: Open, kv2: str, policy: str) -> None:
+def test_policies_are_managed(root: hvac.Client, open_client: Open, kv2: str, policy: str) -> None:
     assert policy in root.sys.list_policies()["data"]["policies"]
     assert f"{kv2}/data/team/*" in root.sys.read_policy(policy)["data"]["rules"]
     client = open_client(root.auth.token.create(policies=[policy], ttl="5m")["auth"]["client_token"])
@@ -319,7 +319,7 @@ def test_policies(root: hvac.Client, open_client: Open, kv2: str, policy: str) -
     assert found[wanted[1]] == ["deny"]
 
 
-def test_revoke_lease(root: hvac.Client, open_client: Open, userpass: str) -> None:
+def test_lease_is_revoked_by_id(root: hvac.Client, open_client: Open, userpass: str) -> None:
     """A login is a lease: revoking it ends the token."""
     root.auth.userpass.create_or_update_user("lease", password="a password", mount_point=userpass)
     client = open_client(None)
@@ -333,7 +333,7 @@ def test_revoke_lease(root: hvac.Client, open_client: Open, userpass: str) -> No
     assert not client.is_authenticated()
 
 
-def test_revoke_by_prefix(root: hvac.Client, open_client: Open, userpass: str) -> None:
+def test_leases_are_revoked_by_prefix(root: hvac.Client, open_client: Open, userpass: str) -> None:
     clients = []
     for name in ("x", "y"):
         root.auth.userpass.create_or_update_user(name, password="a password", mount_point=userpass)
@@ -344,7 +344,7 @@ def test_revoke_by_prefix(root: hvac.Client, open_client: Open, userpass: str) -
     assert [client.is_authenticated() for client in clients] == [False, False]
 
 
-def test_wrapping(root: hvac.Client, open_client: Open, kv2: str) -> None:
+def test_response_is_wrapped_and_unwrapped(root: hvac.Client, open_client: Open, kv2: str) -> None:
     root.secrets.kv.v2.create_or_update_secret("wrapped", {"x": "hidden"}, mount_point=kv2)
     wrapped = root.read(f"{kv2}/data/wrapped", wrap_ttl="60s")
     info = wrapped["wrap_info"]
@@ -357,7 +357,7 @@ def test_wrapping(root: hvac.Client, open_client: Open, kv2: str) -> None:
         open_client(info["token"]).sys.unwrap()
 
 
-def test_wrap_anything(root: hvac.Client) -> None:
+def test_arbitrary_data_is_wrapped(root: hvac.Client) -> None:
     token = root.sys.wrap({"zip": "zap"}, ttl=120)["wrap_info"]["token"]
     assert root.sys.unwrap(token=token)["data"] == {"zip": "zap"}
 
@@ -371,7 +371,7 @@ def test_cubbyhole_belongs_to_one_token(root: hvac.Client, open_client: Open) ->
     assert two.read("cubbyhole/box") is None
 
 
-def test_mounts_tune_and_move(root: hvac.Client, unique: Unique) -> None:
+def test_mount_is_tuned_and_moved(root: hvac.Client, unique: Unique) -> None:
     before, after = unique("kv"), unique("kv")
     root.sys.enable_secrets_engine("kv", path=before, description="a place", options={"version": "1"})
     root.secrets.kv.v1.create_or_update_secret("x", {"a": "1"}, mount_point=before)
@@ -383,7 +383,7 @@ def test_mounts_tune_and_move(root: hvac.Client, unique: Unique) -> None:
     root.sys.disable_secrets_engine(after)
 
 
-def test_what_hvac_raises(root: hvac.Client, open_client: Open) -> None:
+def test_errors_map_to_hvac_exceptions(root: hvac.Client, open_client: Open) -> None:
     with pytest.raises(errors.InvalidPath):
         root.secrets.kv.v1.read_secret("x", mount_point="not-mounted")
     with pytest.raises(errors.InvalidRequest):

@@ -18,7 +18,7 @@ def approle(root: hvac.Client, unique: Unique) -> Iterator[str]:
     root.sys.disable_auth_method(mount)
 
 
-def test_a_program_logs_in(root: hvac.Client, open_client: Open, approle: str) -> None:
+def test_approle_login_succeeds(root: hvac.Client, open_client: Open, approle: str) -> None:
     roles = root.auth.approle
     roles.create_or_update_approle("web", token_policies=["default"], token_ttl="20m", mount_point=approle)
     assert roles.list_roles(mount_point=approle)["data"]["keys"] == ["web"]
@@ -46,7 +46,7 @@ def test_a_wrapped_secret_id_is_unwrapped_once(root: hvac.Client, open_client: O
         program.sys.unwrap()
 
 
-def test_no_header_moves_a_caller(root: hvac.Client, open_client: Open, approle: str) -> None:
+def test_forwarding_headers_do_not_bypass_bound_cidrs(root: hvac.Client, open_client: Open, approle: str) -> None:
     roles = root.auth.approle
     roles.create_or_update_approle("far", secret_id_bound_cidrs=["192.0.2.0/24"], mount_point=approle)
     roles.update_role_id("far", f"{approle}-far", mount_point=approle)

@@ -38,7 +38,7 @@ def write(issued: trustme.LeafCert, path: Path) -> tuple[str, str]:
 
 @pytest.mark.integration
 @pytest.mark.timeout(120)
-def test_login_and_renewal_with_a_certificate(tmp_path: Path) -> None:
+def test_client_certificate_logs_in_and_renews(tmp_path: Path) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     write(authority.issue_cert("127.0.0.1"), tmp_path / "server")

@@ -31,7 +31,9 @@ def mounted(root: hvac.Client, unique: Callable[[str], str]) -> Iterator[Callabl
         root.sys.disable_auth_method(path)
 
 
-def test_kubernetes(root: hvac.Client, open_client: Open, mounted: Callable[[str], str]) -> None:
+def test_hvac_configures_kubernetes_auth_and_logs_in(
+    root: hvac.Client, open_client: Open, mounted: Callable[[str], str]
+) -> None:
     mount = mounted("kubernetes")
     with running_cluster_api() as cluster:
         root.auth.kubernetes.configure(cluster.address, token_reviewer_jwt=REVIEWER, mount_point=mount)
@@ -51,7 +53,9 @@ def test_kubernetes(root: hvac.Client, open_client: Open, mounted: Callable[[str
             client.auth.token.renew_self()
 
 
-def test_github(root: hvac.Client, open_client: Open, mounted: Callable[[str], str]) -> None:
+def test_hvac_configures_github_auth_and_logs_in(
+    root: hvac.Client, open_client: Open, mounted: Callable[[str], str]
+) -> None:
     mount = mounted("github")
     with running_github() as github:
         root.auth.github.configure("acme", base_url=github.address, ttl="10m", mount_point=mount)
@@ -79,7 +83,9 @@ def aws() -> Iterator[Moto]:
         yield moto
 
 
-def test_aws(root: hvac.Client, open_client: Open, mounted: Callable[[str], str], aws: Moto) -> None:
+def test_hvac_configures_aws_auth_and_logs_in(
+    root: hvac.Client, open_client: Open, mounted: Callable[[str], str], aws: Moto
+) -> None:
     mount = mounted("aws")
     admin, ann = aws.admin, aws.make_user("ann")
     root.auth.aws.configure(
@@ -104,7 +110,9 @@ def test_aws(root: hvac.Client, open_client: Open, mounted: Callable[[str], str]
         open_client(None).auth.aws.iam_login(header_value="vault.test", **{**keys, "secret_key": "x"})
 
 
-def test_aws_secrets(root: hvac.Client, unique: Callable[[str], str], aws: Moto) -> None:
+def test_aws_credentials_work_until_their_lease_is_revoked(
+    root: hvac.Client, unique: Callable[[str], str], aws: Moto
+) -> None:
     """The keys that are given out work, until their lease ends."""
     at, engine = {"mount_point": unique("aws")}, root.secrets.aws
     root.sys.enable_secrets_engine("aws", path=at["mount_point"])
@@ -134,7 +142,7 @@ def test_aws_secrets(root: hvac.Client, unique: Callable[[str], str], aws: Moto)
     root.sys.disable_secrets_engine(at["mount_point"])
 
 
-def test_aws_configuration(root: hvac.Client, mounted: Callable[[str], str]) -> None:
+def test_hvac_manages_aws_auth_settings_without_calling_aws(root: hvac.Client, mounted: Callable[[str], str]) -> None:
     """What programs set up before anybody logs in; AWS is not asked."""
     at, aws = {"mount_point": mounted("aws")}, root.auth.aws
     aws.configure_identity_integration(iam_alias="unique_id", **at)

@@ -24,7 +24,9 @@ def logs_in(postgres: Postgres, account: dict[str, str]) -> bool:
     return True
 
 
-def test_connections_roles_and_credentials(root: hvac.Client, unique: Callable[[str], str], postgres: Postgres) -> None:
+def test_hvac_manages_database_connections_roles_and_credentials(
+    root: hvac.Client, unique: Callable[[str], str], postgres: Postgres
+) -> None:
     mount = unique("database")
     root.sys.enable_secrets_engine("database", path=mount)
     database = root.secrets.database

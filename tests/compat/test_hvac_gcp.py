@@ -98,13 +98,13 @@ def test_hvac_manages_the_auth_method_and_logs_in(root, mount, root_key, deploy_
         api.read_role("web", **at)
 
 
-def test_the_page_of_the_auth_method_runs_as_printed(server, root_key, deploy_key, tmp_path):
+def test_the_auth_method_documentation_runs_as_printed(server, root_key, deploy_key, tmp_path):
     (tmp_path / "strongroom-key.json").write_text(root_key.file)
     (tmp_path / "deploy-key.json").write_text(deploy_key.file, encoding="utf-8-sig")
     run_page(server, tmp_path, "auth/gcp.md")
 
 
-def test_the_cli_names_what_prevents_a_login(server, mount, tmp_path):
+def test_the_cli_reports_why_a_login_fails(server, mount, tmp_path):
     cases = {
         "iam.serviceAccounts.signJwt": [f"service_account=deploy@{PROJECT}.iam.gserviceaccount.com"],
         "JSON key file": ["credentials=text"],
@@ -147,7 +147,7 @@ def test_hvac_manages_the_secrets_engine(root, gcp, root_key, unique):
     assert not [email for email in gcp.iam.accounts if email.startswith(("vaultkeys", "vaulttokens"))]
 
 
-def test_the_page_of_the_secrets_engine_runs_as_printed(server, root_key, deploy_key, tmp_path):
+def test_the_secrets_engine_documentation_runs_as_printed(server, root_key, deploy_key, tmp_path):
     (tmp_path / "strongroom-key.json").write_text(root_key.file)
     run_page(server, tmp_path, "engines/gcp.md")
     assert json.loads((tmp_path / "deploy.json").read_text())["private_key_id"] in deploy_key.account.keys

@@ -31,7 +31,7 @@ def accessor(root: hvac.Client, mount: str) -> str:
     return str(root.sys.list_auth_methods()["data"][f"{mount}/"]["accessor"])
 
 
-def test_entities_and_aliases(root: hvac.Client, unique: Unique, people: str) -> None:
+def test_hvac_manages_entities_and_aliases(root: hvac.Client, unique: Unique, people: str) -> None:
     identity, name = root.secrets.identity, unique("entity")
     made = identity.create_or_update_entity(name=name, metadata={"team": "red"}, policies=["p"])["data"]["id"]
     identity.create_or_update_entity_by_name(name=name, metadata={"team": "blue"})
@@ -57,7 +57,7 @@ def test_entities_and_aliases(root: hvac.Client, unique: Unique, people: str) ->
         identity.read_entity(other)
 
 
-def test_groups(root: hvac.Client, unique: Unique, people: str) -> None:
+def test_hvac_manages_nested_groups(root: hvac.Client, unique: Unique, people: str) -> None:
     identity, name = root.secrets.identity, unique("group")
     entity = identity.create_or_update_entity(name=unique("entity"))["data"]["id"]
     inner = identity.create_or_update_group(name=name, member_entity_ids=[entity], policies=["p"])["data"]["id"]
@@ -80,7 +80,7 @@ def test_groups(root: hvac.Client, unique: Unique, people: str) -> None:
     identity.delete_group_by_name(name)
 
 
-def test_developers_write_below_their_own_name(
+def test_templated_policy_limits_users_to_their_own_path(
     root: hvac.Client, open_client: Open, unique: Unique, people: str
 ) -> None:
     """Check a common templated policy with names that would widen it."""
@@ -107,7 +107,9 @@ def test_developers_write_below_their_own_name(
                 client.secrets.kv.v2.create_or_update_secret(path, {"x": 3})
 
 
-def test_a_second_factor(root: hvac.Client, open_client: Open, dev_server: Server, unique: Unique, people: str) -> None:
+def test_login_completes_with_totp_mfa(
+    root: hvac.Client, open_client: Open, dev_server: Server, unique: Unique, people: str
+) -> None:
     root.auth.userpass.create_or_update_user("ann", password="pw", mount_point=people)
     ann = open_client(None)
     entity = ann.auth.userpass.login("ann", "pw", mount_point=people)["auth"]["entity_id"]

@@ -27,7 +27,9 @@ def mount(request: pytest.FixtureRequest, root: hvac.Client, unique: Callable[[s
     root.sys.disable_auth_method(path)
 
 
-def test_jwt(root: hvac.Client, open_client: Open, mount: str, provider: OpenIDProvider) -> None:
+def test_hvac_configures_jwt_auth_and_logs_in(
+    root: hvac.Client, open_client: Open, mount: str, provider: OpenIDProvider
+) -> None:
     methods = root.auth.jwt
     methods.configure(jwks_url=f"{provider.address}/jwks", jwks_ca_pem=provider.certificate, path=mount)
     methods.create_role(
@@ -43,7 +45,9 @@ def test_jwt(root: hvac.Client, open_client: Open, mount: str, provider: OpenIDP
         client.auth.jwt.jwt_login("ci", provider.sign(aud="another"), path=mount)
 
 
-def test_oidc(root: hvac.Client, open_client: Open, mount: str, provider: OpenIDProvider) -> None:
+def test_hvac_configures_oidc_auth_and_logs_in(
+    root: hvac.Client, open_client: Open, mount: str, provider: OpenIDProvider
+) -> None:
     methods = root.auth.oidc
     methods.configure(
         oidc_discovery_url=provider.address,

@@ -30,7 +30,7 @@ def ldap(root: hvac.Client, unique: Callable[[str], str], slapd: Directory) -> I
     root.sys.disable_auth_method(mount)
 
 
-def test_people_and_groups(root: hvac.Client, open_client: Open, ldap: str) -> None:
+def test_hvac_manages_ldap_users_and_groups(root: hvac.Client, open_client: Open, ldap: str) -> None:
     assert root.auth.ldap.read_configuration(mount_point=ldap)["data"]["userattr"] == "uid"
     root.auth.ldap.create_or_update_group("ops", policies=["ops"], mount_point=ldap)
     root.auth.ldap.create_or_update_user("ann.uid", policies=["mine"], groups=["extra"], mount_point=ldap)
@@ -45,7 +45,7 @@ def test_people_and_groups(root: hvac.Client, open_client: Open, ldap: str) -> N
         client.auth.token.renew_self()
 
 
-def test_groups_of_the_directory_are_external_groups(root: hvac.Client, open_client: Open, ldap: str) -> None:
+def test_ldap_groups_map_to_external_groups(root: hvac.Client, open_client: Open, ldap: str) -> None:
     accessor = root.sys.list_auth_methods()["data"][f"{ldap}/"]["accessor"]
     identity = root.secrets.identity
     made = identity.create_or_update_group(f"{ldap}-dev", group_type="external", policies=["dev-of-identity"])
@@ -55,7 +55,7 @@ def test_groups_of_the_directory_are_external_groups(root: hvac.Client, open_cli
         assert answer.get("identity_policies") == policies
 
 
-def test_five_wrong_passwords_lock_a_name(open_client: Open, ldap: str) -> None:
+def test_five_wrong_passwords_lock_out_a_user(open_client: Open, ldap: str) -> None:
     client = open_client(None)
     for name in ("eve.uid", "EVE.uid", "Eve.uid", "eVe.uid", "evE.uid"):
         with pytest.raises(errors.InvalidRequest, match="failed to bind as user"):

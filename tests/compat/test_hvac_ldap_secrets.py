@@ -6,7 +6,7 @@ from support.harness.manual import PROJECT, Step, read_steps, run_on_dev_server
 from support.servers.managed_directory import MANAGER_PASSWORD, create_managed_tree
 
 
-async def test_every_call_of_hvac(root, unique, slapd):
+async def test_every_hvac_call_of_the_ldap_engine_succeeds(root, unique, slapd):
     tree, mount = await create_managed_tree(slapd), unique("ldap")
     root.sys.enable_secrets_engine("ldap", path=mount)
     ldap, at = root.secrets.ldap, {"mount_point": mount}

@@ -8,7 +8,7 @@ import pytest
 from support.servers.freeradius import RADIUSServer
 
 
-def test_people(
+def test_hvac_configures_radius_auth_and_logs_in(
     root: hvac.Client, open_client: Callable[..., hvac.Client], unique: Callable[[str], str], freeradius: RADIUSServer
 ) -> None:
     mount, radius = unique("radius"), root.auth.radius

@@ -54,13 +54,13 @@ class TestOpenBao(ImportSuite):
         assert tenant.get("secret/metadata/outside") is None
         assert "kv/" not in target.get("sys/mounts")
 
-    def test_a_history_above_the_transaction_limit_arrives(self, source, target, tmp_path):
+    def test_a_version_history_above_the_transaction_limit_is_imported(self, source, target, tmp_path):
         for number in range(10):
             source.post("secret/data/large", data={"k": str(number) * 900_000})
         Importer(source, target, tmp_path).run("-yes")
         assert read_history(target, "secret", "large") == read_history(source, "secret", "large")
 
-    def test_what_the_token_cannot_read_is_reported_and_not_deleted(self, source, target, tmp_path):
+    def test_unreadable_items_are_reported_and_not_deleted(self, source, target, tmp_path):
         for name in ("hr/pay", "hidden", "open"):
             source.post(f"secret/data/{name}", data={"k": MARKED})
         importer = Importer(source, target, tmp_path)
@@ -110,7 +110,7 @@ class TestOpenBao(ImportSuite):
         report = Importer(source, target, tmp_path).run("-yes", code=1)
         assert list_paths(report, "problems") == {"secret/a": "the metadata is equal, but the values are not"}
 
-    def test_each_item_that_is_not_copied_has_its_own_line(self, source, target, tmp_path):
+    def test_each_skipped_item_is_reported_on_its_own_line(self, source, target, tmp_path):
         for name in ("config", "data/config"):
             for api in (source, target):
                 api.post(f"secret/data/{name}", data={"k": MARKED})

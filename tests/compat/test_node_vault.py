@@ -50,7 +50,7 @@ def program() -> Path:
 
 
 @pytest.mark.timeout(150)
-def test_node_vault(program: Path, dev_server: Server, unique: Callable[[str], str]) -> None:
+def test_node_vault_client_passes_all_checks(program: Path, dev_server: Server, unique: Callable[[str], str]) -> None:
     answer = run(
         str(NODE),
         str(program),

@@ -69,7 +69,7 @@ def page(user: hvac.Client, location: str) -> str:
 @pytest.mark.parametrize("algorithm", ["RS256", "ES384", "EdDSA"])
 @pytest.mark.parametrize("client_type", ["confidential", "public"])
 @pytest.mark.filterwarnings("ignore:EdDSA is deprecated")  # the relying party's library says so of the older name
-def test_a_user_logs_in(
+def test_a_user_logs_in_through_the_oidc_provider(
     root: hvac.Client,
     dev_server: Server,
     ann: hvac.Client,

@@ -59,7 +59,7 @@ def new_key(path: Path, kind: str) -> str:
 
 @pytest.mark.parametrize("authority", ["ed25519", "ec", "ssh-rsa"])
 @pytest.mark.parametrize("kind", ["ed25519", "ecdsa", "rsa"])
-def test_ssh_keygen_reads_it(write: Write, folder: Path, authority: str, kind: str) -> None:
+def test_ssh_keygen_parses_a_signed_certificate(write: Write, folder: Path, authority: str, kind: str) -> None:
     write("config/ca", generate_signing_key=True, key_type=authority, key_bits=2048 if authority == "ssh-rsa" else 0)
     signers = ("default", "rsa-sha2-512") if authority == "ssh-rsa" else ("default",)
     public = new_key(folder / "key", kind)
@@ -88,7 +88,7 @@ def test_ssh_keygen_reads_it(write: Write, folder: Path, authority: str, kind: s
 
 
 @pytest.mark.skipif(not SSHD, reason="NO sshd ON THIS MACHINE: no certificate was used to log in")
-def test_sshd_lets_in_whom_we_signed_and_ssh_knows_the_host(write: Write, folder: Path) -> None:
+def test_openssh_accepts_signed_user_and_host_certificates(write: Write, folder: Path) -> None:
     """The server speaks through a pipe, so there is no port; it trusts the mount's key, and so does the client."""
     authority = write("config/ca", generate_signing_key=True, key_type="ed25519")["public_key"]
     write("roles/user", key_type="ca", allow_user_certificates=True, allowed_users="*")

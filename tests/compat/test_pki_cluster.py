@@ -46,7 +46,7 @@ def status_of(address: str, raw: bytes) -> ocsp.OCSPCertStatus:
 
 
 @pytest.mark.timeout(180 + CERTIFICATES)
-def test_a_revocation_is_known_everywhere(tmp_path: Path) -> None:
+def test_a_revocation_is_visible_on_every_node(tmp_path: Path) -> None:
     with running_cluster(tmp_path, seal=SHAMIR, plan=(1, 1)) as cluster:
         nodes = list(cluster)
 
@@ -74,7 +74,7 @@ def test_a_revocation_is_known_everywhere(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(180 + QUESTIONS)
-def test_a_question_means_the_same_however_it_is_written() -> None:
+def test_ocsp_get_request_works_with_any_base64_characters() -> None:
     with running_dev() as server:
 
         def write(path: str, **fields: object) -> bytes:

@@ -109,7 +109,7 @@ def run(*command: str | Path, fails: bool = False) -> str:
     return done.stdout + done.stderr
 
 
-async def test_others_can_read_them(tmp_path):
+async def test_other_x509_implementations_accept_certificates_and_crls(tmp_path):
     await make(tmp_path)
     leaves = sorted(tmp_path.glob("leaf-*.der"), key=lambda path: int(path.stem[5:]))
     root, crl = tmp_path / "root.pem", tmp_path / "list.pem"

@@ -135,7 +135,7 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
 
 @pytest.mark.integration
 @pytest.mark.timeout(620)
-def test_fixed_inputs(target: Server, tmp_path: Path) -> None:
+def test_deterministic_inputs_pass_the_schemathesis_checks(target: Server, tmp_path: Path) -> None:
     run(
         target,
         tmp_path,
@@ -149,7 +149,7 @@ def test_fixed_inputs(target: Server, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(FUZZ_SECONDS + 120)
-def test_new_inputs(target: Server, tmp_path: Path) -> None:
+def test_random_inputs_pass_the_schemathesis_checks(target: Server, tmp_path: Path) -> None:
     run(
         target,
         tmp_path,

@@ -86,7 +86,7 @@ def shown(side: Side, name: str) -> Any:
 
 
 @pytest.mark.parametrize("kind", [*CIPHERS, "rsa-2048"])
-def test_ciphertexts_cross_over(sides: tuple[Side, Side], kind: str) -> None:
+def test_ciphertexts_interoperate(sides: tuple[Side, Side], kind: str) -> None:
     one, two = sides
     one.post("keys/k", type=kind, **OPEN)
     texts = [one.post("encrypt/k", plaintext=INPUT)["ciphertext"]]
@@ -106,7 +106,7 @@ def test_ciphertexts_cross_over(sides: tuple[Side, Side], kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", CIPHERS)
-def test_derived_keys_cross_over(sides: tuple[Side, Side], kind: str) -> None:
+def test_derived_keys_interoperate(sides: tuple[Side, Side], kind: str) -> None:
     one, two = sides
     one.post("keys/k", type=kind, derived=True, **OPEN)
     two.restore(one, "k")
@@ -116,7 +116,7 @@ def test_derived_keys_cross_over(sides: tuple[Side, Side], kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", CIPHERS)
-def test_convergent_keys_encrypt_the_same_to_the_same_on_both(sides: tuple[Side, Side], kind: str) -> None:
+def test_convergent_keys_produce_the_same_ciphertext_on_both_servers(sides: tuple[Side, Side], kind: str) -> None:
     one, two = sides
     one.post("keys/k", type=kind, derived=True, convergent_encryption=True, **OPEN)
     one.post("keys/k/rotate")
@@ -133,7 +133,7 @@ def test_convergent_keys_encrypt_the_same_to_the_same_on_both(sides: tuple[Side,
 
 
 @pytest.mark.parametrize("kind", SIGNERS)
-def test_signatures_cross_over(sides: tuple[Side, Side], kind: str) -> None:
+def test_signatures_interoperate(sides: tuple[Side, Side], kind: str) -> None:
     one, two = sides
     one.post("keys/k", type=kind, **OPEN)
     two.restore(one, "k")
@@ -150,7 +150,7 @@ def test_signatures_cross_over(sides: tuple[Side, Side], kind: str) -> None:
         assert exported[0].rstrip("\n") == exported[1].rstrip("\n")
 
 
-def test_rsa_schemes_and_salts_cross_over(sides: tuple[Side, Side]) -> None:
+def test_rsa_schemes_and_salts_interoperate(sides: tuple[Side, Side]) -> None:
     one, two = sides
     one.post("keys/k", type="rsa-2048", **OPEN)
     two.restore(one, "k")
@@ -170,7 +170,7 @@ def test_rsa_schemes_and_salts_cross_over(sides: tuple[Side, Side]) -> None:
 
 
 @pytest.mark.parametrize("kind", ["ecdsa-p256", "ecdsa-p384", "ecdsa-p521"])
-def test_prehashed_input_of_any_length_crosses_over(sides: tuple[Side, Side], kind: str) -> None:
+def test_prehashed_input_of_any_length_interoperates(sides: tuple[Side, Side], kind: str) -> None:
     one, two = sides
     one.post("keys/k", type=kind, **OPEN)
     two.restore(one, "k")
@@ -181,7 +181,7 @@ def test_prehashed_input_of_any_length_crosses_over(sides: tuple[Side, Side], ki
             assert side.post("verify/k", signature=made, **item)["valid"]
 
 
-def test_derived_signing_keys_cross_over(sides: tuple[Side, Side]) -> None:
+def test_derived_signing_keys_interoperate(sides: tuple[Side, Side]) -> None:
     one, two = sides
     one.post("keys/k", type="ed25519", derived=True, **OPEN)
     two.restore(one, "k")
@@ -191,7 +191,7 @@ def test_derived_signing_keys_cross_over(sides: tuple[Side, Side]) -> None:
 
 
 @pytest.mark.parametrize("kind", ["aes256-gcm96", "ed25519", "hmac"])
-def test_hmacs_cross_over(sides: tuple[Side, Side], kind: str) -> None:
+def test_hmacs_interoperate(sides: tuple[Side, Side], kind: str) -> None:
     one, two = sides
     one.post("keys/k", type=kind, **OPEN, **({"key_size": 77} if kind == "hmac" else {}))
     one.post("keys/k/rotate")
@@ -206,7 +206,7 @@ def test_hmacs_cross_over(sides: tuple[Side, Side], kind: str) -> None:
 
 @pytest.mark.parametrize("kind", ["rsa-3072", "rsa-4096"])
 @pytest.mark.parametrize("sides", ["from ours"], indirect=True)
-def test_larger_rsa_keys_cross_over(sides: tuple[Side, Side], kind: str) -> None:
+def test_larger_rsa_keys_interoperate(sides: tuple[Side, Side], kind: str) -> None:
     one, two = sides
     one.post("keys/k", type=kind, **OPEN)
     two.restore(one, "k")
@@ -215,7 +215,7 @@ def test_larger_rsa_keys_cross_over(sides: tuple[Side, Side], kind: str) -> None
     assert one.post("decrypt/k", ciphertext=text)["plaintext"] == INPUT
 
 
-def test_minimums_and_trimmed_versions_cross_over(sides: tuple[Side, Side]) -> None:
+def test_minimum_and_trimmed_versions_interoperate(sides: tuple[Side, Side]) -> None:
     one, two = sides
     one.post("keys/k", auto_rotate_period="24h", **OPEN)
     texts = []
@@ -238,7 +238,7 @@ def test_minimums_and_trimmed_versions_cross_over(sides: tuple[Side, Side]) -> N
 
 @pytest.mark.parametrize("giver", ["from ours", "from theirs"])
 @pytest.mark.parametrize("kind", ["aes256-gcm96", "ed25519", "ecdsa-p256", "rsa-2048", "hmac"])
-def test_wrapped_keys_cross_over(importers: dict[str, tuple[Side, Side]], giver: str, kind: str) -> None:
+def test_wrapped_keys_interoperate(importers: dict[str, tuple[Side, Side]], giver: str, kind: str) -> None:
     one, two = importers[giver]
     name = f"{kind}-{giver.replace(' ', '-')}"
     one.post(f"keys/{name}", type=kind, exportable=True, **({"key_size": 40} if kind == "hmac" else {}))
@@ -255,7 +255,7 @@ def test_wrapped_keys_cross_over(importers: dict[str, tuple[Side, Side]], giver:
 
 
 @pytest.mark.parametrize("giver", ["from ours", "from theirs"])
-def test_a_key_imported_as_derived_crosses_over(importers: dict[str, tuple[Side, Side]], giver: str) -> None:
+def test_a_key_imported_as_derived_interoperates(importers: dict[str, tuple[Side, Side]], giver: str) -> None:
     one, two = importers[giver]
     source, name = (f"{stem}-{giver.replace(' ', '-')}" for stem in ("source", "derived"))
     one.post(f"keys/{source}", exportable=True)

@@ -17,7 +17,7 @@ def database():
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_alerts_come_of_their_causes_and_end_with_their_runbooks(tmp_path, database):
+def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, database):
     nodes = WatchedNodes(tmp_path, days=5, more="telemetry { disable_hostname = true }\n")
     prometheus = None
 

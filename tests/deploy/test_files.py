@@ -39,7 +39,7 @@ CONFIGURATIONS = {
 
 
 @pytest.mark.parametrize("name", CONFIGURATIONS)
-def test_a_configuration_has_nothing_without_meaning(name):
+def test_shipped_configuration_has_no_unexpected_warning(name):
     """Only what the files say about themselves is left: that a listener inside a container network has no TLS."""
     source = ConfigSource(name, parse_source(name, CONFIGURATIONS[name]()))
     addresses = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
@@ -50,7 +50,7 @@ def test_a_configuration_has_nothing_without_meaning(name):
 
 
 @pytest.mark.parametrize("name", ["raft", "postgresql", "mysql"])
-def test_compose_files_name_what_there_is(name):
+def test_compose_files_reference_existing_files_volumes_and_services(name):
     whole = read(f"compose/{name}.yml")
     for each in whole["services"].values():
         for volume in each.get("volumes", ()):
@@ -70,30 +70,30 @@ def takes(command, **environment):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["raft", "postgresql", "mysql"])
-def test_compose_takes_its_files(name):
+def test_docker_compose_accepts_the_compose_files(name):
     found = package("docker-compose")
     modules = {"PYTHONPATH": str(found.path("/usr/lib/python3/dist-packages"))}
     takes([found.program, "--file", COMPOSE / f"{name}.yml", "config", "--quiet"], **found.environment, **modules)
 
 
 @pytest.mark.slow
-def test_haproxy_takes_the_file_that_compose_gives_it():
+def test_haproxy_accepts_the_compose_configuration():
     found = package("haproxy")
     takes([found.program, "-c", "-f", COMPOSE / "config/haproxy.cfg"], **found.environment)
 
 
-def test_the_balancer_s_address_is_the_one_that_nodes_believe():
+def test_nodes_trust_the_proxy_protocol_from_the_balancer_address():
     address = service("balancer", "raft")["networks"]["cluster"]["ipv4_address"]
     assert f'proxy_protocol_authorized_addrs = ["{address}/32"]' in (COMPOSE / "config/node.hcl").read_text()
 
 
-def test_nodes_of_a_chart_find_each_other():
+def test_helm_values_list_every_replica_as_a_join_address():
     values = read("helm/values-raft.yml")["server"]
     found = re.findall(r'leader_api_addr\s*=\s*"https://vault-(\d)\.vault-internal:8200"', helm("raft"))
     assert found == [str(number) for number in range(values["ha"]["replicas"])]
 
 
-def test_the_image_has_what_the_files_need():
+def test_containerfile_provides_the_required_files_and_directories():
     containerfile = (DEPLOY / "container/Containerfile").read_text()
     for source in re.findall(r"^COPY (?!--from)(.+) \S+$", containerfile, re.MULTILINE):
         for file in source.split():

@@ -52,7 +52,7 @@ def image(chart):
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("values", VALUES)
-def test_the_chart_s_pods_work_in_the_image(tmp_path, chart, image, values):
+def test_helm_chart_pods_run_in_the_image(tmp_path, chart, image, values):
     """As user 100 on a read-only root: command, probes, stop hook."""
     root, environment = image
     command = ["helm", "template", "vault", chart, "--namespace", "default", *VALUES[values]]

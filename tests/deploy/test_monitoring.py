@@ -42,7 +42,7 @@ def strangers(text):
     return {name for name in found if name not in KNOWN and re.sub(r"_(count|sum)$", "", name) not in KNOWN}
 
 
-def test_alerts_and_panels_use_metrics_that_there_are():
+def test_alerts_and_panels_use_only_declared_metrics():
     dashboard = json.loads((DEPLOY / "monitoring/dashboard.json").read_text())
     panels = {target["expr"] for panel in dashboard["panels"] for target in panel["targets"]}
     asked = [*panels, *(rule["expr"] for rule in rules().values())]
@@ -51,7 +51,7 @@ def test_alerts_and_panels_use_metrics_that_there_are():
     assert "strongroom_backup_success_time " in (DEPLOY / "systemd/strongroom-backup.sh").read_text()
 
 
-def test_each_alert_has_a_runbook_that_says_what_to_do():
+def test_each_alert_has_a_runbook_with_meaning_diagnosis_and_fix():
     pages = {file.stem for file in RUNBOOKS.glob("*.md")} - {"README"}
     assert pages == set(rules())
     for name, rule in rules().items():
@@ -72,7 +72,7 @@ def commands(node=COMMANDS, before=()):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("file", sorted(RUNBOOKS.glob("*.md")), ids=lambda file: file.stem)
-def test_what_a_runbook_says_to_type_and_to_look_for_is_there(file):
+def test_runbook_commands_log_events_and_links_exist(file):
     """Commands, events of the log, and links."""
     text, known = file.read_text(), set(commands())
     code = "\n".join(re.findall(r"```\w*\n(.*?)```", text, re.DOTALL) + re.findall(r"`([^`\n]+)`", text))
@@ -87,7 +87,7 @@ def test_what_a_runbook_says_to_type_and_to_look_for_is_there(file):
         assert (file.parent / link).resolve().exists(), link
 
 
-def test_who_is_on_call_may_do_what_the_runbooks_have_them_type():
+def test_on_call_policy_allows_the_runbook_commands():
     acl = compile_policies([parse_policy("on-call", CODE.search((RUNBOOKS / "README.md").read_text())[1])])
     for_administrators = {
         ("secrets", "disable"),
@@ -114,7 +114,7 @@ def test_who_is_on_call_may_do_what_the_runbooks_have_them_type():
 
 
 @pytest.mark.slow
-def test_prometheus_takes_the_rules_and_each_alert_comes_of_its_cause():
+def test_promtool_accepts_the_rules_and_each_alert_fires_on_its_cause():
     found = package("promtool")
     folder = DEPLOY / "monitoring"
     for words in (("check", "config", "prometheus.yml"), ("test", "rules", "rules_test.yml")):

@@ -73,7 +73,7 @@ async def settled(port, api):
 
 
 @pytest.mark.slow
-async def test_a_write_waits_for_a_standby():
+async def test_patroni_configuration_enables_synchronous_replication():
     with running_patroni() as (port, api, is_running, log):
         ends = time.monotonic() + START_SECONDS_MAX
         while True:

@@ -13,7 +13,7 @@ SCRIPTS = Path(__file__).resolve().parents[2] / "deploy" / "postgresql"
 USER = "vault"
 
 
-def test_the_tables_are_those_that_a_server_makes():
+def test_schema_script_equals_the_schema_that_the_server_creates():
     lines = (SCRIPTS / "schema.sql").read_text().splitlines()
     written = "\n".join(line for line in lines if not line.startswith("--"))
     assert written.strip() == build_statements("strongroom").create.replace('"', "").strip()
@@ -31,7 +31,7 @@ async def give(url):
 
 
 @pytest.mark.integration
-async def test_a_server_needs_no_other_rights(tmp_path):
+async def test_server_runs_with_only_the_granted_privileges(tmp_path):
     with running_postgres() as server:
         await give(server.url)
         own = server.url.replace(server.url.split("//")[1].split("@")[0], f"{USER}:of-the-server")

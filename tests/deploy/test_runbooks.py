@@ -253,7 +253,7 @@ def strangers(nodes, runbook):
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_alerts_end_with_the_commands_of_their_runbooks(watched, keys, database):
+def test_runbook_commands_resolve_their_alerts(watched, keys, database):
     nodes, prometheus = watched
     drills = {
         "StrongroomSealAway": lambda runbook: seal_away(nodes, runbook, keys),

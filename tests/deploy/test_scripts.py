@@ -44,21 +44,21 @@ def run(script, *words, programs, **environment):
         (["status", "-format=yaml"], "vault status -format=yaml"),
     ],
 )
-def test_a_container_runs_what_images_of_vault_do(programs, words, command):
+def test_entrypoint_maps_arguments_like_the_vault_image(programs, words, command):
     done = run("container/entrypoint.sh", *words, programs=programs)
     assert done.stdout.strip().partition("|")[2] == command, done
 
 
-def test_other_programs_are_left_alone(programs):
+def test_entrypoint_runs_other_programs_unchanged(programs):
     assert run("container/entrypoint.sh", "echo", "a b", programs=programs).stdout == "a b\n"
 
 
 @pytest.mark.parametrize(("status", "health"), [("0", 0), ("2", 0), ("1", 1)])
-def test_a_sealed_server_is_healthy_and_a_silent_one_is_not(programs, status, health):
+def test_healthcheck_passes_when_sealed_and_fails_when_unreachable(programs, status, health):
     assert run("container/healthcheck.sh", programs=programs, STATUS=status).returncode == health
 
 
-def test_a_backup_is_saved_checked_copied_and_dated(tmp_path):
+def test_backup_script_saves_verifies_copies_and_timestamps_a_snapshot(tmp_path):
     """With nothing but the rights that its unit names; old ones go, and no token stays."""
     unit = (DEPLOY / "systemd/strongroom-backup.service").read_text()
     policy = re.search(r"with this policy: (path .*)", unit)[1]
@@ -106,7 +106,7 @@ def test_a_backup_is_saved_checked_copied_and_dated(tmp_path):
     assert secret not in done.stdout + done.stderr
 
 
-def test_systemd_takes_the_units(tmp_path):
+def test_systemd_accepts_the_unit_files(tmp_path):
     if shutil.which("systemd-analyze") is None:
         pytest.skip("NOT TESTED: there is no systemd-analyze here")
     units = [tmp_path / file.name for file in (DEPLOY / "systemd").glob("strongroom*.*") if file.suffix != ".sh"]
@@ -124,7 +124,7 @@ def test_systemd_takes_the_units(tmp_path):
     assert done.returncode == 0, done.stdout[-400:]
 
 
-def test_the_server_s_user_is_made(tmp_path):
+def test_sysusers_file_creates_the_service_user(tmp_path):
     if shutil.which("systemd-sysusers") is None:
         pytest.skip("NOT TESTED: there is no systemd-sysusers here")
     (tmp_path / "etc").mkdir()

@@ -21,11 +21,11 @@ WORDS = st.sampled_from(["1.5", "true", "null", "#c\n", "//c\n", "/*", "*/", "ca
 @given(st.lists(TOKENS | WORDS, max_size=40).map(lambda parts: "".join(parts).encode()))
 @example(b'{"path": {"x": {"capabilities": null}}}')
 @example(b'path "x" { capabilities = [null] }')
-def test_mixed_tokens(data):
+def test_parser_survives_random_token_sequences(data):
     TARGET.one_input(data)
 
 
 @settings(max_examples=200, deadline=None)
 @given(st.binary(max_size=200))
-def test_any_bytes(data):
+def test_parser_survives_arbitrary_bytes(data):
     TARGET.one_input(data)

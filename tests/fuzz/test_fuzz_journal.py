@@ -16,5 +16,5 @@ SPEC.loader.exec_module(TARGET)
 @example(0, b"")
 @example(0, b"\xff" * 64)
 @example(40, b"\x00\x00\x00\x01")
-def test_any_damage_is_cut_off_or_refused(at, data):
+def test_corrupt_journal_is_truncated_or_rejected(at, data):
     TARGET.one_input(at.to_bytes(3, "big") + data)

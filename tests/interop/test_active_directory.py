@@ -129,7 +129,7 @@ async def test_a_new_server_is_accepted_only_once_the_rotated_password_is_reject
     await write_static_role(node, unit)
 
 
-async def test_a_borrowed_password_stops_working_at_the_check_in(node, unit):
+async def test_a_checked_out_password_stops_working_at_check_in(node, unit):
     await node.request("update", "ldap/library/desk", service_account_names=unit.name("app"))
     assert not await unit.accepts("app", PASSWORD)
     password = (await node.request("update", "ldap/library/desk/check-out")).data["password"]

@@ -47,7 +47,7 @@ def list_passing(consul, name, tag):
     return [entry["Service"] for entry in consul.call("GET", f"health/service/{name}?passing&tag={tag}")[1]]
 
 
-async def test_registration_over_a_unix_socket_with_a_token_file(consul, name, tmp_path):
+async def test_registration_works_over_a_unix_socket_with_a_token_file(consul, name, tmp_path):
     rules = f'service "{name}" {{ policy = "write" }}'
     assert consul.call("PUT", "acl/policy", {"Name": name, "Rules": rules})[0] == 200
     token_file = tmp_path / "token"
@@ -66,7 +66,7 @@ async def test_registration_over_a_unix_socket_with_a_token_file(consul, name, t
     wait_until(lambda: not consul.call("GET", f"catalog/service/{name}")[1])
 
 
-async def test_a_service_that_the_agent_forgot_is_registered_again(either_consul, name):
+async def test_a_service_that_the_agent_lost_is_registered_again(either_consul, name):
     settings = {"address": either_consul.address, "token": ADMIN_TOKEN, "service": name}
     registration = create_registration("consul", settings, PLACE, {})
     await registration.publish(ACTIVE)
@@ -77,7 +77,7 @@ async def test_a_service_that_the_agent_forgot_is_registered_again(either_consul
     await registration.withdraw()
 
 
-def test_the_contract_of_sessions_and_locks(either_consul, name):
+def test_sessions_and_locks_follow_the_expected_contract(either_consul, name):
     call, key = either_consul.call, f"kv/{name}/lock"
 
     def read():

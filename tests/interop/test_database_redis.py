@@ -215,7 +215,7 @@ async def test_the_server_s_certificate_is_verified(node, redis):
 
 
 @pytest.mark.parametrize("redis", ["redis"], indirect=True)
-def test_the_example_in_the_manual(redis, tmp_path):
+def test_the_manual_example_runs_as_printed(redis, tmp_path):
     (tmp_path / "redis-ca.pem").write_text(redis.ca_pem)
     (tmp_path / "redis-password").write_text("initial")
     steps = read_steps(PROJECT / "docs/reference/engines/database-redis.md")

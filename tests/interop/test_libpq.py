@@ -42,13 +42,13 @@ def parse_with_libpq():
 
 
 @pytest.mark.parametrize(("text", "parameters"), LIBPQ.items())
-def test_the_table_of_expected_parameters_is_right(parse_with_libpq, text, parameters):
+def test_expected_parameters_match_libpq(parse_with_libpq, text, parameters):
     assert parse_with_libpq(text) == parameters
 
 
 @settings(max_examples=2000)
 @given(st.lists(st.text("a '\"\\=\t@/%ä", max_size=6), min_size=3, max_size=3))
-def test_keyword_strings_that_libpq_accepts_mean_the_same(parse_with_libpq, values):
+def test_keyword_strings_are_parsed_as_by_libpq(parse_with_libpq, values):
     text = "user={} password={} dbname={}".format(*values)
     expected = parse_with_libpq(text)
     try:

@@ -10,7 +10,7 @@ from support.servers.server import clean_environment, running_dev
 pytestmark = pytest.mark.interop
 
 
-def test_the_commands_of_vault_manage_namespaces(tmp_path):
+def test_the_vault_cli_manages_namespaces(tmp_path):
     with running_dev() as server:
         environment = clean_environment(tmp_path, {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token})
 

@@ -14,7 +14,7 @@ from cluster.database.test_snapshots import *
 from cluster.database.test_store import *
 from cluster.postgresql.conftest import database_server  # noqa: F401
 from cluster.postgresql.test_database import *
-from deploy.test_postgresql import test_a_server_needs_no_other_rights  # noqa: F401
+from deploy.test_postgresql import test_server_runs_with_only_the_granted_privileges  # noqa: F401
 from node.storages.test_database import test_three_nodes_over_one_database  # noqa: F401
 from support.servers.databases.postgres import Postgres, running_postgres
 

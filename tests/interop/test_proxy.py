@@ -11,7 +11,7 @@ pytestmark = pytest.mark.interop
 
 
 @pytest.mark.parametrize(("proxy", "server"), [("strongroom", "vault"), ("vault", "strongroom")])
-async def test_the_scenario(tmp_path, proxy, server):
+async def test_proxy_scenario_has_the_same_results_as_with_vault(tmp_path, proxy, server):
     binaries = {"strongroom": BINARY, "vault": find_program("vault", "vault")}
     with running_dev({"CHECKPOINT_DISABLE": "1"}, binaries[server]) as running, running_rabbitmq() as rabbit:
         app = Application(running.address, running.token, tmp_path)

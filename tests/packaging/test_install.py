@@ -32,7 +32,7 @@ def address(folder: Path) -> str:
 
 
 @pytest.mark.parametrize("source", [built_package, address])
-def test_the_readme_installs_it_and_reads_a_first_secret(tmp_path, source):
+def test_readme_commands_install_the_package_and_read_a_secret(tmp_path, source):
     install, quick_start = read_quick_start()
     environment = {"PATH": f"{tmp_path}/venv/bin{os.pathsep}{os.environ['PATH']}"}
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)

@@ -48,13 +48,13 @@ def shown(path: Path) -> str:
 
 
 @pytest.mark.integration
-def test_no_module_is_long() -> None:
+def test_no_module_exceeds_the_line_limit() -> None:
     lengths = {shown(path): len(path.read_text().splitlines()) for _, path in modules()}
     assert not {name: lines for name, lines in lengths.items() if lines > LINES_MAX}
 
 
 @pytest.mark.integration
-def test_no_function_is_long() -> None:
+def test_no_function_exceeds_the_line_limit() -> None:
     lengths = {
         f"{shown(path)}: {node.name}": (node.end_lineno or 0) - node.lineno + 1
         for _, path in modules()
@@ -64,7 +64,7 @@ def test_no_function_is_long() -> None:
     assert not {name: lines for name, lines in lengths.items() if lines > FUNCTION_LINES_MAX}
 
 
-def test_no_package_is_crowded() -> None:
+def test_no_package_exceeds_the_module_limit() -> None:
     sizes = Counter(path.parent for _, path in modules() if path.name != "__init__.py")
     crowded = {shown(package): size for package, size in sizes.items() if size > PACKAGE_MODULES_MAX}
     assert not {package: size for package, size in crowded.items() if Path(package).name not in FLAT_PACKAGES}
@@ -82,7 +82,7 @@ def test_source_uses_the_technical_terms() -> None:
 
 
 @pytest.mark.integration
-def test_nothing_is_left_for_later() -> None:
+def test_no_file_has_a_marker_for_unfinished_work() -> None:
     found = [
         f"{shown(path)}:{number}"
         for path in files("*.py", "*.mjs", "*.toml", "Makefile", ".importlinter")
@@ -93,7 +93,7 @@ def test_nothing_is_left_for_later() -> None:
 
 
 @pytest.mark.integration
-def test_nothing_unpickles() -> None:
+def test_no_module_imports_pickle() -> None:
     """A pickle from a disk or a wire runs code; there is none, not even in tests."""
     found = []
     for path in files("*.py"):
@@ -127,7 +127,7 @@ def test_packages_without_tests_do_not_grow() -> None:
     assert not settled, "these are tested or gone, take them out of untested.txt:\n" + "\n".join(settled)
 
 
-def test_test_folders_mirror_packages() -> None:
+def test_test_directories_mirror_packages() -> None:
     strangers = [
         shown(path)
         for layer, package in PACKAGES.items()
@@ -138,7 +138,7 @@ def test_test_folders_mirror_packages() -> None:
 
 
 @pytest.mark.integration
-def test_test_names_are_unique_in_a_folder_and_not_shadowed() -> None:
+def test_test_names_are_unique_in_a_directory_and_not_shadowed() -> None:
     """Two functions of one name in one file: the first would silently not run."""
     found = []
     for path in files("test_*.py", below=PROJECT / "tests"):

@@ -37,39 +37,40 @@ def test_readme_reads_a_secret_from_the_shell_and_from_python(tmp_path):
     run_steps(steps, tmp_path, build_environment())
 
 
-def test_first_secret(tmp_path):
+def test_first_secret_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "first-secret.md"), tmp_path, build_environment())
 
 
-def test_agent(tmp_path):
+def test_agent_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "agent.md"), tmp_path, build_environment())
 
 
-def test_cluster(tmp_path):
+def test_cluster_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "cluster.md"), tmp_path, build_environment("openssl", "jq", debian="haproxy"))
 
 
-def test_namespaces(tmp_path):
+def test_namespaces_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "namespaces.md"), tmp_path, build_environment())
 
 
-def test_second_site(tmp_path):
+def test_second_site_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "second-site.md"), tmp_path, build_environment("openssl", "jq"))
 
 
-def test_private_ca(tmp_path):
+def test_private_ca_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "private-ca.md"), tmp_path, build_environment("openssl", "curl", "jq"))
     assert "WARNING" not in (tmp_path / "transcript.log").read_text()
 
 
-def test_postgresql_credentials(tmp_path):
+def test_postgresql_credentials_tutorial_runs_as_printed(tmp_path):
     environment = {**build_environment("psql", "jq", debian="postgres"), "PGUSER": ADMIN, "PGPASSWORD": ADMIN_PASSWORD}
     with running_postgres() as postgres:
         run_steps(read_steps(TUTORIALS / "postgresql-credentials.md"), tmp_path, environment, {"5432": postgres.port})
 
 
 def test_every_tutorial_has_a_test():
-    assert not [page.name for page in TUTORIALS.glob("*.md") if f"test_{page.stem.replace('-', '_')}" not in globals()]
+    names = [f"test_{page.stem.replace('-', '_')}_tutorial_runs_as_printed" for page in TUTORIALS.glob("*.md")]
+    assert not [name for name in names if name not in globals()]
 
 
 @pytest.mark.parametrize("step", [Step("false\necho done\n"), Step("echo one two\n", "one ... three")])

@@ -92,7 +92,7 @@ def test_wheel_declares_its_command(wheel: zipfile.ZipFile) -> None:
     assert "strongroom = strongroom_node.cli.main:main" in wheel.read(entry_points).decode()
 
 
-def test_command_line_is_light() -> None:
+def test_cli_imports_no_heavy_module() -> None:
     """Readiness probes run the command every few seconds, and its time is that of what it imports."""
     answer = subprocess.run([sys.executable, "-c", IMPORTED], capture_output=True, text=True, check=True)
     imported = answer.stdout.split()

@@ -72,7 +72,7 @@ def fill_form(tab, values):
             control.fill(value)
 
 
-def test_every_builtin_type_has_an_item_below():
+def test_every_builtin_type_has_a_test_item():
     builtin = {*engine_registry.BUILTIN, *(f"auth/{name}" for name in auth_registry.BUILTIN)}
     assert builtin - {"kv", "cubbyhole", "azure", "gcp"} <= ITEMS.keys()  # their items need the cloud
 

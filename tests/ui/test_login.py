@@ -88,7 +88,7 @@ def test_a_revoked_token_returns_to_the_login(tab, api):
     expect(tab.page.locator("main")).to_contain_text("expired or was revoked")
 
 
-def test_ldap_login(tab, api, slapd):
+def test_ldap_login_shows_the_username(tab, api, slapd):
     mount = unique("ldap")
     api.write(f"sys/auth/{mount}", type="ldap")
     api.write(f"auth/{mount}/config", url=slapd.url, userdn=PEOPLE, binddn=ADMIN, bindpass=ADMIN_PASSWORD)
@@ -115,7 +115,7 @@ def test_mfa_follows_the_password(tab, api, userpass):
     tab.expect_title("Home")
 
 
-def test_oidc_login_of_an_advertised_mount(open_tab, api):
+def test_oidc_login_works_on_an_advertised_mount(open_tab, api):
     mount = unique("sso")
     with running_provider() as provider:
         api.write(f"sys/auth/{mount}", type="oidc", config={"listing_visibility": "unauth"})

@@ -16,7 +16,7 @@ RUN = """async ([url, name]) => (await import(url))[name]((actual, expected) => 
 
 
 @pytest.mark.parametrize(("path", "name"), CASES, ids=[name for _, name in CASES])
-def test_unit(tab, path, name):
+def test_javascript_unit_test_passes(tab, path, name):
     url = f"/unit/{path.name}"
     tab.page.route(f"**{url}", lambda route: route.fulfill(path=path, content_type="text/javascript"))
     try:

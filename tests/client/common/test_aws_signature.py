@@ -17,7 +17,7 @@ BODY = b"Action=GetCallerIdentity&Version=2011-06-15"
 @pytest.mark.parametrize(
     ("service", "url"), [("sts", "https://sts.amazonaws.com/"), ("ec2", "https://ec2.eu-west-1.amazonaws.com:8443")]
 )
-def test_as_the_sdk_signs(monkeypatch, token, service, url):
+def test_signature_equals_that_of_botocore(monkeypatch, token, service, url):
     moment = dt.datetime.fromtimestamp(NOW, dt.UTC)
     monkeypatch.setattr(auth, "get_current_datetime", lambda: moment.replace(tzinfo=None))
     ours = sign_request(AWSKeys("AK", "s3cret", token), service, "eu-west-1", url, BODY, NOW, {"X-More": " a  b "})
@@ -26,5 +26,5 @@ def test_as_the_sdk_signs(monkeypatch, token, service, url):
     assert ours["Authorization"] == theirs.headers["Authorization"]
 
 
-def test_keys_show_no_secret():
+def test_repr_of_aws_keys_hides_the_secret():
     assert "s3cret" not in repr(AWSKeys("AK", "s3cret", "s3cret"))

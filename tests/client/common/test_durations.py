@@ -18,12 +18,12 @@ from strongroom_client.common.durations import HOUR, MILLISECOND, SECOND, format
         ("0", 0),
     ],
 )
-def test_parse(text: str, nanoseconds: int) -> None:
+def test_valid_duration_is_parsed_to_nanoseconds(text: str, nanoseconds: int) -> None:
     assert parse_duration(text) == nanoseconds
 
 
 @pytest.mark.parametrize("text", ["", "h", "1x", "1h-2m", "--1s", "1 h", "1e3s", "٣s", "9" * 40 + "s", "+"])
-def test_refuses(text: str) -> None:
+def test_invalid_duration_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="invalid duration"):
         parse_duration(text)
 
@@ -42,7 +42,7 @@ def test_refuses(text: str) -> None:
         (HOUR + 1, "1h0m0.000000001s"),
     ],
 )
-def test_format(nanoseconds: int, text: str) -> None:
+def test_nanoseconds_are_formatted_as_a_duration(nanoseconds: int, text: str) -> None:
     assert format_duration(nanoseconds) == text
 
 
@@ -50,11 +50,11 @@ def test_format(nanoseconds: int, text: str) -> None:
     ("seconds", "text"),
     [(2764800, "768h"), (60, "1m"), (3660, "1h1m"), (3601, "1h0m1s"), (0, "0s"), (600, "10m"), (36000, "10h")],
 )
-def test_humanize(seconds: int, text: str) -> None:
+def test_duration_is_humanized(seconds: int, text: str) -> None:
     assert humanize(seconds * SECOND) == text
 
 
 @pytest.mark.integration
 @given(st.integers(min_value=-(10**17), max_value=10**17))
-def test_what_is_formatted_can_be_parsed(nanoseconds: int) -> None:
+def test_formatted_duration_can_be_parsed(nanoseconds: int) -> None:
     assert parse_duration(format_duration(nanoseconds)) == nanoseconds

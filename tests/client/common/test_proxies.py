@@ -7,7 +7,7 @@ from strongroom_client.common.proxies import select_proxy
 SET = {"http": "http://proxy.example:3128", "https": "proxy.example:3129"}
 
 
-def test_the_scheme_chooses():
+def test_proxy_is_selected_by_url_scheme():
     assert select_proxy("http://github.example/x", SET) == "http://proxy.example:3128"
     assert select_proxy("https://github.example/x", SET) == "http://proxy.example:3129"
     assert select_proxy("https://github.example/x", {"http": "http://p"}) is None
@@ -15,7 +15,7 @@ def test_the_scheme_chooses():
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "127.8.0.1", "[::1]"])
-def test_this_machine_needs_none(host):
+def test_loopback_hosts_bypass_the_proxy(host):
     assert select_proxy(f"http://{host}:8200/", SET) is None
 
 
@@ -41,5 +41,5 @@ def test_this_machine_needs_none(host):
         ("10.0.0.0/8", "a.example", False),
     ],
 )
-def test_who_is_reached_without(entry, host, is_meant):
+def test_hosts_that_match_no_proxy_bypass_the_proxy(entry, host, is_meant):
     assert (select_proxy(f"https://{host}/", {**SET, "no": entry}) is None) is is_meant

@@ -89,14 +89,14 @@ def test_a_missing_ca_file_is_reported_before_any_request(tmp_path):
         Client(f"https://{HOST}:1", ca_cert=tmp_path / "none.pem")
 
 
-async def test_a_redirect_never_leaves_tls(secured, scripted, ca):
+async def test_a_redirect_from_https_to_http_is_rejected(secured, scripted, ca):
     secured.script("a", respond(307, Location=f"{scripted.address}/v1/a"))
     with pytest.raises(RequestRejected, match="protocol downgrade"):
         await send(configure(secured, ca))
     assert not scripted.requests
 
 
-async def test_a_unix_socket(scripted, tmp_path, monkeypatch):
+async def test_a_request_is_sent_over_a_unix_socket(scripted, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)  # the absolute path may be too long for a socket
     scripted.script("a", respond(Connection="close"))
 

@@ -61,7 +61,7 @@ def ask(vault: FakeVault, **settings: object) -> object:
     return SyncClient(Settings(address=vault.address)._replace(**settings), "t").call("GET", "x").json()["data"]
 
 
-def test_trusted_by_file_folder_and_bytes(vault: FakeVault, ca_file: str) -> None:
+def test_ca_is_trusted_from_a_file_a_directory_or_pem_text(vault: FakeVault, ca_file: str) -> None:
     for trust in (
         {"ca_cert": ca_file},
         {"ca_path": str(Path(ca_file).parent)},
@@ -71,14 +71,14 @@ def test_trusted_by_file_folder_and_bytes(vault: FakeVault, ca_file: str) -> Non
 
 
 @pytest.mark.integration
-def test_unknown_authority(vault: FakeVault) -> None:
+def test_certificate_from_an_unknown_ca_is_rejected_without_retry(vault: FakeVault) -> None:
     with pytest.raises(ConnectionFailed, match="x509: certificate signed by unknown authority") as failed:
         ask(vault, tls_server_name=NAME, retries_max=2)
     assert not failed.value.is_retryable
     assert vault.asked == []
 
 
-def test_wrong_name(vault: FakeVault, ca_file: str) -> None:
+def test_certificate_for_another_hostname_is_rejected(vault: FakeVault, ca_file: str) -> None:
     for name in ("", "other.test"):
         with pytest.raises(ConnectionFailed, match="failed to verify certificate"):
             ask(vault, ca_cert=ca_file, tls_server_name=name)
@@ -89,7 +89,7 @@ def test_verification_can_be_skipped(vault: FakeVault) -> None:
     assert ask(vault, skip_verify=True) == {"a": "b"}
 
 
-def test_client_certificate(
+def test_client_certificate_is_presented_for_mutual_tls(
     server_context: ssl.SSLContext, authority: trustme.CA, ca_file: str, tmp_path: Path
 ) -> None:
     server_context.verify_mode = ssl.CERT_REQUIRED
@@ -111,13 +111,13 @@ def test_client_certificate(
     "settings",
     [{"ca_cert": "/nonexistent"}, {"client_cert": "/nonexistent", "client_key": "/nonexistent"}, {"client_cert": "/x"}],
 )
-def test_bad_files_are_told_before_anything_is_sent(vault: FakeVault, settings: dict[str, str]) -> None:
+def test_invalid_tls_files_are_reported_before_any_request(vault: FakeVault, settings: dict[str, str]) -> None:
     with pytest.raises(SettingsInvalid):
         ask(vault, **settings)
     assert vault.asked == []
 
 
-def test_only_plain_proxies() -> None:
+def test_socks_proxy_is_rejected() -> None:
     client = SyncClient(Settings(address="http://vault.invalid", proxy="socks5://127.0.0.1:1"), "t")
     with pytest.raises(SettingsInvalid, match="proxies"):
         client.call("GET", "x")
@@ -132,7 +132,7 @@ def test_only_plain_proxies() -> None:
         ("http://192.0.2.1:8200", "proxy.test"),
     ],
 )
-def test_no_proxy_is_read_as_the_server_reads_it(
+def test_no_proxy_matches_domains_and_cidrs_as_on_the_server(
     monkeypatch: pytest.MonkeyPatch, address: str, connects_to: str
 ) -> None:
     """With networks, too: else a token would go to the proxy that was not to see it. Nothing is opened origin."""
@@ -142,7 +142,7 @@ def test_no_proxy_is_read_as_the_server_reads_it(
     assert (connection.host, proxy_headers) == (connects_to, {} if connects_to == "proxy.test" else None)
 
 
-def test_a_proxy_gets_its_password(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_proxy_credentials_are_sent_to_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
     with running_fake() as proxy:
         monkeypatch.setenv("http_proxy", proxy.address.replace("://", "://ann:p%40ss@"))
         monkeypatch.setenv("https_proxy", proxy.address.replace("://", "://ann:p%40ss@"))
@@ -155,7 +155,7 @@ def test_a_proxy_gets_its_password(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "X-Vault-Token" not in proxy.asked[-1].headers
 
 
-def test_the_place_that_does_not_answer_is_named(tmp_path: Path) -> None:
+def test_connection_error_names_the_unreachable_socket_or_proxy(tmp_path: Path) -> None:
     socket, closed = tmp_path / "no.sock", f"127.0.0.1:{free_port()}"
     for settings, reason in (
         (Settings(address=f"unix://{socket}"), f"dial unix {socket}: no such file or directory"),

@@ -34,7 +34,7 @@ def saved(path: Path, content: str | bytes) -> str:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
-def test_every_authority_of_a_file_is_trusted(tmp_path: Path, bundle: str, encoding: str) -> None:
+def test_every_ca_in_a_bundle_is_trusted(tmp_path: Path, bundle: str, encoding: str) -> None:
     for text in (
         bundle,
         bundle.removeprefix("# Prüfstelle\n"),
@@ -45,13 +45,13 @@ def test_every_authority_of_a_file_is_trusted(tmp_path: Path, bundle: str, encod
         assert len(context.get_ca_certs()) == 2
 
 
-def test_der_is_trusted_too(tmp_path: Path, bundle: str) -> None:
+def test_der_encoded_ca_is_trusted(tmp_path: Path, bundle: str) -> None:
     first = bundle[bundle.index("-----BEGIN") : bundle.index("-----END") + len("-----END CERTIFICATE-----")]
     path = saved(tmp_path / "ca.der", ssl.PEM_cert_to_DER_cert(first))
     assert len(create_tls_context(Settings(ca_cert=path)).get_ca_certs()) == 1
 
 
-def test_a_pipe_is_read_once(tmp_path: Path, bundle: str) -> None:
+def test_ca_bundle_can_be_read_from_a_pipe(tmp_path: Path, bundle: str) -> None:
     path = tmp_path / "pipe"
     os.mkfifo(path)
 
@@ -74,7 +74,7 @@ def test_a_pipe_is_read_once(tmp_path: Path, bundle: str) -> None:
         ("-----BEGIN".encode("utf-16-le"), " is no text in UTF-8: line 1 has a zero byte"),
     ],
 )
-def test_the_file_and_the_cause_are_named(tmp_path: Path, content: bytes, reason: str) -> None:
+def test_invalid_ca_file_is_reported_with_its_path_and_the_cause(tmp_path: Path, content: bytes, reason: str) -> None:
     path = saved(tmp_path / "ca.pem", content)
     for settings in (Settings(ca_cert=path), Settings(ca_path=str(tmp_path))):
         with pytest.raises(SettingsInvalid) as refused:
@@ -83,7 +83,7 @@ def test_the_file_and_the_cause_are_named(tmp_path: Path, content: bytes, reason
 
 
 @pytest.mark.integration
-def test_which_of_two_files_is_wrong(tmp_path: Path, own: tuple[str, str, str]) -> None:
+def test_client_certificate_error_names_the_invalid_file(tmp_path: Path, own: tuple[str, str, str]) -> None:
     cert, key, other = (saved(tmp_path / name, text) for name, text in zip("cko", own, strict=True))
     create_tls_context(Settings(client_cert=cert, client_key=key))
     encoding = saved(tmp_path / "m", "\ufeff" + own[0])
@@ -99,7 +99,7 @@ def test_which_of_two_files_is_wrong(tmp_path: Path, own: tuple[str, str, str]) 
         assert str(refused.value) == f"Error loading TLS files: {reason}"
 
 
-def test_a_client_key_with_cr_line_endings_is_named(tmp_path: Path) -> None:
+def test_client_key_with_cr_line_endings_is_reported(tmp_path: Path) -> None:
     file = tmp_path / "client.pem"
     file.write_bytes(trustme.CA().issue_cert("client").private_key_and_cert_chain_pem.bytes().replace(b"\n", b"\r"))
     with pytest.raises(SettingsInvalid, match="end in CR alone"):

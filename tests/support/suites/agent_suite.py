@@ -40,7 +40,7 @@ class AgentSuite:
             await agent.wait_for(lambda: agent.metric("template.stale") == 2)
             assert (app.read("out"), app.read("no"), agent.metric("auth.success")) == ("1", None, 1)
 
-    async def test_a_wrapped_sink(self, app):
+    async def test_a_sink_with_wrap_ttl_holds_a_wrapped_token(self, app):
         config = app.configure(app.auto_auth(app.sink(more='wrap_ttl = "1m"')), "exit_after_auth = true")
         async with running_agent(config) as agent:
             assert await agent.task == 0

@@ -258,7 +258,7 @@ class ImportSuite:
         with running_api() as api:
             yield api
 
-    def test_everything_arrives_and_works_and_nothing_leaks(self, source, target, tmp_path):
+    def test_all_items_are_imported_and_usable_and_no_secret_leaks(self, source, target, tmp_path):
         fill_kv(source)
         fill_auth(source)
         fill_engines(source)
@@ -344,7 +344,7 @@ class ImportSuite:
         assert not target.get("pki/roles/bare")["key_usage"]
         assert target.get("ssh/roles/ops")["allowed_user_key_lengths"] == {"rsa": [4096]}
 
-    def test_later_changes_follow_and_the_targets_own_are_never_overwritten(self, source, target, tmp_path):
+    def test_source_changes_are_synced_and_target_changes_are_never_overwritten(self, source, target, tmp_path):
         fill_auth(source)
         entity = fill_identity(source)
         source.post("sys/mounts/transit", type="transit")

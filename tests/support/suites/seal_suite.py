@@ -19,17 +19,17 @@ KEY = bytes(range(100, 132))
 
 
 class SealSuite:
-    async def test_what_was_wrapped_is_unwrapped(self, seal):
+    async def test_unwrap_returns_the_wrapped_key(self, seal):
         blob = await seal.wrap(KEY)
         assert KEY not in blob
         assert (await seal.unwrap(blob)).reveal() == KEY
         assert seal.is_current(blob)
         assert (await seal.health()).is_healthy
 
-    async def test_two_wraps_differ(self, seal):
+    async def test_wrapping_a_key_twice_produces_different_blobs(self, seal):
         assert await seal.wrap(KEY) != await seal.wrap(KEY)
 
-    async def test_a_flipped_byte_is_refused(self, seal):
+    async def test_a_blob_with_a_flipped_byte_is_rejected(self, seal):
         blob = bytearray(await seal.wrap(KEY))
         for position in (0, 3, 4, 6, len(blob) // 2, len(blob) - 20, len(blob) - 1):
             blob[position] ^= 1
@@ -39,16 +39,16 @@ class SealSuite:
             blob[position] ^= 1
         assert (await seal.unwrap(bytes(blob))).reveal() == KEY
 
-    async def test_what_is_no_blob_of_a_seal_is_refused(self, seal):
+    async def test_a_malformed_blob_is_rejected(self, seal):
         for junk in (b"", b"SRK\x01", b"SRK\x02", b"SRK\x02\x00\x00\x04junkjunk", b"junk" * 20):
             with pytest.raises(UnwrapFailed):
                 await seal.unwrap(junk)
 
-    async def test_a_blob_of_another_key_is_refused(self, seal, stranger):
+    async def test_a_blob_wrapped_by_another_key_is_rejected(self, seal, stranger):
         with pytest.raises(UnwrapFailed):
             await seal.unwrap(await stranger.wrap(KEY))
 
-    async def test_a_recovery_key_is_not_taken_for_a_root_key(self, seal):
+    async def test_a_recovery_key_is_not_accepted_as_a_root_key(self, seal):
         store = open_store(None)
         await store.start()
         key_store = RootKeyStore(store.barrier, seal)
@@ -59,7 +59,7 @@ class SealSuite:
         assert await key_store.unwrap_root_key() == KEY
         await store.close()
 
-    async def test_one_that_is_away_says_so(self, seal, away):
+    async def test_an_unreachable_seal_raises_seal_unavailable(self, seal, away):
         if away is None:
             return
         with pytest.raises(SealUnavailable):
@@ -71,7 +71,7 @@ class SealSuite:
             assert not health.is_healthy
             assert health.reason
 
-    async def test_after_a_rotation_old_blobs_open_and_are_not_current(self, seal, rotate):
+    async def test_after_a_rotation_old_blobs_unwrap_and_are_not_current(self, seal, rotate):
         before = await seal.wrap(KEY)
         assert seal.is_current(before)
         if rotate is None:
@@ -84,7 +84,7 @@ class SealSuite:
         assert seal.is_current(after)
         assert (await seal.unwrap(after)).reveal() == KEY
 
-    async def test_nothing_secret_is_printed(self, seal):
+    async def test_printed_seal_contains_no_secret(self, seal):
         blob = await seal.wrap(KEY)
         for text in (repr(seal), str(seal)):
             assert KEY.hex() not in text
