@@ -59,7 +59,7 @@ def test_the_headline_of_the_readme_is_replaced():
 
 @pytest.mark.integration
 def test_a_missed_target_does_not_stop_the_other_benchmarks():
-    command = ["make", "-s", "bench-features", "READY=", "BENCH=sh -c 'echo ran $$0; test $$0 != a'", "B=a b"]
+    command = ["make", "-s", "bench", "READY=", "BENCH=sh -c 'echo ran $$0; test $$0 != a'", "B=a b"]
     result = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
     assert result.stdout.splitlines() == ["ran a", "ran b", "failed, or missed a target: [a]"]
     assert result.returncode

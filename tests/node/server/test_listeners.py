@@ -126,11 +126,11 @@ def test_a_certificate_that_clients_refuse_is_in_the_log(tmp_path):
         events[at] = logs
     assert events[begins + DAY] == []
     ((early,), (late,)) = events[begins - DAY], events[ends + DAY]
-    assert (early["event"], early["begins"]) == (
+    assert (early["event"], early["not_before"]) == (
         "listener certificate is not valid yet according to the system clock",
         begins.isoformat(),
     )
-    assert (late["event"], late["ended"]) == (
+    assert (late["event"], late["not_after"]) == (
         "listener certificate has expired; clients cannot connect",
         ends.isoformat(),
     )

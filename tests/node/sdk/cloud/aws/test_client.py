@@ -17,7 +17,7 @@ def server():
 
 
 async def call_assume_role(address, **parameters):
-    return await AWS(ANYBODY, lambda: 0.0).request("sts", address, "eu-west-1", "AssumeRole", **parameters)
+    return await AWS(ANYBODY, lambda: 0.0).call("sts", address, "eu-west-1", "AssumeRole", **parameters)
 
 
 async def test_request_is_signed_and_its_response_is_parsed(server):
