@@ -252,6 +252,11 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         """Set a follower's match index to `index`, its last durable entry. The commit rule counts it."""
         self._SyncObj__raftMatchIndex[self._node(peer)] = index
 
+    def get_match_index(self, peer: str) -> int:
+        """Return a peer's match index. Only tests need it, but pysyncobj's private names stay in this module."""
+        index: int = self._SyncObj__raftMatchIndex.get(self._node(peer), 0)
+        return index
+
     def record_response(self, peer: str) -> None:
         """Record a response from a follower. A leader steps down if a majority stops responding."""
         self._SyncObj__lastResponseTime[self._node(peer)] = self._responded_at[peer] = now()

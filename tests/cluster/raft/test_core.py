@@ -3,7 +3,6 @@
 import msgpack
 import pytest
 from sim.calm import calm, elected, leader
-from support.harness.simulated import get_match_index
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members, MembershipChangeRejected, encode_members
@@ -143,7 +142,7 @@ def test_readded_node_starts_with_match_index_zero() -> None:
     assert leader_core.configuration.progress[offline].acked
     leader_core.change_members(leader_core.configuration.members.with_learner(offline, "h:1"), lambda _index: None)
     assert leader_core.configuration.progress[offline].acked == 0
-    assert get_match_index(leader_core.raft, offline) == 0
+    assert leader_core.raft.get_match_index(offline) == 0
 
 
 def test_membership_survives_a_restart() -> None:

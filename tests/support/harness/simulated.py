@@ -17,8 +17,3 @@ def real_world_after() -> Iterator[None]:
     yield
     structlog.reset_defaults()
     raft_clock.source = time.monotonic
-
-
-def get_match_index(raft, peer):
-    """Return the index that the leader's commit rule counts for a peer."""
-    return raft._SyncObj__raftMatchIndex.get(raft._node(peer), 0)

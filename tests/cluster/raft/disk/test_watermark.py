@@ -10,7 +10,6 @@ import pytest
 from cluster.raft.test_store import fill, read, start_cluster
 from sim.calm import calm, elected
 from support.harness.faults.torn_journal import cut
-from support.harness.simulated import get_match_index
 
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.disk.journal import RaftJournal
@@ -95,13 +94,13 @@ def test_lost_entries_count_toward_a_quorum_only_after_they_are_replicated_again
     assert world.run_for(
         1,
         lambda: (
-            match_indexes.append(get_match_index(leader.raft, victim.name))
+            match_indexes.append(leader.raft.get_match_index(victim.name))
             or not victim.core.journal.acknowledged.is_missing
         ),
     )
     assert (
         leader.configuration.progress[victim.name].acked
-        == get_match_index(leader.raft, victim.name)
+        == leader.raft.get_match_index(victim.name)
         == leader.journal.last_index
         > remaining_index
     )
