@@ -51,7 +51,7 @@ class DatabaseConnector:
         self._directory = directory
         self._node_id = node_id
         self._first = 0  # the server that responded last is tried first
-        self.knows_place = True
+        self.knows_position = True
         """Whether the database still had the local copy's last entry when the latest session was opened."""
         self._warned: set[str] = set()
 
@@ -163,7 +163,7 @@ class DatabaseConnector:
         if reason := describe_divergence(copy_position, extent, str(self._directory)):
             raise LocalCopyDiverged(reason)
         self.history = extent.history
-        self.knows_place = not copy_position.index or extent.term is not None
+        self.knows_position = not copy_position.index or extent.term is not None
         for risk in session.risks:
             if risk not in self._warned:
                 self._warned.add(risk)

@@ -96,7 +96,7 @@ class DatabaseFollower:
         await self._database.audible.wait()
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
-            self._fits = self._database.knows_place
+            self._fits = self._database.knows_position
             self._copy.record_history(self._database.history)
         return self._session
 

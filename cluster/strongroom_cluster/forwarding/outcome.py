@@ -27,7 +27,7 @@ class ForwardedRequest(NamedTuple):
     peer: str
     header: Mapping[str, str]
     payload: bytes
-    patience_seconds: float
+    timeout_seconds: float
 
 
 # Raises ForwardRejected if it did nothing, or ForwardOutcomeUnknown if the outcome is unknown.

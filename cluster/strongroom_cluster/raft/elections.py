@@ -165,7 +165,7 @@ class Elections:
         context.stats.heartbeats_missed += 1
         others = self._configuration.members.voters.keys() - {context.name}
         context.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
-        context.events.log(RaftEvent.PRE_VOTE_ASKED, term=term + 1, peers=",".join(sorted(others)))
+        context.events.log(RaftEvent.PRE_VOTE_REQUESTED, term=term + 1, peers=",".join(sorted(others)))
         self._raft.reset_election_timer()
         self._pre_votes = set()
         request = wire.PreVoteRequest(term + 1, context.journal.last_index, context.journal.last_term)
@@ -220,7 +220,7 @@ class Elections:
         else:
             reason = ""
         if reason:
-            events.log(RaftEvent.PRE_VOTE_REFUSED, peer=peer, term=message.term, reason=reason)
+            events.log(RaftEvent.PRE_VOTE_REJECTED, peer=peer, term=message.term, reason=reason)
         else:
             events.log(RaftEvent.PRE_VOTE_GRANTED, peer=peer, term=message.term)
             self._yield_to_candidate(peer)
@@ -273,7 +273,7 @@ class Elections:
 
     def on_election_started(self) -> None:
         """Record that this node has durably voted for itself."""
-        self._context.stats.elections_begun += 1
+        self._context.stats.elections_started += 1
         self._context.events.log(RaftEvent.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
 
     def on_became_leader(self) -> None:

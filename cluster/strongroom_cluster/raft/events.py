@@ -18,9 +18,9 @@ class RaftEvent(StrEnum):
     """The consensus events. Each value is the log message."""
 
     NO_LEADER = "no contact with a leader"
-    PRE_VOTE_ASKED = "pre-vote requested"
+    PRE_VOTE_REQUESTED = "pre-vote requested"
     PRE_VOTE_GRANTED = "pre-vote granted"
-    PRE_VOTE_REFUSED = "pre-vote rejected"
+    PRE_VOTE_REJECTED = "pre-vote rejected"
     ELECTION = "election started"
     VOTE = "vote granted"
     UNSAVED = "term and vote not saved"
@@ -34,7 +34,7 @@ class RaftEvent(StrEnum):
     UNREACHED = "peer unreachable"
     CONFLICT = "log conflict truncated"
     MEMBERS = "members changed"
-    SNAPSHOT_BEGUN = "snapshot transfer started"
+    SNAPSHOT_STARTED = "snapshot transfer started"
     SNAPSHOT_SENDING = "sending snapshot"
     SNAPSHOT_SENT = "snapshot sent"
     SNAPSHOT_RECEIVING = "receiving snapshot"
@@ -69,9 +69,9 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.NO_LEADER: EventSpec(
         "This node has had no contact with a leader for the given number of seconds", _LEADERLESS_SECONDS
     ),
-    RaftEvent.PRE_VOTE_ASKED: EventSpec("This node requested pre-votes for the given term", _LEADERLESS_SECONDS),
+    RaftEvent.PRE_VOTE_REQUESTED: EventSpec("This node requested pre-votes for the given term", _LEADERLESS_SECONDS),
     RaftEvent.PRE_VOTE_GRANTED: EventSpec("This node would vote for the peer", _LEADERLESS_SECONDS),
-    RaftEvent.PRE_VOTE_REFUSED: EventSpec(
+    RaftEvent.PRE_VOTE_REJECTED: EventSpec(
         "This node would not vote for the peer, for the given reason", _LEADERLESS_SECONDS
     ),
     RaftEvent.ELECTION: EventSpec(
@@ -91,7 +91,9 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.UNREACHED: EventSpec("The peer has been unreachable for five seconds", _UNREACHED_SECONDS, "warning"),
     RaftEvent.CONFLICT: EventSpec("The leader's entries replaced uncommitted local entries"),
     RaftEvent.MEMBERS: EventSpec("The cluster now has the given voters and learners"),
-    RaftEvent.SNAPSHOT_BEGUN: EventSpec("The peer needs a snapshot, because the log no longer has its missing entries"),
+    RaftEvent.SNAPSHOT_STARTED: EventSpec(
+        "The peer needs a snapshot, because the log no longer has its missing entries"
+    ),
     RaftEvent.SNAPSHOT_SENDING: EventSpec("Progress of an outgoing snapshot, every five seconds"),
     RaftEvent.SNAPSHOT_SENT: EventSpec("The peer has received the snapshot"),
     RaftEvent.SNAPSHOT_RECEIVING: EventSpec("Progress of an incoming snapshot"),
@@ -113,7 +115,7 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
 
 # A new leader resets the rate limit of these events, ready for the next failover.
 _OF_A_FAILOVER: Final = frozenset({
-    RaftEvent.NO_LEADER, RaftEvent.PRE_VOTE_ASKED, RaftEvent.PRE_VOTE_GRANTED, RaftEvent.PRE_VOTE_REFUSED,
+    RaftEvent.NO_LEADER, RaftEvent.PRE_VOTE_REQUESTED, RaftEvent.PRE_VOTE_GRANTED, RaftEvent.PRE_VOTE_REJECTED,
     RaftEvent.ELECTION })  # fmt: skip
 
 

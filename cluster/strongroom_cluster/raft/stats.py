@@ -32,7 +32,7 @@ class RaftStats:
     sync_entries: ObservationRing = field(default_factory=ObservationRing)
     # Leadership
     heartbeats_missed: int = 0  # election timeouts without contact from a leader
-    elections_begun: int = 0
+    elections_started: int = 0
     elections_won: int = 0
     quorums_lost: int = 0  # step-downs because no majority responded
     followed: int = 0  # leaders followed

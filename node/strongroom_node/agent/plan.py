@@ -67,7 +67,7 @@ def _is_utf16(source: bytes) -> bool:
 
 def _find_unmatched_denials(config: AgentConfig) -> list[str]:
     return [
-        f'{template.place}: "{pattern}" in function_denylist matches no function that can be disabled'
+        f'{template.location}: "{pattern}" in function_denylist matches no function that can be disabled'
         for template in (*config.templates, *config.env_templates)
         for pattern in template.function_denylist
         if not match_functions(pattern)

@@ -42,7 +42,7 @@ class Sink:
         self.written = asyncio.Event()
         """Set once the first token is in the file."""
         if not self._path.parent.is_dir():
-            raise AgentFailed(f"{config.place}: the sink's directory {self._path.parent} does not exist")
+            raise AgentFailed(f"{config.location}: the sink's directory {self._path.parent} does not exist")
         auth.renewer.subscribe(self._has_new_token.set)
 
     async def run(self) -> None:

@@ -30,7 +30,7 @@ def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]
         try:
             templates.append(_load_template(block))
         except OSError as error:
-            errors.append(f"{block.place}: cannot read the template: {describe_error(error)}")
+            errors.append(f"{block.location}: cannot read the template: {describe_error(error)}")
         except TemplateError as error:
             errors.append(locate_error(block, error) + _DASH_HINT * error.message.startswith("bad character U+002D"))
     return _pair_certificates(templates), errors
@@ -73,7 +73,7 @@ def _load_template(config: TemplateConfig) -> LoadedTemplate:
 
 def locate_error(config: TemplateConfig, error: TemplateError) -> str:
     """Describe a template's error with the file and line at which to correct it."""
-    start = config.contents_place
+    start = config.contents_location
     if config.source or start.position is None:
         return str(error)
     line = start.position.line + (max(error.line, 1) - 1 if config.is_heredoc else 0)

@@ -47,7 +47,7 @@ class _Trace(msgspec.Struct):
     makers: dict[str, EntryBuilder]
     time: str
     error: str = ""
-    answer: tuple[str, str, Response | None] | None = None
+    response_entry: tuple[str, str, Response | None] | None = None
     """The timestamp, error text and response for the response entry."""
     shared: dict[str, SharedPart] = {}
     future: WriteFuture | None = None
@@ -118,7 +118,7 @@ class AuditBroker:
         now, text = self._get_timestamp(), "" if error is None else _format_error(error)
         if trace is None:  # the request was rejected before it was audited
             trace = _Trace(self._load_builders(), now, text)
-        trace.answer = now, text, response
+        trace.response_entry = now, text, response
         future = self._queue_entries(trace, request)
         try:
             await _wait_until_durable(trace, future)
@@ -167,7 +167,7 @@ class AuditBroker:
 
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
-        response_entry = trace.answer
+        response_entry = trace.response_entry
         if response_entry is not None and _is_device_request(request):
             trace.makers = {**trace.makers, **self._load_builders()}
         for device, maker in trace.makers.items():

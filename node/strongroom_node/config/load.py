@@ -42,7 +42,7 @@ class LoadedConfig:
 
     config: ServerConfig
     notices: tuple[ConfigNotice, ...]
-    given: Mapping[str, SourceLocation]
+    locations: Mapping[str, SourceLocation]
     """The source location of each top-level setting that was specified."""
 
 
@@ -55,7 +55,7 @@ class _MergedSettings:
     seals: list[SealConfig] = field(default_factory=list)
     lockout: dict[str, dict[str, Any]] = field(default_factory=dict)
     registrations: dict[str, Mapping[str, Any]] = field(default_factory=dict)
-    given: dict[str, SourceLocation] = field(default_factory=dict)
+    locations: dict[str, SourceLocation] = field(default_factory=dict)
     notices: list[ConfigNotice] = field(default_factory=list)
 
 
@@ -124,12 +124,12 @@ def _finalize_config(
         service_registration=state.registrations,
         user_lockout={**base.user_lockout, **state.lockout},
     )
-    passed_over = {"log_level"} if is_reload and "log_level" in state.given else set()
-    config = _resolve_lease_ttls(_resolve_addresses(apply_environment(config, environ, passed_over)), state.given)
+    passed_over = {"log_level"} if is_reload and "log_level" in state.locations else set()
+    config = _resolve_lease_ttls(_resolve_addresses(apply_environment(config, environ, passed_over)), state.locations)
     _check_config(config, storage_types)
     config = with_default_copy_path(config, environ)
-    state.notices += collect_notices(config, state.given)
-    return LoadedConfig(config, tuple(state.notices), state.given)
+    state.notices += collect_notices(config, state.locations)
+    return LoadedConfig(config, tuple(state.notices), state.locations)
 
 
 def _add_source(state: _MergedSettings, source: ConfigSource) -> None:
@@ -161,15 +161,15 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
     for item in tree.items:
         name = item.name.lower()
         scalar = SCALARS.get(name)
-        state.given[scalar[0] if scalar else _STORAGE.get(name, name)] = report.locate(item.position)
+        state.locations[scalar[0] if scalar else _STORAGE.get(name, name)] = report.locate(item.position)
 
 
 def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
     """Set a stanza that can occur only once. It replaces an earlier one entirely; their settings are not merged."""
-    earlier = state.given.get(name)
+    earlier = state.locations.get(name)
     if earlier is not None and state.scalars.get(name) != value:
         report.warn(f"{name} replaces the whole stanza at {earlier}", block.position)
-    state.given[name] = report.locate(block.position)
+    state.locations[name] = report.locate(block.position)
     state.scalars[name] = value
 
 
@@ -248,32 +248,35 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
     """Allow at most one enabled seal, plus one disabled seal as the source of a seal migration."""
     for seal in seals:
         if not availability.is_seal_available(seal.type):
-            scalar = ", ".join(sorted(availability.SEAL_TYPES))
+            types = ", ".join(sorted(availability.SEAL_TYPES))
             raise ConfigInvalid(
-                f'{_format_location(seal.place)}seal "{seal.type}" is not available in this version; there are {scalar}'
+                f'{_format_location(seal.location)}seal "{seal.type}" is not available in this version; '
+                f"there are {types}"
             )
         if seal.disabled and seal.type == "shamir":
-            raise ConfigInvalid(f'{_format_location(seal.place)}seal "shamir" cannot be disabled: leave the stanza out')
+            raise ConfigInvalid(
+                f'{_format_location(seal.location)}seal "shamir" cannot be disabled: leave the stanza out'
+            )
     active = [seal for seal in seals if not seal.disabled]
     if len(active) > 1:
         raise ConfigInvalid(
-            f"{_format_location(active[1].place)}several seals at once are not available in this version"
+            f"{_format_location(active[1].location)}several seals at once are not available in this version"
         )
     disabled = [seal for seal in seals if seal.disabled]
     if len(disabled) > 1:
         raise ConfigInvalid(
-            f"{_format_location(disabled[1].place)}only one seal may be disabled: the one that a migration leaves"
+            f"{_format_location(disabled[1].location)}only one seal may be disabled: the one that a migration leaves"
         )
 
 
 def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None) -> None:
     if storage_types is not None and storage.type not in storage_types:
-        scalar = ", ".join(sorted(storage_types))
+        types = ", ".join(sorted(storage_types))
         reason = f"unknown storage type {storage.type}"
         if storage.type in availability.KNOWN_STORAGE_TYPES:
             reason = f'storage "{storage.type}" is not available in this version'
-        raise ConfigInvalid(f"{_format_location(storage.place)}{reason}; there are {scalar}")
+        raise ConfigInvalid(f"{_format_location(storage.location)}{reason}; there are {types}")
     if storage.type in ("file", "raft") and not storage.path:
-        raise ConfigInvalid(f"{_format_location(storage.place)}'path' must be set")
+        raise ConfigInvalid(f"{_format_location(storage.location)}'path' must be set")
     if missing := describe_missing_login(storage):
-        raise ConfigInvalid(f"{_format_location(storage.place)}{missing}")
+        raise ConfigInvalid(f"{_format_location(storage.location)}{missing}")

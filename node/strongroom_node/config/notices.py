@@ -26,7 +26,7 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
 
 def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.ha_storage is not None and not _provides_ha_lock(config):
-        location = config.ha_storage.place
+        location = config.ha_storage.location
         yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', location)
     for name, location in locations.items():
         if name in availability.IGNORED_BLOCKS:
@@ -50,18 +50,18 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     for name in _list_changed_fields(config.telemetry, availability.TELEMETRY_PREFIXES):
         yield ConfigNotice(f"{name} of telemetry has no effect in this version")
     if config.storage is not None and config.storage.raft is not None:
-        location = config.storage.place
+        location = config.storage.location
         for name in _list_changed_fields(config.storage.raft, availability.RAFT_PREFIXES):
             yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', location)
 
 
 def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
-    if config.storage is not None and config.storage.type == "inmem" and config.storage.place is not None:
+    if config.storage is not None and config.storage.type == "inmem" and config.storage.location is not None:
         yield ConfigNotice(
-            'storage "inmem" is not persistent: all data is lost when the server stops', config.storage.place
+            'storage "inmem" is not persistent: all data is lost when the server stops', config.storage.location
         )
     if config.storage is not None and config.storage.type == "raft" and not config.cluster_addr:
-        yield ConfigNotice('cluster_addr should be set with storage "raft"', config.storage.place)
+        yield ConfigNotice('cluster_addr should be set with storage "raft"', config.storage.location)
     for seal in config.seals:
         if seal.type == "transit":
             yield from _report_transit_risks(seal)
@@ -86,7 +86,7 @@ def report_mysql_settings(storage: StorageConfig | None) -> Iterator[ConfigNotic
     """Report the ignored settings of a MySQL storage, and a connection without TLS."""
     if storage is None or storage.type != "mysql":
         return
-    settings, location = storage.settings, storage.place
+    settings, location = storage.settings, storage.location
     for name in availability.MYSQL_IGNORED:
         if name in settings:
             yield ConfigNotice(f'{name} of storage "mysql" has no effect in this version', location)
@@ -102,10 +102,10 @@ def report_mysql_settings(storage: StorageConfig | None) -> Iterator[ConfigNotic
 def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:
     address = str(seal.settings.get("address", ""))
     if address.startswith("http://") and not address.startswith(_LOOPBACK):
-        yield ConfigNotice('seal "transit" reaches its server without TLS: its token travels in clear', seal.place)
+        yield ConfigNotice('seal "transit" reaches its server without TLS: its token travels in clear', seal.location)
     if str(seal.settings.get("tls_skip_verify", "")).lower() in ("true", "1", "t", "yes", "on"):
         yield ConfigNotice(
-            'seal "transit" does not verify its server: any server at that address receives the token', seal.place
+            'seal "transit" does not verify its server: any server at that address receives the token', seal.location
         )
 
 
@@ -115,7 +115,7 @@ def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
         value = str(seal.settings.get(name, ""))
         if len(value.encode()) == KEY_BYTES and value.startswith(("/", "./", "../", "~/")):
             text = f'seal "static": {name} looks like a path, but its text is used as the key; a file is file:///PATH'
-            yield ConfigNotice(text, seal.place)
+            yield ConfigNotice(text, seal.location)
 
 
 def _list_changed_fields(value: Any, prefixes: tuple[str, ...]) -> list[str]:

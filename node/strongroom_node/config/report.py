@@ -31,12 +31,12 @@ class ConfigNotice:
     """A warning for the log about a setting that may not do what the operator expects."""
 
     text: str
-    place: SourceLocation | None = None
+    location: SourceLocation | None = None
     hint: str = ""
 
     def __str__(self) -> str:
         """Return the message with its location and hint."""
-        where = "" if self.place is None else f" at {self.place}"
+        where = "" if self.location is None else f" at {self.location}"
         return f"{self.text}{where}{self.hint and ': '}{self.hint}"
 
 

@@ -53,7 +53,7 @@ class SealConfig:
     disabled: bool = False
     """Marks the old seal in a seal migration."""
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    place: SourceLocation | None = field(default=None, compare=False)
+    location: SourceLocation | None = field(default=None, compare=False)
 
 
 def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
@@ -77,5 +77,5 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
         priority=settings.pop("priority", 0),
         disabled=settings.pop("disabled", False),
         settings=settings,
-        place=report.locate(block.position),
+        location=report.locate(block.position),
     )

@@ -59,7 +59,7 @@ class StorageConfig:
     type: str
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
     raft: RaftConfig | None = None
-    place: SourceLocation | None = field(default=None, compare=False)
+    location: SourceLocation | None = field(default=None, compare=False)
 
     @property
     def path(self) -> str:

@@ -16,7 +16,7 @@ class Reachability:
     probe_seconds: float = 0.0
     """The current retry delay; 0 while the system is reachable."""
     probe_at: float = 0.0
-    away_since: float = 0.0
+    unreachable_since: float = 0.0
 
     @property
     def is_unreachable(self) -> bool:
@@ -34,6 +34,6 @@ class Reachability:
     def record_unreachable(self, now: float) -> None:
         """Record that the system was unreachable, and double the retry delay."""
         if not self.is_unreachable:
-            self.away_since = now
+            self.unreachable_since = now
         self.probe_seconds = PROBE_BACKOFF.increase_delay(self.probe_seconds)
         self.probe_at = now + self.probe_seconds

@@ -85,16 +85,16 @@ class LeaseRevoker:
 
         Raises StorageError if this node cannot continue.
         """
-        claimed = await self._claim_leases(intents, {}, exactly=True)
+        claimed = await self._claim_leases(intents, {}, unchanged_only=True)
         await self._wait_for_creation(claimed)
         return claimed
 
     async def revoke_batch(
-        self, leases: Iterable[Lease], *, exactly: bool = False, has_waited: bool = False
+        self, leases: Iterable[Lease], *, unchanged_only: bool = False, has_waited: bool = False
     ) -> Results:
         """Revoke the secrets of leases of one mount and kind, and delete the leases that were revoked.
 
-        Skips leases that are already being revoked and, with `exactly`, leases that have changed since they were read.
+        Skips leases that are already being revoked and, with `unchanged_only`, those that changed after they were read.
         `has_waited` means that the intents came from `claim_intents`. Raises StorageError if this node cannot continue.
         """
         seen = [lease for lease in leases if lease.id not in self._running]
@@ -102,7 +102,7 @@ class LeaseRevoker:
         self._running.update((lease.id, done) for lease in seen)
         try:
             before: dict[str, Lease] = {}
-            current = await self._claim_leases(seen, before, exactly=exactly)
+            current = await self._claim_leases(seen, before, unchanged_only=unchanged_only)
             if not has_waited:
                 await self._wait_for_creation(current)
             errors = await self._revoke_secrets(current)
@@ -124,7 +124,9 @@ class LeaseRevoker:
                 raise error
         return {lease.id: error for lease, error in zip(current, errors, strict=True)}
 
-    async def _claim_leases(self, seen: Sequence[Lease], before: dict[str, Lease], *, exactly: bool) -> list[Lease]:
+    async def _claim_leases(
+        self, seen: Sequence[Lease], before: dict[str, Lease], *, unchanged_only: bool
+    ) -> list[Lease]:
         """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
 
         Leases that were not due are scheduled soon, in case this node stops; `before` receives their old versions.
@@ -134,13 +136,13 @@ class LeaseRevoker:
 
         def claim(tx: Transaction, previous: Lease) -> None:
             lease = self._index.get_in_transaction(tx, previous.id)
-            if lease is None or (exactly and lease is not previous and lease != previous):
+            if lease is None or (unchanged_only and lease is not previous and lease != previous):
                 return
             if lease.intent is not None:
                 claimed = replace(lease, intent=replace(lease.intent, is_claimed=True))
                 self._index.put(tx, claimed, lease)
                 lease = claimed
-            elif not exactly and lease.due > finish_at:
+            elif not unchanged_only and lease.due > finish_at:
                 before[lease.id] = lease
                 lease = replace(lease, due=finish_at)
                 self._index.put(tx, lease, before[lease.id])

@@ -138,7 +138,7 @@ class RevocationQueues:
                 try:
                     await self._index.turns.wait_for_slot()
                     await self._warn_if_late(key, queue, batch)
-                    results = await self._removal.revoke_batch(batch, exactly=True, has_waited=True)
+                    results = await self._removal.revoke_batch(batch, unchanged_only=True, has_waited=True)
                 finally:
                     self._known.difference_update(lease.id for lease in batch)
                 if not results:
@@ -248,7 +248,7 @@ class RevocationQueues:
                 mount=lease.mount,
                 system=lease.system,
                 count=await self._count_held(_get_system_key(lease)),
-                seconds=round(now - queue.away_since),
+                seconds=round(now - queue.unreachable_since),
                 error=type(error).__name__,
             )
 

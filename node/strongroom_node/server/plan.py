@@ -47,7 +47,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
     flags = {
         "log_file": options.log_file,
         "log_format": options.log_format,
-        "log_level": "" if is_reload and "log_level" in loaded.given else options.log_level,
+        "log_level": "" if is_reload and "log_level" in loaded.locations else options.log_level,
         "log_rotate_bytes": options.log_rotate_bytes,
         "log_rotate_duration": options.log_rotate_seconds,
         "log_rotate_max_files": options.log_rotate_files_max,

@@ -37,7 +37,7 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "raft.apply.undecided": lambda: stats.undecided,
         "raft.connections.refused": lambda: store.peering.refusals.count,
         "raft.read.refused": lambda: stats.reads_refused,
-        "raft.state.candidate": lambda: stats.elections_begun,
+        "raft.state.candidate": lambda: stats.elections_started,
         "raft.state.follower": lambda: stats.followed,
         "raft.state.leader": lambda: stats.elections_won,
         "raft.transition.heartbeat_timeout": lambda: stats.heartbeats_missed,

@@ -75,28 +75,28 @@ class UnsealProgress:
     """The unseal progress of one node. The nonce identifies an attempt and is cleared along with its shares."""
 
     nonce: str = NO_NONCE
-    given: ShareCollector = field(default_factory=ShareCollector)
+    shares: ShareCollector = field(default_factory=ShareCollector)
 
     @property
     def count(self) -> int:
         """Return the number of distinct shares submitted."""
-        return len(self.given)
+        return len(self.shares)
 
     def offer(self, share: bytes, threshold: int, fresh_nonce: str) -> list[bytes] | None:
         """Add a share, and return the complete set once `threshold` is reached. A repeated share is ignored."""
-        if self.given.has(share):
+        if self.shares.has(share):
             return None
         if not self.nonce:
             self.nonce = fresh_nonce
-        self.given.add(share)
-        shares = self.given.take(threshold)
+        self.shares.add(share)
+        shares = self.shares.take(threshold)
         if shares is not None:
             self.nonce = NO_NONCE
         return shares
 
     def reset(self) -> None:
         """Discard the shares and the nonce."""
-        self.given.wipe()
+        self.shares.wipe()
         self.nonce = NO_NONCE
 
 
@@ -121,7 +121,7 @@ class RekeyProgress:
 
     order: RekeyParameters
     nonce: str
-    given: ShareCollector = field(default_factory=ShareCollector)
+    shares: ShareCollector = field(default_factory=ShareCollector)
     verification_nonce: str = NO_NONCE
     verified: ShareCollector = field(default_factory=ShareCollector)
     is_guarded: bool = False
@@ -143,11 +143,11 @@ class RekeyProgress:
             )
         if nonce != self.nonce:
             raise CeremonyRejected(f'incorrect nonce supplied; nonce for this rekey operation is "{self.nonce}"')
-        return _collect_share(self.given, share, threshold, f"{word} operation", is_vouched=is_vouched)
+        return _collect_share(self.shares, share, threshold, f"{word} operation", is_vouched=is_vouched)
 
     def begin_verification(self, new_key: bytes, fresh_nonce: str) -> None:
         """Hold the new key until its shares are verified. Call this after the old shares were accepted."""
-        self.given.wipe()
+        self.shares.wipe()
         self._new_key = SecretBytes(new_key)
         self.verification_nonce = fresh_nonce
 
@@ -175,7 +175,7 @@ class RekeyProgress:
 
     def wipe(self) -> None:
         """Wipe all shares and the new key."""
-        self.given.wipe()
+        self.shares.wipe()
         self.verified.wipe()
         if self._new_key is not None:
             self._new_key.wipe()
@@ -190,7 +190,7 @@ class RootGeneration:
     otp: str = field(default="", repr=False)
     pgp_key: str = field(default="", repr=False)
     pgp_fingerprint: str = ""
-    given: ShareCollector = field(default_factory=ShareCollector)
+    shares: ShareCollector = field(default_factory=ShareCollector)
     is_guarded: bool = False
 
     def offer(self, nonce: str, share: bytes, threshold: int, *, is_vouched: bool = False) -> list[bytes] | None:
@@ -199,11 +199,11 @@ class RootGeneration:
             raise CeremonyRejected(
                 f'incorrect nonce supplied; nonce for this root generation operation is "{self.nonce}"'
             )
-        return _collect_share(self.given, share, threshold, "generation operation", is_vouched=is_vouched)
+        return _collect_share(self.shares, share, threshold, "generation operation", is_vouched=is_vouched)
 
     def wipe(self) -> None:
         """Wipe the shares and drop the one-time password."""
-        self.given.wipe()
+        self.shares.wipe()
         self.otp = ""
 
 

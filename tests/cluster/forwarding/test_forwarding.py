@@ -116,7 +116,7 @@ async def test_forwarded_request_returns_the_response(active: ActiveNode, standb
     assert response == ForwardedResponse({"from": "n1"}, b"cba")
     assert active.requests[0].peer == "n2"
     assert active.requests[0].header == {"kind": "x"}
-    assert 4 < active.requests[0].patience_seconds <= 5
+    assert 4 < active.requests[0].timeout_seconds <= 5
 
 
 @pytest.mark.integration

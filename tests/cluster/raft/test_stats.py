@@ -37,7 +37,7 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster, until)
     assert leader.group.batches.count == stats.proposed
     assert leader.group.batches.total >= 100
     assert leader.group.waiting == 0
-    assert stats.elections_begun >= stats.elections_won >= 1
+    assert stats.elections_started >= stats.elections_won >= 1
     assert stats.read_seconds.count == 5
     assert 0 < stats.read_rounds <= 9
     assert (stats.reads_refused, stats.refused, stats.undecided, stats.quorums_lost) == (0, 0, 0, 0)

@@ -73,7 +73,7 @@ def test_rekey_rejects_a_wrong_nonce():
     for nonce in ("", "other", "mine ", "é"):
         with pytest.raises(CeremonyRejected, match='nonce for this rekey operation is "mine"'):
             progress.offer(nonce, b"a" * 33, 2)
-    assert len(progress.given) == 0
+    assert len(progress.shares) == 0
 
 
 def test_rekey_rejects_a_duplicate_share():
@@ -82,7 +82,7 @@ def test_rekey_rejects_a_duplicate_share():
     with pytest.raises(CeremonyRejected, match="already been provided during this generation operation"):
         progress.offer("n", b"a" * 33, 2)
     assert progress.offer("n", b"b" * 33, 2) == [b"a" * 33, b"b" * 33]
-    assert len(progress.given) == 0
+    assert len(progress.shares) == 0
 
 
 def test_rekey_verification_holds_the_new_key_until_new_shares_are_submitted():
@@ -117,7 +117,7 @@ def test_root_generation_rejects_a_wrong_nonce_and_duplicate_shares():
     with pytest.raises(CeremonyRejected, match="already been provided"):
         generation.offer("n", b"a" * 33, 2)
     generation.wipe()
-    assert (generation.otp, len(generation.given)) == ("", 0)
+    assert (generation.otp, len(generation.shares)) == ("", 0)
 
 
 def test_token_is_xored_with_an_otp_of_the_same_length():

@@ -96,7 +96,7 @@ class FollowerReads:
         self._waiting.append(_PendingRead(callback, deadline))
 
     def next_request_number(self, now: float, timeout_seconds: float) -> int:
-        """Return the number of a request to send now, or 0 if none is due. Retry after `patience_seconds`."""
+        """Return the number of a request to send now, or 0 if none is due. Retry after `timeout_seconds`."""
         if self._in_flight and now >= self._request_deadline:
             self._waiting = self._in_flight + self._waiting
             self._in_flight = []

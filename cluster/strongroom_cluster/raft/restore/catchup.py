@@ -91,7 +91,7 @@ class SnapshotCatchup:
         if outgoing is None:
             outgoing = progress.snapshot = OutgoingSnapshot(self._machine.open_snapshot())
             self._outgoing_pace[peer] = _ProgressTimer(now())
-            self._context.events.log(RaftEvent.SNAPSHOT_BEGUN, peer=peer, index=outgoing.reader.index)
+            self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
         else:
             outgoing.count_round()
         self._send_parts(peer, outgoing, number)

@@ -49,7 +49,7 @@ def _decode_method(block: Block, report: NoticeCollector) -> MethodConfig:
         min_backoff=method.min_backoff or MethodConfig().min_backoff,
         max_backoff=method.max_backoff or MethodConfig().max_backoff,
         settings=_decode_method_settings(method_type, block, report),
-        place=report.locate(block.position),
+        location=report.locate(block.position),
     )
     if method.min_backoff > method.max_backoff:
         raise HCLError(block.position, "min_backoff cannot be greater than max_backoff")
@@ -83,7 +83,7 @@ def _decode_sink(block: Block, report: NoticeCollector, environ: Mapping[str, st
     for config in list_blocks(block.body, "config"):
         file_fields |= decode_fields(SinkFile, config.body, report)
         warn_about_file_mode(config.body, "mode", report)
-    sink = SinkConfig(**fields, file=SinkFile(**file_fields), place=report.locate(block.position))
+    sink = SinkConfig(**fields, file=SinkFile(**file_fields), location=report.locate(block.position))
     if sink.aad_env_var:
         sink = replace(sink, aad=environ.get(sink.aad_env_var, ""))
         if not sink.aad:

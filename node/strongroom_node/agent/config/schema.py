@@ -52,7 +52,7 @@ class MethodConfig:
     exit_on_err: bool = setting(values.read_boolean, default=False)
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
     """The `config` block, with the defaults of `methods.METHODS`."""
-    place: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
+    location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +77,7 @@ class SinkConfig:
     aad: str = setting(values.read_string, "", is_secret=True)
     aad_env_var: str = setting(values.read_string, "")
     file: SinkFile = field(default_factory=SinkFile)
-    place: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
+    location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -141,8 +141,8 @@ class TemplateConfig:
     command: CommandConfig | None = None
 
     variable: str = ""
-    place: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
-    contents_place: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
+    location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
+    contents_location: SourceLocation = field(default=_UNKNOWN_LOCATION, compare=False)
     """The location of the first line of `contents`."""
     is_heredoc: bool = field(default=False, compare=False)
     """Whether each line of `contents` is a line of the configuration file."""

@@ -65,7 +65,7 @@ def decode_env_template(block: Block, report: NoticeCollector) -> TemplateConfig
 
 
 def _build_template(block: Block, fields: dict[str, Any], report: NoticeCollector, name: str) -> TemplateConfig:
-    template = TemplateConfig(**fields, place=report.locate(block.position))
+    template = TemplateConfig(**fields, location=report.locate(block.position))
     if template.source and template.contents:
         raise HCLError(block.position, f'{name} cannot have both "source" and "contents"')
     if template.source:
@@ -76,7 +76,7 @@ def _build_template(block: Block, fields: dict[str, Any], report: NoticeCollecto
     position = block.position if literal is None else literal.position
     is_heredoc = isinstance(literal, Literal) and literal.kind is Kind.HEREDOC
     first_line = Position(position.line + 1, 1) if is_heredoc else position
-    return replace(template, contents_place=report.locate(first_line), is_heredoc=is_heredoc)
+    return replace(template, contents_location=report.locate(first_line), is_heredoc=is_heredoc)
 
 
 def _decode_command(block: Block, base: CommandConfig, report: NoticeCollector) -> CommandConfig:

@@ -68,9 +68,9 @@ def uses_auto_auth_token(config: AgentConfig) -> bool:
 
 def _find_duplicates(config: AgentConfig) -> Iterator[str]:
     """Report templates that share a variable or a destination: each would overwrite the other's output."""
-    first_places: dict[str, SourceLocation] = {}
+    first_locations: dict[str, SourceLocation] = {}
     for template in (*config.templates, *config.env_templates):
         name = template.variable or os.path.abspath(template.destination)  # noqa: PTH100  -- must not follow links
-        if name in first_places:
-            yield f'{template.place}: "{name}" is already rendered by the template at {first_places[name]}'
-        first_places.setdefault(name, template.place)
+        if name in first_locations:
+            yield f'{template.location}: "{name}" is already rendered by the template at {first_locations[name]}'
+        first_locations.setdefault(name, template.location)

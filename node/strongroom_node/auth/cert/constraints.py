@@ -66,9 +66,9 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
         return True
     texts = decode_extensions(leaf)
     raw = {each.oid.dotted_string: each.value.public_bytes().hex() for each in leaf.extensions}
-    for constraints in role.required_extensions:
-        number, _, pattern = constraints.removeprefix("hex:").partition(":")
-        actual_value, pattern = (raw, pattern.lower()) if constraints.startswith("hex:") else (texts, pattern)
+    for requirement in role.required_extensions:
+        number, _, pattern = requirement.removeprefix("hex:").partition(":")
+        actual_value, pattern = (raw, pattern.lower()) if requirement.startswith("hex:") else (texts, pattern)
         if number not in actual_value or not matches_any(actual_value[number], [pattern]):
             return False
     return True

@@ -46,7 +46,7 @@ class GenerateRoot:
         return {
             "nonce": "" if attempt is None else attempt.nonce,
             "started": attempt is not None,
-            "progress": 0 if attempt is None else len(attempt.given),
+            "progress": 0 if attempt is None else len(attempt.shares),
             "required": self._key_store.read_share_plan().threshold,
             "complete": False,
             "encoded_token": "",
@@ -113,7 +113,7 @@ class GenerateRoot:
                 raise CeremonyRejected("no recovery key found")
             shares = attempt.offer(nonce, share, authority.threshold, is_vouched=is_entitled)
         if shares is None:
-            return self._build_response(attempt, len(attempt.given), "")
+            return self._build_response(attempt, len(attempt.shares), "")
         with translate_errors("failed to compute root key: "):
             key = combine_shares(shares, authority.threshold)
         with translate_errors("root generation aborted: "):

@@ -62,7 +62,7 @@ class Rekey:
             "started": progress is not None,
             "t": order.plan.threshold,
             "n": order.plan.shares,
-            "progress": 0 if progress is None else len(progress.given),
+            "progress": 0 if progress is None else len(progress.shares),
             "required": self._key_store.read_share_plan().threshold,
             "pgp_fingerprints": list(order.pgp_fingerprints) or None,
             "backup": order.has_backup,

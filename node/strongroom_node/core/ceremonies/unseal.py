@@ -119,7 +119,7 @@ class ShareUnsealer:
 
     def has_share(self, share: bytes) -> bool:
         """Return whether a share was already submitted in this attempt."""
-        return self._progress.given.has(share)
+        return self._progress.shares.has(share)
 
     def reset(self) -> None:
         """Discard the shares submitted so far."""

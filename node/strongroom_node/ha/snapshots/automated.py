@@ -188,10 +188,10 @@ class AutoSnapshots:
         if not _NAME.fullmatch(name):
             raise BadRequest("a name is 1 to 128 letters, digits, dots, dashes and underscores, without a dot first")
         with self._schedules.transaction() as tx:
-            unwritten_status = tx.get_checked(name, _decode_schedule)
-            if unwritten_status is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
+            stored_schedule = tx.get_checked(name, _decode_schedule)
+            if stored_schedule is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"there are {SCHEDULES_MAX} schedules already")
-            schedule = replace(unwritten_status or SnapshotSchedule(), **changes)
+            schedule = replace(stored_schedule or SnapshotSchedule(), **changes)
             if fault := schedule.find_error():
                 raise BadRequest(fault)
             try:

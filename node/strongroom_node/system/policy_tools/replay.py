@@ -44,7 +44,13 @@ from strongroom_node.system.policy_tools.explain import (
     route_query,
 )
 from strongroom_node.system.policy_tools.holders import is_policy_held
-from strongroom_node.system.usage.query import PERIOD_ANSWER, UsageQuery, declare_since, iter_in_slices, load_caller_acl
+from strongroom_node.system.usage.query import (
+    PERIOD_RESPONSE_FIELDS,
+    UsageQuery,
+    declare_since,
+    iter_in_slices,
+    load_caller_acl,
+)
 from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
 from strongroom_node.usage.totals import (
     ANONYMOUS,
@@ -367,7 +373,7 @@ PATHS: Final = (
         unrecorded=frozenset({"requests"}),
         body_bytes_max=2 * BODY_BYTES_MAX,
         response_fields={
-            **PERIOD_ANSWER,
+            **PERIOD_RESPONSE_FIELDS,
             "totals": Map("The numbers of callers and requests, and of the hidden, denied, allowed and unknown ones."),
             "changes": AnyValue("Changes, with effect, caller, operation, path, requests, last_time and summary."),
             "unknown_policies": AnyValue("The proposed policies that do not exist yet, with name and is_held."),
@@ -387,7 +393,7 @@ PATHS: Final = (
         where=Where.ACTIVE,
         in_namespaces=True,
         response_fields={
-            **PERIOD_ANSWER,
+            **PERIOD_RESPONSE_FIELDS,
             "totals": Map("The numbers of denied requests, and of those to paths that the token may not see."),
             "denials": AnyValue("Denials, with caller, operation, path, requests, summary and suggested_rule."),
         },

@@ -27,7 +27,7 @@ from strongroom_node.system.policy_tools.explain import (
 from strongroom_node.system.policy_tools.holders import iter_holders
 from strongroom_node.system.policy_tools.replay import parse_policies, run_by_size
 from strongroom_node.system.usage.query import (
-    PERIOD_ANSWER,
+    PERIOD_RESPONSE_FIELDS,
     UsageQuery,
     declare_since,
     format_time,
@@ -187,7 +187,7 @@ PATHS: Final = (
         in_namespaces=True,
         body_bytes_max=64 << 10,
         response_fields={
-            **PERIOD_ANSWER,
+            **PERIOD_RESPONSE_FIELDS,
             "path": Text("The path as policies see it."),
             "policies": AnyValue("The policies that allow the request, with name, access, line and path."),
             "holders": AnyValue("Their holders, with kind, path, policies, access, requests and last_time."),

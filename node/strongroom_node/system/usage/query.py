@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-PERIOD_ANSWER: Final[dict[str, Field]] = {
+PERIOD_RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "from": Text("Start of the period that the counters cover; null if they cover none yet.")
 }
 

@@ -22,7 +22,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit, scan_secrets
 from strongroom_node.system.usage.lease_owners import IDLE_FACTOR, describe_owner
 from strongroom_node.system.usage.query import (
-    PERIOD_ANSWER,
+    PERIOD_RESPONSE_FIELDS,
     UsageQuery,
     declare_since,
     format_time,
@@ -230,7 +230,7 @@ PATHS: Final = (
         where=Where.ACTIVE,
         in_namespaces=True,
         response_fields={
-            **PERIOD_ANSWER,
+            **PERIOD_RESPONSE_FIELDS,
             "callers": AnyValue("Callers, with requests, denied, logins, tokens_created, live_tokens, live_secrets."),
             "total_callers": Int("The number of callers, including those beyond the limit."),
         },
@@ -263,7 +263,7 @@ PATHS: Final = (
         where=Where.ACTIVE,
         in_namespaces=True,
         response_fields={
-            **PERIOD_ANSWER,
+            **PERIOD_RESPONSE_FIELDS,
             "counting_began": Text("Since when all reads are known; null if not all nodes count yet."),
             "results": AnyValue("Secrets, with path, updated_time and last_read."),
             "next": Text("The cursor for `after`; empty when the scan is complete."),

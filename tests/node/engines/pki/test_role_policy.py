@@ -16,7 +16,7 @@ from strongroom_node.engines.pki.role_policy import (
 from strongroom_node.engines.pki.x509.validity import ValidityLimits, ValidityRequest
 
 NOW = 1_700_000_000
-LIMITS = ValidityLimits(ttl_default=3600, ttl_max=7200, issuer_ends=NOW + 100_000)
+LIMITS = ValidityLimits(ttl_default=3600, ttl_max=7200, issuer_not_after=NOW + 100_000)
 SUB = {"allowed_domains": ("example.com",), "allow_subdomains": True, "allow_localhost": False}
 
 

@@ -121,9 +121,9 @@ def _check_provider(tx: Transaction, name: str, _before: OIDCProvider | None, af
         if name == DEFAULT:
             raise BadRequest(f'deletion of OIDC provider "{name}" not allowed')
         return
-    for assignment_name in after.scopes_supported:
-        if assignment_name == OPENID or SCOPES.get(tx, assignment_name) is None:
-            raise BadRequest(f'scope "{assignment_name[:100]}" does not exist')
+    for scope_name in after.scopes_supported:
+        if scope_name == OPENID or SCOPES.get(tx, scope_name) is None:
+            raise BadRequest(f'scope "{scope_name[:100]}" does not exist')
 
 
 RECORD_OPTIONS: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.oidc")}

@@ -44,11 +44,11 @@ class ValidityRequest(msgspec.Struct, frozen=True):
 
 
 class ValidityLimits(msgspec.Struct, frozen=True):
-    """The validity limits of the mount and the issuer. `issuer_ends` is None for a root, which has no issuer."""
+    """The validity limits of the mount and the issuer. `issuer_not_after` is None for a root, which has no issuer."""
 
     ttl_default: int
     ttl_max: int
-    issuer_ends: int | None = None
+    issuer_not_after: int | None = None
     behavior: str = "err"
 
 
@@ -84,8 +84,8 @@ def compute_validity(role: Role, requested: ValidityRequest, limits: ValidityLim
     """Compute the validity period of a certificate. Raises IssuanceRejected."""
     begins, backdating = _choose_not_before(role, requested, now)
     not_after, warnings = _choose_not_after(role, requested, limits, now)
-    if limits.issuer_ends is not None:
-        not_after = _limit_to_issuer_expiry(not_after, limits.issuer_ends, limits.behavior, now)
+    if limits.issuer_not_after is not None:
+        not_after = _limit_to_issuer_expiry(not_after, limits.issuer_not_after, limits.behavior, now)
     if role.not_after_bound not in NOT_AFTER_BOUNDS and not_after > parse_timestamp(
         role.not_after_bound, "not_after_bound"
     ):
@@ -163,19 +163,19 @@ def _format_ttl_warning(ttl: int, longest: int) -> tuple[str, ...]:
     return (f"{message}, so maxTTL is being used",)
 
 
-def _limit_to_issuer_expiry(not_after: int, issuer_ends: int, behavior: str, now: int) -> int:
-    if issuer_ends <= now:
+def _limit_to_issuer_expiry(not_after: int, issuer_not_after: int, behavior: str, now: int) -> int:
+    if issuer_not_after <= now:
         raise IssuanceRejected(
-            f"cannot satisfy request, as the CA certificate has expired at {format_timestamp(issuer_ends)}",
+            f"cannot satisfy request, as the CA certificate has expired at {format_timestamp(issuer_not_after)}",
             "leaf_not_after_behavior: an expired issuer cannot sign",
         )
-    if not_after <= issuer_ends or behavior == "permit":
+    if not_after <= issuer_not_after or behavior == "permit":
         return not_after
     if behavior == "truncate":
-        return issuer_ends
+        return issuer_not_after
     raise IssuanceRejected(
         f"cannot satisfy request, as TTL would result in notAfter of {format_timestamp(not_after)} that is beyond the "
-        f"expiration of the CA certificate at {format_timestamp(issuer_ends)}",
+        f"expiration of the CA certificate at {format_timestamp(issuer_not_after)}",
         "leaf_not_after_behavior: a certificate cannot outlive its issuer, unless the issuer is set to "
         "truncate or permit",
     )
