@@ -227,34 +227,34 @@ async def test_the_jwks_omits_a_key_that_is_deleted_during_the_read(app, monkeyp
     assert await harness.key_ids(path) == expected
 
 
-async def test_client_removed_from_the_provider_cannot_exchange_its_code(shop):
-    code = await shop.code()
-    await shop.harness.write("provider/p", allowed_client_ids="other")
-    assert (await shop.tokens(code))[1]["error_description"] == "client is not authorized to use the provider"
+async def test_client_removed_from_the_provider_cannot_exchange_its_code(app):
+    code = await app.code()
+    await app.harness.write("provider/p", allowed_client_ids="other")
+    assert (await app.tokens(code))[1]["error_description"] == "client is not authorized to use the provider"
 
 
-async def test_client_removed_from_the_provider_cannot_read_userinfo(shop):
-    access_token = (await shop.tokens(await shop.code()))[1]["access_token"]
-    await shop.harness.write("provider/p", allowed_client_ids="other")
-    assert (await shop.claims(access_token))[0] == 401
+async def test_client_removed_from_the_provider_cannot_read_userinfo(app):
+    access_token = (await app.tokens(await app.code()))[1]["access_token"]
+    await app.harness.write("provider/p", allowed_client_ids="other")
+    assert (await app.claims(access_token))[0] == 401
 
 
-async def test_disabled_entity_gets_neither_tokens_nor_userinfo(shop):
-    code = await shop.code()
-    access_token = (await shop.tokens(await shop.code()))[1]["access_token"]
-    await shop.harness.node.request("update", f"identity/entity/id/{shop.harness.ann_id}", disabled=True)
-    assert (await shop.tokens(code))[1]["error"] == "access_denied"
-    assert (await shop.claims(access_token))[1]["error"] == "access_denied"
+async def test_disabled_entity_gets_neither_tokens_nor_userinfo(app):
+    code = await app.code()
+    access_token = (await app.tokens(await app.code()))[1]["access_token"]
+    await app.harness.node.request("update", f"identity/entity/id/{app.harness.ann_id}", disabled=True)
+    assert (await app.tokens(code))[1]["error"] == "access_denied"
+    assert (await app.claims(access_token))[1]["error"] == "access_denied"
 
 
-async def test_scope_that_the_provider_does_not_support_adds_no_claims(shop):
-    await shop.harness.write("scope/private", template='{"salary": 1}')
-    access_token = (await shop.tokens(await shop.code(scope="openid private")))[1]["access_token"]
-    assert await shop.claims(access_token) == (200, {"sub": shop.harness.ann_id})
+async def test_scope_that_the_provider_does_not_support_adds_no_claims(app):
+    await app.harness.write("scope/private", template='{"salary": 1}')
+    access_token = (await app.tokens(await app.code(scope="openid private")))[1]["access_token"]
+    assert await app.claims(access_token) == (200, {"sub": app.harness.ann_id})
 
 
-async def test_code_is_not_exchanged_under_another_grant_type(shop):
-    assert (await shop.tokens(await shop.code(), grant_type="refresh_token"))[1]["error"] == "unsupported_grant_type"
+async def test_code_is_not_exchanged_under_another_grant_type(app):
+    assert (await app.tokens(await app.code(), grant_type="refresh_token"))[1]["error"] == "unsupported_grant_type"
 
 
 async def test_built_in_key_provider_and_assignment_are_protected(harness):
