@@ -18,6 +18,7 @@ from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.bootstrap import write_initial_records
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
@@ -97,18 +98,7 @@ class Core:
         self.afterwards = LoopSupervisor()  # runs until the node stops
         self.seal_manager = self._create_seal_manager(seal, old_seal)
         self.replication = self._create_replication()
-
-        def create_gateway(hooks: GatewayHooks) -> Gateway | None:
-            self.cluster = create_backend(self, hooks)
-            return self.cluster.gateway
-
-        self.dispatcher = build_request_path(
-            self.namespaces,
-            self.replication.gate,
-            store.log,
-            create_gateway=create_gateway,
-            list_other_requests=host.in_flight,
-        )
+        self.dispatcher = self._create_cluster_and_dispatcher(create_backend)
         self.usage = UsageService(self, self._open_usage)
         drill_cluster = self.cluster.drill_cluster
         self.drills = (
@@ -142,6 +132,23 @@ class Core:
             store_usage=lambda namespace_id, chunk: self.usage.store_encoded_chunk(namespace_id, chunk),  # noqa: PLW0108 -- as above
         )
         return ReplicationService(context, self.seal_manager, lifecycle=self)
+
+    def _create_cluster_and_dispatcher(
+        self, create_backend: Callable[["Core", GatewayHooks], ClusterBackend]
+    ) -> RequestDispatcher:
+        """Build the request path. The cluster is created on the way, because its gateway is one of the stages."""
+
+        def create_gateway(hooks: GatewayHooks) -> Gateway | None:
+            self.cluster = create_backend(self, hooks)
+            return self.cluster.gateway
+
+        return build_request_path(
+            self.namespaces,
+            self.replication.gate,
+            self.store.log,
+            create_gateway=create_gateway,
+            list_other_requests=self.host.in_flight,
+        )
 
     def _create_seal_manager(self, seal: Seal, old_seal: Seal | None) -> SealManager:
         return SealManager(
