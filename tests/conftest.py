@@ -28,7 +28,7 @@ settings.load_profile("default")
 SERVER_FIXTURES = frozenset({"dev_server", "slapd", "freeradius", "postgres", "mariadb", "database_server"})
 
 
-# Servers of tests are one process each, but for those that are about workers (`support.harness.clusters.workers`).
+# Test servers run as one process, except in the tests of workers (`support.harness.clusters.workers`).
 os.environ["VAULT_WORKERS"] = "0"
 
 # The default opener would keep the proxy of whichever test calls `urlopen` first, such as that of a fake cloud.
@@ -59,7 +59,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Fetch the servers that tests need before their time runs."""
+    """Download the servers that tests need before the tests' timeouts start."""
     needed = {name for item in session.items for name in getattr(item, "fixturenames", ())}
     for name in needed & PROGRAMS.keys():
         fetch(name)
@@ -67,35 +67,35 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.fixture(scope="session")
 def dev_server() -> Iterator[Server]:
-    """One unsealed in-memory server a test process; tests share it, so each makes its own mounts and names."""
+    """Run one unsealed in-memory server per test process. Tests share it, so each creates its own mounts and names."""
     with running_dev() as server:
         yield server
 
 
 @pytest.fixture(scope="session")
 def slapd() -> Iterator[Directory]:
-    """One LDAP directory a test process, which tests only read, or change where nobody else looks."""
+    """Run one LDAP directory per test process. Tests may change only their own entries."""
     with running_slapd() as directory:
         yield directory
 
 
 @pytest.fixture(scope="session")
 def freeradius() -> Iterator[RADIUSServer]:
-    """One RADIUS server a test process."""
+    """Run one RADIUS server per test process."""
     with running_freeradius() as server:
         yield server
 
 
 @pytest.fixture(scope="session")
 def postgres() -> Iterator[Postgres]:
-    """One PostgreSQL a test process, for who leaves it as it was; `running_postgres` starts another in no time."""
+    """Run one PostgreSQL per test process. A test that disrupts the server starts its own with `running_postgres`."""
     with running_postgres() as server:
         yield server
 
 
 @pytest.fixture(scope="session")
 def mariadb() -> Iterator[MariaDB]:
-    """One MariaDB a test process, for who leaves it as it was."""
+    """Run one MariaDB per test process, for tests that do not disrupt it."""
     with running_mariadb() as server:
         yield server
 
@@ -127,13 +127,13 @@ def _no_real_clouds() -> Iterator[None]:
 
 @pytest.fixture(params=["postgres", "mariadb"])
 def database_server(request: pytest.FixtureRequest) -> Postgres | MariaDB:
-    """The shared server of each database storage in turn."""
+    """Return the shared server of each database storage in turn."""
     return request.getfixturevalue(request.param)
 
 
 @pytest.fixture(autouse=True)
 def _own_logging() -> Iterator[None]:
-    """No test inherits the log set-up of another: the simulator silences logs, servers install their own."""
+    """Reset the logging configuration, which the simulator silences and servers replace."""
     structlog.reset_defaults()
     yield
     structlog.reset_defaults()

@@ -50,7 +50,7 @@ async def root(server: Server) -> AsyncIterator[Client]:
 
 @pytest.fixture
 def name() -> str:
-    """A name for mounts, roles and secrets that no other test uses."""
+    """Return a name for mounts, roles and secrets that no other test uses."""
     return "t" + secrets.token_hex(4)
 
 

@@ -64,7 +64,7 @@ def test_error_text_matches_vault(vault: FakeVault) -> None:
 
 
 def test_error_response_with_only_warnings_is_reported(vault: FakeVault) -> None:
-    """As for `vault write secret/a` on a K/V engine of version 2."""
+    """Vault responds this way to `vault write secret/a` on a KV v2 mount."""
     vault.answer("PUT", "secret/a", {"data": None, "warnings": ["Use 'vault kv put'."]}, status=404)
     with pytest.raises(APIError) as failed:
         client_of(vault).call("PUT", "secret/a", {"k": 1})
@@ -186,7 +186,7 @@ def test_https_request_to_a_plaintext_server_is_reported(vault: FakeVault) -> No
 
 
 class HangingUp(socketserver.BaseRequestHandler):
-    """As a TLS listener does with what is no handshake."""
+    """Respond as a TLS listener does to bytes that are not a handshake."""
 
     def handle(self) -> None:
         self.request.recv(1000)

@@ -1,4 +1,4 @@
-"""What the client tests share."""
+"""Shared fixtures of the tests with third-party clients."""
 
 import itertools
 from collections.abc import Callable, Iterator
@@ -12,13 +12,13 @@ _numbers = itertools.count(1)
 
 @pytest.fixture
 def unique() -> Callable[[str], str]:
-    """Names nobody else on this server uses: `unique("kv")` -> "kv-7"."""
+    """Return a function that generates names that are unique on this server: `unique("kv")` -> "kv-7"."""
     return lambda stem: f"{stem}-{next(_numbers)}"
 
 
 @pytest.fixture
 def open_client(dev_server: Server) -> Iterator[Callable[..., hvac.Client]]:
-    """hvac clients that are closed after the test; without a token: the root token."""
+    """Yield a factory of hvac clients that are closed after the test. The default token is the root token."""
     opened: list[hvac.Client] = []
 
     def make(token: str | None = dev_server.token) -> hvac.Client:

@@ -1,7 +1,7 @@
-"""Clients of ACME behind a balancer that sends each request to another node. Everything stays on loopback.
+"""Third-party ACME clients behind a round-robin load balancer. All traffic stays on loopback.
 
-They are not among the development packages. `make full AREA=acme` fetches and builds them, and names them to these tests:
-`STRONGROOM_CERTBOT` is a program, `STRONGROOM_ACME_CLIENTS` a folder with `lego`, `instant` and `node/`.
+The clients are not development dependencies. `make full AREA=acme` builds them and sets two variables:
+`STRONGROOM_CERTBOT` is a program, and `STRONGROOM_ACME_CLIENTS` is a directory with `lego`, `instant` and `node/`.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
 CERTBOT = os.environ.get("STRONGROOM_CERTBOT") or shutil.which("certbot")
 CLIENTS = Path(os.environ.get("STRONGROOM_ACME_CLIENTS") or "/nowhere")
-HOST = "127.0.0.2"  # validation knocks at port 80 and 443, so the web server gets an address of its own
+HOST = "127.0.0.2"  # validation connects to ports 80 and 443, so the web server gets its own address
 NAMES = ("a.example.com", "b.example.com")
 HEADERS = ["Link", "Location", "Replay-Nonce"]
 
@@ -49,7 +49,7 @@ needs_port = pytest.mark.skipif(not can_listen(), reason=f"NOBODY MAY LISTEN at 
 
 @asynccontextmanager
 async def balanced(addresses: list[str], folder: Path):
-    """An address at which each request goes to the next node, with TLS of `folder`; and the statuses of all answers."""
+    """Run a round-robin load balancer with the TLS files in `folder`. Yield its address and all response statuses."""
     turns, statuses = itertools.cycle(addresses), []
 
     async def pass_on(request: web.Request) -> web.Response:
@@ -82,7 +82,7 @@ def is_written(cluster: Cluster, node: Node, path: str, fields: dict[str, object
 
 @pytest.fixture
 async def server(tmp_path):
-    """Three nodes with an authority that lets nobody in without a binding; `bind` makes one."""
+    """Run three nodes with a CA that requires an external account binding, which `bind` creates."""
     generate_certificates(str(tmp_path / "tls"), [])
     async with running_names() as (names, resolver):
         names.addresses = dict.fromkeys(NAMES, HOST)
@@ -102,7 +102,8 @@ async def server(tmp_path):
                     ("pki/config/cluster", {"path": f"{address}/v1/pki"}),
                     ("pki/config/acme", acme),
                 ):
-                    # On a busy machine the cluster may elect again, and then nobody knows what came of a write.
+                    # On a busy machine the cluster may hold another election, which leaves the outcome of a write
+                    # unknown.
                     cluster.wait(lambda path=path, fields=fields: is_written(cluster, node, path, fields), path)
                 names.resolver = resolver
                 names.directory = f"{address}/v1/pki/roles/web/acme/directory"
@@ -113,14 +114,14 @@ async def server(tmp_path):
 
 
 def environment(folder: Path) -> dict[str, str]:
-    """That of a client which trusts the balancer, each in its own words, and asks no other name server than ours."""
+    """Return an environment in which each client trusts the load balancer and queries only the test's DNS server."""
     names = ("REQUESTS_CA_BUNDLE", "LEGO_CA_CERTIFICATES", "NODE_EXTRA_CA_CERTS")
     trust = dict.fromkeys(names, str(folder / "tls" / CA_FILE))
     return clean_environment(folder, {**trust, "LEGO_DISABLE_CNAME_SUPPORT": "true"})
 
 
 async def finished(process: asyncio.subprocess.Process, log: str = "") -> str:
-    """What it prints from now on; it has to end well."""
+    """Return the remaining output of a process, which must exit successfully."""
     try:
         printed, _ = await process.communicate()
     finally:
@@ -158,7 +159,7 @@ async def test_certbot_obtains_a_certificate_with_external_account_binding(serve
 
 
 async def play(server, folder: Path, *command: str | Path) -> x509.Certificate:
-    """Run a client. Whatever it wants to be put up as a proof is put up."""
+    """Run a client, and publish the challenge responses that it requests."""
     process = await asyncio.create_subprocess_exec(*command, stdin=-1, stdout=-1, stderr=-2, env=environment(folder))
     site, log = Web(), []
     async with LoopbackServer(site.serve, 80, HOST):

@@ -44,7 +44,7 @@ def client(address: str, home: Path) -> TransitServer:
 
 @pytest.fixture
 def bao(dev_server: Server, tmp_path: Path) -> TransitServer:
-    """`bao` with the root token of the shared server, unless another one is given."""
+    """Return a function that runs `bao`, by default with the root token of the shared server."""
     return functools.partial(client(dev_server.address, tmp_path), token=dev_server.token)
 
 

@@ -1,6 +1,6 @@
-"""Recorded answers of another server, replayed against ours; what may differ is listed, with its reason, in KNOWN.md.
+"""Replay another server's recorded responses against ours. KNOWN.md lists each permitted difference with its reason.
 
-The recordings live outside this repository: in the folder that `STRONGROOM_SHARED` names, or `../shared`.
+The recordings are outside this repository, in `STRONGROOM_SHARED` or `../shared`.
 """
 
 import itertools
@@ -67,13 +67,13 @@ ROW = re.compile(r"^\| *`?(?P<scenario>[\w-]+/[^|`]+?)`? *\| *(?P<reason>[^|]+?)
 
 
 def known(heading: str) -> dict[str, str]:
-    """Scenario -> reason, from the table below a heading of KNOWN.md."""
+    """Return the reason for each scenario in the table below a heading of KNOWN.md."""
     section = KNOWN.read_text().partition(f"## {heading}\n")[2].partition("\n## ")[0]
     return {row["scenario"]: row["reason"] for row in ROW.finditer(section)}
 
 
 def replay(area: str, report: Path, *server: str, launcher: Sequence[str | Path] = ()) -> None:
-    """Run an area against a server, and compare what differs with what is known to."""
+    """Replay an area against a server, and compare its differences with the known ones."""
     with (
         running_upstream() if area in CALLS_OUT else nullcontext() as upstream,
         running_slapd() if area.startswith("ldap-") else nullcontext() as directory,
@@ -137,10 +137,10 @@ def test_recorded_responses_match_on_a_dev_server(area: str, tmp_path: Path) -> 
 @pytest.mark.parametrize("role", ["standby", "leader"])
 @pytest.mark.parametrize("area", AREAS)
 def test_recorded_responses_match_on_a_cluster(area: str, role: str, tmp_path: Path) -> None:
-    """What was recorded knows no failover: if there was one, as when the disk stands still, it is played again."""
+    """The recordings assume no failover, so an area is replayed if one happened, such as after a disk stall."""
     for number in itertools.count():
         folder = tmp_path / str(number)
-        # As development servers do, let audit files be where the recordings have them.
+        # Allow audit files at the paths of the recordings, as dev servers do.
         with running_cluster(
             folder, seal=SHAMIR, plan=(1, 1), extra='audit_file_dirs = ["/tmp"]', environment=PATIENT
         ) as cluster:
@@ -158,7 +158,7 @@ def test_recorded_responses_match_on_a_cluster(area: str, role: str, tmp_path: P
 
 
 def elections(cluster: Cluster) -> int:
-    """How many a cluster has had."""
+    """Return the number of leader elections in a cluster so far."""
     return sum(node.log.count("election started") for node in cluster)
 
 
@@ -193,7 +193,7 @@ def test_recorded_responses_match_in_a_namespace(area: str, addressing: str, tmp
 
 
 def as_development(cluster: Cluster) -> None:
-    """Give a cluster what a development server has: its root token, and KV at `secret/`."""
+    """Set up a cluster like a dev server: the same root token, and KV at `secret/`."""
     first = cluster["n0"]
     cluster.root(first, "POST", "auth/token/create", {"id": ROOT_TOKEN, "policies": ["root"], "no_parent": True})
     secret = {"type": "kv", "options": {"version": "2"}, "description": "key/value secret storage"}

@@ -1,4 +1,4 @@
-"""The programs people write with hvac, unmodified, against a real server process."""
+"""Typical hvac programs, unmodified, against a real server process."""
 
 import base64
 import hashlib
@@ -320,7 +320,7 @@ def test_policies_are_managed(root: hvac.Client, open_client: Open, kv2: str, po
 
 
 def test_lease_is_revoked_by_id(root: hvac.Client, open_client: Open, userpass: str) -> None:
-    """A login is a lease: revoking it ends the token."""
+    """A login creates a lease, and revoking the lease revokes the token."""
     root.auth.userpass.create_or_update_user("lease", password="a password", mount_point=userpass)
     client = open_client(None)
     client.auth.userpass.login("lease", "a password", mount_point=userpass)

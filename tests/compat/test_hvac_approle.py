@@ -36,7 +36,7 @@ def test_approle_login_succeeds(root: hvac.Client, open_client: Open, approle: s
 
 
 def test_a_wrapped_secret_id_is_unwrapped_once(root: hvac.Client, open_client: Open, approle: str) -> None:
-    """Whoever finds the token used knows that somebody else has the secret id."""
+    """A wrapping token that is already used reveals that the secret ID was intercepted."""
     root.auth.approle.create_or_update_approle("web", mount_point=approle)
     wrapped = root.auth.approle.generate_secret_id("web", mount_point=approle, wrap_ttl="1m")["wrap_info"]
     thief, program = open_client(wrapped["token"]), open_client(wrapped["token"])

@@ -1,4 +1,4 @@
-"""hvac logs in with a certificate, at a standby: what it shows there has to reach the active node."""
+"""hvac logs in at a standby with a client certificate, which the standby must forward to the active node."""
 
 from pathlib import Path
 
@@ -30,7 +30,7 @@ class TLSCluster(Cluster):
 
 
 def write(issued: trustme.LeafCert, path: Path) -> tuple[str, str]:
-    """Paths of a certificate with its authorities, and of its key."""
+    """Return the paths of a certificate chain and its key."""
     path.with_suffix(".pem").write_bytes(b"".join(pem.bytes() for pem in issued.cert_chain_pems))
     issued.private_key_pem.write_to_path(path.with_suffix(".key"))
     return f"{path}.pem", f"{path}.key"

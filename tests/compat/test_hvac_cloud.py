@@ -1,4 +1,4 @@
-"""hvac's `auth.kubernetes`, `auth.github` and `auth.aws`, unmodified, against a real server process and fakes of what it asks."""
+"""hvac's `auth.kubernetes`, `auth.github` and `auth.aws` against a real server process and fake external services."""
 
 from collections.abc import Callable, Iterator
 from urllib.error import HTTPError
@@ -18,7 +18,7 @@ ROLE = "arn:aws:iam::123456789012:role/any"
 
 @pytest.fixture
 def mounted(root: hvac.Client, unique: Callable[[str], str]) -> Iterator[Callable[[str], str]]:
-    """Enables a method at a path of its own."""
+    """Return a function that enables an auth method at a unique path."""
     paths = []
 
     def enable(kind: str) -> str:
@@ -77,7 +77,7 @@ def test_hvac_configures_github_auth_and_logs_in(
 
 @pytest.fixture(scope="module")
 def aws() -> Iterator[Moto]:
-    """A stand-in for AWS that checks signatures."""
+    """Provide a fake AWS that verifies signatures."""
     with running_moto() as moto:
         moto.demand_signatures()
         yield moto
@@ -113,7 +113,6 @@ def test_hvac_configures_aws_auth_and_logs_in(
 def test_aws_credentials_work_until_their_lease_is_revoked(
     root: hvac.Client, unique: Callable[[str], str], aws: Moto
 ) -> None:
-    """The keys that are given out work, until their lease ends."""
     at, engine = {"mount_point": unique("aws")}, root.secrets.aws
     root.sys.enable_secrets_engine("aws", path=at["mount_point"])
     root_keys, where = aws.make_administrator("vault"), {"iam_endpoint": aws.address, "sts_endpoint": aws.address}
@@ -143,7 +142,6 @@ def test_aws_credentials_work_until_their_lease_is_revoked(
 
 
 def test_hvac_manages_aws_auth_settings_without_calling_aws(root: hvac.Client, mounted: Callable[[str], str]) -> None:
-    """What programs set up before anybody logs in; AWS is not asked."""
     at, aws = {"mount_point": mounted("aws")}, root.auth.aws
     aws.configure_identity_integration(iam_alias="unique_id", **at)
     assert aws.read_identity_integration(**at)["iam_alias"] == "unique_id"
@@ -158,7 +156,7 @@ def test_hvac_manages_aws_auth_settings_without_calling_aws(root: hvac.Client, m
     assert aws.read_role("node", **at)["bound_ami_id"] == ["ami-1"]
     assert aws.list_roles(**at)["keys"] == ["node"]
     tag = "//"
-    while "//" in tag:  # one in a hundred; hvac makes one slash of two in a path
+    while "//" in tag:  # happens once in a hundred runs; hvac collapses double slashes in a path
         tag = aws.create_role_tags("node", policies=["default"], **at)["data"]["tag_value"]
     aws.place_role_tags_in_blacklist(tag, **at)
     assert aws.list_blacklist_tags(**at)["keys"] == [tag]

@@ -1,4 +1,4 @@
-"""A server process before the fake GCP, as hvac, the CLI, the agent and the manual use it."""
+"""hvac, the CLI, the agent and the manual's examples against a server process that uses the fake GCP."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""Who is who, as programs with hvac set it up: entities, aliases, groups, and policies that name the caller."""
+"""Identity through hvac: entities, aliases, groups and templated policies."""
 
 import time
 from collections.abc import Callable, Iterator

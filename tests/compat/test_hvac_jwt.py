@@ -20,7 +20,7 @@ def provider() -> Iterator[OpenIDProvider]:
 
 @pytest.fixture(params=["jwt", "oidc"])
 def mount(request: pytest.FixtureRequest, root: hvac.Client, unique: Callable[[str], str]) -> Iterator[str]:
-    """One method under two names."""
+    """Mount the auth method, which has the two type names `jwt` and `oidc`."""
     path = unique(request.param)
     root.sys.enable_auth_method(request.param, path=path)
     yield path

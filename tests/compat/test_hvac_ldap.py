@@ -1,4 +1,4 @@
-"""hvac configures the ldap method and logs people of a real directory in."""
+"""hvac configures the ldap auth method and logs in users of a real directory."""
 
 from collections.abc import Callable, Iterator
 

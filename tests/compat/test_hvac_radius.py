@@ -1,4 +1,4 @@
-"""hvac configures the radius method and logs people of a real server in."""
+"""hvac configures the radius auth method and logs in users of a real RADIUS server."""
 
 from collections.abc import Callable
 

@@ -31,7 +31,7 @@ def run(*arguments: str, cwd: Path, **variables: str) -> subprocess.CompletedPro
 
 @pytest.fixture
 def program() -> Path:
-    """The program beside its locked dependencies; installed once and kept, as downloads cost more than the test."""
+    """Return the program, installed with its locked dependencies. They are cached, because downloads are slow."""
     if not (NODE and NPM):
         pytest.skip("NO node AND npm ON THIS MACHINE: the Node client was not tried")
     CACHE.mkdir(parents=True, exist_ok=True)

@@ -16,7 +16,7 @@ HOME = "http://app.example"
 
 
 def relying_party(server: Server, provider: str, client: dict[str, Any]) -> flask.Flask:
-    """An application whose users log in at the provider, as authlib's documentation has it."""
+    """Create a relying party as authlib's documentation describes it."""
     app = flask.Flask("relying-party")
     app.secret_key = "of the session's cookie"
     remote = OAuth(app).register(
@@ -41,7 +41,7 @@ def relying_party(server: Server, provider: str, client: dict[str, Any]) -> flas
 
 @pytest.fixture
 def ann(root: hvac.Client, dev_server: Server, unique: Callable[[str], str]) -> Iterator[hvac.Client]:
-    """A user with the default policy, which allows to authorize clients."""
+    """Create a user with the default policy, which allows authorizing clients."""
     mount = unique("people")
     root.sys.enable_auth_method("userpass", path=mount)
     root.auth.userpass.create_or_update_user("ann", password="password", mount_point=mount)
@@ -53,7 +53,7 @@ def ann(root: hvac.Client, dev_server: Server, unique: Callable[[str], str]) -> 
 
 
 def page(user: hvac.Client, location: str) -> str:
-    """What the page at the authorization endpoint does once the user is logged in: where it sends the browser."""
+    """Authorize as the login page does for a logged-in user, and return the redirect URL."""
     asked = {name: values[0] for name, values in parse_qs(urlsplit(location).query).items()}
     provider = urlsplit(location).path.split("/")[-2]
     answer = requests.get(
@@ -68,7 +68,7 @@ def page(user: hvac.Client, location: str) -> str:
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES384", "EdDSA"])
 @pytest.mark.parametrize("client_type", ["confidential", "public"])
-@pytest.mark.filterwarnings("ignore:EdDSA is deprecated")  # the relying party's library says so of the older name
+@pytest.mark.filterwarnings("ignore:EdDSA is deprecated")  # the relying party's library warns about the older name
 def test_a_user_logs_in_through_the_oidc_provider(
     root: hvac.Client,
     dev_server: Server,

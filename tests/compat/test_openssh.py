@@ -1,4 +1,4 @@
-"""Certificates of ours before the judges that matter: `ssh-keygen` reads them, `sshd` and `ssh` trust them."""
+"""Our SSH certificates against OpenSSH: `ssh-keygen` parses them, and `sshd` and `ssh` trust them."""
 
 import getpass
 import os
@@ -15,7 +15,7 @@ import pytest
 
 KEYGEN, SSH = shutil.which("ssh-keygen"), shutil.which("ssh")
 SSHD = shutil.which("sshd", path=os.environ.get("PATH", "") + ":/usr/sbin")
-# sshd lets only root in as somebody else, and root needs folders that a test must not make: so it is nobody's.
+# Only root's sshd can log in other users, but it needs system directories. So it runs as an unprivileged user.
 IS_ROOT = os.getuid() == 0
 USER = "nobody" if IS_ROOT else getpass.getuser()
 DROP = ("setpriv --reuid=nobody --regid=nogroup --clear-groups " if IS_ROOT else "") + f"{SSHD}"
@@ -27,7 +27,7 @@ Write = Callable[..., dict[str, Any]]
 
 @pytest.fixture
 def write(root: hvac.Client, unique: Callable[[str], str]) -> Iterator[Write]:
-    """Writes below an SSH mount of its own."""
+    """Return a function that writes to a new SSH mount."""
     mount = unique("ssh")
     root.sys.enable_secrets_engine("ssh", path=mount)
 
@@ -41,7 +41,7 @@ def write(root: hvac.Client, unique: Callable[[str], str]) -> Iterator[Write]:
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    """Readable by `nobody`, as the folders of pytest are not."""
+    """Provide a directory that the unprivileged user can read, unlike pytest's directories."""
     with tempfile.TemporaryDirectory(prefix="openssh-") as made:
         Path(made).chmod(0o755)
         yield Path(made)
@@ -89,7 +89,7 @@ def test_ssh_keygen_parses_a_signed_certificate(write: Write, folder: Path, auth
 
 @pytest.mark.skipif(not SSHD, reason="NO sshd ON THIS MACHINE: no certificate was used to log in")
 def test_openssh_accepts_signed_user_and_host_certificates(write: Write, folder: Path) -> None:
-    """The server speaks through a pipe, so there is no port; it trusts the mount's key, and so does the client."""
+    """sshd communicates through a pipe and opens no port. Both sshd and ssh trust the mount's CA key."""
     authority = write("config/ca", generate_signing_key=True, key_type="ed25519")["public_key"]
     write("roles/user", key_type="ca", allow_user_certificates=True, allowed_users="*")
     write(

@@ -1,6 +1,6 @@
-"""A certificate is revoked at one node; the first question after that, asked at another, is answered so.
+"""A certificate that is revoked on one node is reported as revoked by the next query to any other node.
 
-`STRONGROOM_CERTIFICATES` and `STRONGROOM_QUESTIONS` say how many are tried.
+`STRONGROOM_CERTIFICATES` and `STRONGROOM_QUESTIONS` set the numbers of certificates and OCSP requests.
 """
 
 import json
@@ -33,7 +33,7 @@ def fetched(url: str, body: bytes | None = None) -> bytes:
 
 
 def status_of(address: str, raw: bytes) -> ocsp.OCSPCertStatus:
-    """The answer to a question, which is the same in all ways to ask it. Base64 may have `//`."""
+    """Return the OCSP status, which must be equal for every encoding of the request. Base64 may contain `//`."""
     text = encode_base64(raw)
     answers = {
         fetched(f"{address}/v1/pki/ocsp", raw),

@@ -1,6 +1,6 @@
-"""The rules of PKI roles beside OpenBao's: random roles and requests, and both issue, or both refuse with the same words.
+"""Compare PKI role rules with OpenBao's: both servers issue a random request, or reject it with the same message.
 
-What differs on purpose is not asked: `docs/compatibility.md`, "Certificates". Another seed: STRONGROOM_PKI_SEED.
+The deliberate differences (`docs/compatibility.md`, "Certificates") are omitted. STRONGROOM_PKI_SEED sets the seed.
 """
 
 import json
@@ -73,7 +73,7 @@ async def test_random_requests_are_issued_or_rejected_as_by_openbao():
                 if random.random() < 0.3:
                     names = tuple(name for name in some(random, NAMES[:-3]) if name.isascii() and "@" not in name)
                     request["csr"], path = csr(random.choice(NAMES), names), "sign/r"
-                    request.pop("not_before", None)  # the peer does not look at it here, nor at an end in the past
+                    request.pop("not_before", None)  # OpenBao does not check it here, nor an expiry in the past
                     request.pop("not_after", None)
                 clock.seconds = time.time()
                 theirs, own = peer.write(f"pki/{path}", request)[1], await ours(mounted, path, request)

@@ -1,7 +1,7 @@
-"""Certificates of random roles, their list and their OCSP answers, read by software of others.
+"""Third-party software parses the certificates of random roles, their CRL and their OCSP responses.
 
-openssl is always asked. `STRONGROOM_LINT` names the program of `pki_lint/` (Go's verifier and zlint), `STRONGROOM_PKILINT` the folder with pkilint's
-programs; `STRONGROOM_CERTIFICATES` says how many certificates there are.
+openssl always runs. `STRONGROOM_LINT` names the program of `pki_lint/` (Go's verifier and zlint), and
+`STRONGROOM_PKILINT` the directory with pkilint's programs. `STRONGROOM_CERTIFICATES` sets the number of certificates.
 """
 
 import os
@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 CERTIFICATES = int(os.environ.get("STRONGROOM_CERTIFICATES", "100"))
 LINT = os.environ.get("STRONGROOM_LINT")
 PKILINT = os.environ.get("STRONGROOM_PKILINT")
-PKILINT_SHARE = 50  # one in so many, since each takes a second
+PKILINT_SHARE = 50  # only every nth, because each takes a second
 KNOWN = {
     "e_key_usage_and_extended_key_usage_inconsistent",
     "pkix.key_usage_value_prohibited_for_ec",
@@ -34,8 +34,10 @@ KNOWN = {
     "pkix.invalid_domain_name_syntax",
     "pkix.invalid_uri_syntax",
 }
-"""The first three follow from Vault's default usages, and OpenBao's certificates have them too. To pkilint a wildcard is no host name, and an
-address that begins with `spiffe://` no URI: callers asked for these."""
+"""The first three follow from Vault's default key usages, and OpenBao's certificates have them too.
+
+pkilint also rejects wildcard host names and `spiffe://` URIs, which the requests contain on purpose.
+"""
 
 USAGES = ("DigitalSignature", "ContentCommitment", "KeyEncipherment", "DataEncipherment", "KeyAgreement")
 KEYS = (("ec", 256), ("ec", 256), ("ec", 384), ("ec", 521), ("ed25519", 0))
@@ -82,7 +84,7 @@ def random_names(source: random.Random) -> dict[str, object]:
 
 
 async def make(folder: Path) -> None:
-    """Issue and revoke; leave everything in DER."""
+    """Issue and revoke certificates, and write all results in DER."""
     source, clock = random.Random(17), Clock(int(time.time()))
     store = await open_memory(clock)
     pki = Mounted(store, ENGINE, a_mount("pki"), clock)

@@ -1,8 +1,8 @@
-"""Bad input by the thousand: schemathesis reads our own OpenAPI description and tries to break what it describes.
+"""Schemathesis generates invalid requests from our OpenAPI document. A server error or a timeout fails the test.
 
-A server error or an answer that does not come in time fails. `make test` runs a short form with fixed inputs; `make fuzz` runs for
-minutes with new ones (`STRONGROOM_FUZZ_SECONDS`), and prints the seed of what it found. `STRONGROOM_FUZZ_SEED` plays one again; CI
-gives one, so that it never refuses a change for what was there before.
+`make test` runs a short form with fixed inputs. `make fuzz` runs for `STRONGROOM_FUZZ_SECONDS` with random inputs, and
+prints the seed of a failure. `STRONGROOM_FUZZ_SEED` replays a seed; CI sets one, so that an older bug cannot fail an
+unrelated change.
 """
 
 import os
@@ -21,7 +21,8 @@ FUZZ_SEED = os.environ.get("STRONGROOM_FUZZ_SEED")
 ANSWER_SECONDS_MAX = 10
 HOOKS = Path(__file__).parents[1] / "support" / "suites" / "schemathesis_hooks.py"
 
-# What would end the run rather than test it: it seals, revokes the token in use, throttles everybody, or lets the caller choose the status.
+# These would abort the run: they seal, revoke the token in use, throttle all clients, or let the caller choose the
+# status.
 LEFT_OUT = (
     "/sys/(seal|step-down|init|unseal|health|monitor|shutdown)$",
     "/sys/(raw|rekey|rekey-recovery-key|generate-root|quotas|pprof|loggers)(/|$)",
@@ -29,7 +30,7 @@ LEFT_OUT = (
     "/sys/(leases/)?revoke-(prefix|force)",
     "/auth/token/(revoke|revoke-self|revoke-orphan|revoke-accessor)$",
     "/auth/token/(revoke|revoke-orphan|revoke-accessor)/",
-    # Would make the server ask made-up hosts, or AWS and GitHub.
+    # These would make the server contact generated host names, AWS or GitHub.
     "/auth/(github|jwt|ldap|okta|radius)/config|/auth/cert/crls/",
     "/auth/(aws|github|kubernetes)/login$|/auth/aws/(role/{role}|config/rotate-root)$",
     "/aws/(config/root|config/rotate-root|creds|sts|static-roles|static-creds)(/|$)",
@@ -74,9 +75,9 @@ ENGINES = (
 
 @pytest.fixture
 def target() -> Iterator[Server]:
-    """A server of its own, as the run leaves it in disorder, with one mount of every kind."""
+    """Run a dedicated server with one mount of every type, because the run leaves arbitrary state behind."""
     with socket.socket() as nobody:
-        nobody.bind(("127.0.0.1", 0))  # whatever the server asks in spite of LEFT_OUT goes here, where nobody listens
+        nobody.bind(("127.0.0.1", 0))  # any outbound request that LEFT_OUT misses goes to this closed port
         proxy = f"http://127.0.0.1:{nobody.getsockname()[1]}"
         nowhere = {"http_proxy": proxy, "https_proxy": proxy, "no_proxy": ""}  # lower case takes precedence
         nowhere |= {name.upper(): value for name, value in nowhere.items()} | {"AWS_EC2_METADATA_DISABLED": "true"}
@@ -86,7 +87,7 @@ def target() -> Iterator[Server]:
 
 
 def mount_all(server: Server) -> None:
-    """One mount of every kind, with what others need to do anything."""
+    """Create one mount of every type, with its prerequisites."""
     client = hvac.Client(url=server.address, token=server.token)
     client.sys.enable_secrets_engine("kv", path="kv1", options={"version": "1"})
     for method in METHODS:
@@ -102,7 +103,7 @@ def mount_all(server: Server) -> None:
 
 
 def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None:
-    """Run schemathesis; the test fails with its report unless it ends clean and the server still answers."""
+    """Run schemathesis, and fail with its report unless it succeeds and the server still responds."""
     answer = subprocess.run(
         [
             Path(sys.executable).with_name("schemathesis"),
@@ -143,7 +144,7 @@ def test_deterministic_inputs_pass_the_schemathesis_checks(target: Server, tmp_p
         "--max-examples=4",
         "--generation-deterministic",
         "--no-shrink",
-        seconds_max=600,  # a minute is usual; ten for a machine with much other work
+        seconds_max=600,  # typically one minute; ten allow for a busy machine
     )
 
 

@@ -1,4 +1,4 @@
-"""Transit beside OpenBao: a key that one server backs up the other restores, and what either makes fits both ways."""
+"""Transit interoperates with OpenBao: each server restores the other's key backups and accepts its output."""
 
 import base64
 import json
@@ -52,7 +52,7 @@ def peer() -> Iterator[Server]:
 def sides(
     request: pytest.FixtureRequest, dev_server: Server, peer: Server, unique: Callable[[str], str]
 ) -> Iterator[tuple[Side, Side]]:
-    """The side that makes the keys, and the other."""
+    """Return the server that creates the keys, and the other server."""
     mount = unique("peer")
     both = [Side(dev_server, mount), Side(peer, mount)]
     one, two = both if request.param == "from ours" else reversed(both)
@@ -67,7 +67,7 @@ TIME = re.compile(r"(T\d\d:\d\d:\d\d)\.(\d{1,6})\d*Z")
 
 @pytest.fixture(scope="module")
 def importers(dev_server: Server, peer: Server) -> Iterator[dict[str, tuple[Side, Side]]]:
-    """Both sides with wrapping keys, which take seconds to make, by who gives."""
+    """Return both servers with wrapping keys, which take seconds to generate, by exporting side."""
     ours, theirs = Side(dev_server, "byok"), Side(peer, "byok")
     for one, two in ((ours, theirs), (theirs, ours)):
         for side in (one, two):
@@ -80,7 +80,7 @@ def importers(dev_server: Server, peer: Server) -> Iterator[dict[str, tuple[Side
 
 
 def shown(side: Side, name: str) -> Any:
-    """What a side tells of a key, without what a restore adds. Times to the microsecond, which is what we keep."""
+    """Return a key's metadata without the fields that a restore adds. Times are cut to our precision, microseconds."""
     told = {label: value for label, value in side.get(f"keys/{name}").items() if label != "restore_info"}
     return json.loads(TIME.sub(lambda time: f"{time[1]}.{time[2]:0<6}Z", json.dumps(told)))
 
@@ -126,7 +126,7 @@ def test_convergent_keys_produce_the_same_ciphertext_on_both_servers(sides: tupl
         item = {"plaintext": plaintext, "context": CONTEXT}
         assert one.post("encrypt/k", **item) == two.post("encrypt/k", **item)
         assert one.post("encrypt/k", key_version=1, **item) == two.post("encrypt/k", key_version=1, **item)
-    for maker, side in ((one, two), (two, one)):  # the nonces differ, and decrypt all the same
+    for maker, side in ((one, two), (two, one)):  # the nonces differ, but decryption still succeeds
         text = maker.post("encrypt/k", plaintext=INPUT, context=CONTEXT, associated_data="YQ==")["ciphertext"]
         opened = side.post("decrypt/k", ciphertext=text, context=CONTEXT, associated_data="YQ==")
         assert opened["plaintext"] == INPUT
@@ -225,7 +225,7 @@ def test_minimum_and_trimmed_versions_interoperate(sides: tuple[Side, Side]) -> 
     one.post("keys/k/config", min_decryption_version=3, min_encryption_version=3, deletion_allowed=True)
     two.restore(one, "k")
     assert shown(one, "k") == shown(two, "k")
-    two.post("keys/k/config", min_decryption_version=1)  # what lies below the minimum came along
+    two.post("keys/k/config", min_decryption_version=1)  # the backup includes the versions below the minimum
     assert two.post("decrypt/k", ciphertext=texts[0])["plaintext"] == INPUT
     one.post("keys/k/trim", min_available_version=2)
     two.post("restore/trimmed", backup=one.get("backup/k")["backup"])

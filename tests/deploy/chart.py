@@ -1,4 +1,4 @@
-"""What the chart `hashicorp/vault` runs in the image, from the first start to the stop hook. Says what it saw.
+"""Run the pods of the chart `hashicorp/vault` in the image, from start to stop hook, and print the results.
 
     unshare --mount --net --pid --fork --kill-child --mount-proc chart.py IMAGE_ROOT FOLDER
 
@@ -25,12 +25,12 @@ from support.servers.pods import GATEWAY, Manifests, Pod, make_network
 
 WAIT_SECONDS_MAX = 120
 API_PORT = 6443
-# As the values files say.
+# These match the values files.
 NAMES = ["vault", "vault-active", *(f"vault-{number}.vault-internal" for number in range(3))]
 
 
 class API(BaseHTTPRequestHandler):
-    """Of Kubernetes, the part that keeps the labels of pods."""
+    """A fake of the Kubernetes API that stores pod labels."""
 
     labels: ClassVar = {}
 
@@ -74,7 +74,7 @@ def asked(pod, *words):
 
 
 def active(manifests):
-    """The pods that the service `vault-active` would send clients to."""
+    """Return the pods that the service `vault-active` selects."""
     wanted = manifests.find("Service", "vault-active")["spec"]["selector"]
     common = manifests.set["spec"]["template"]["metadata"]["labels"]
     return [name for name, own in API.labels.items() if wanted.items() <= {**common, **own}.items()]
@@ -116,7 +116,7 @@ def unseal(pods):
 
 
 def identity(pod):
-    """Of the process that is called `vault`, as the kernel tells it."""
+    """Read the kernel's information about the process named `vault`."""
     number = pod.run("pidof", "vault").stdout.strip()
     text = pod.run("cat", f"/proc/{number}/status").stdout
     return {

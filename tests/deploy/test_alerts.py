@@ -1,4 +1,4 @@
-"""Alerts of a real cluster, as a real Prometheus sees it: each comes of its cause, and ends with what its runbook says."""
+"""Alerts of a real cluster in a real Prometheus: each fires on its cause, and its runbook resolves it."""
 
 import json
 import signal

@@ -1,4 +1,4 @@
-"""HAProxy and nginx before a cluster whose nodes are restarted one after the other: no client notices."""
+"""A rolling restart behind HAProxy or nginx fails no client request."""
 
 import http.client
 import itertools
@@ -21,7 +21,7 @@ PAUSE_SECONDS = 0.02
 
 
 class Clients:
-    """They read and write through the balancer, on connections that they keep as long as they may."""
+    """Clients that read and write through the load balancer on keep-alive connections."""
 
     def __init__(self, port, nodes):
         self.port, self.token = port, nodes.token
@@ -73,7 +73,7 @@ class Clients:
 
 
 def configured(name, nodes, folder, port):
-    """A file as it is in `deploy/`, with the addresses of this machine."""
+    """Load a file from `deploy/`, with its addresses replaced by local ones."""
     text = (BALANCERS / name).read_text()
     for public, own in zip(("one", "two", "three"), nodes.ports, strict=True):
         text = text.replace(f"{public}.example.com:8200", f"127.0.0.1:{own}")

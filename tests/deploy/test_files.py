@@ -1,4 +1,4 @@
-"""Configurations in `deploy/` mean something to this version, and files that name each other are there."""
+"""The configurations in `deploy/` are valid for this version, and the files that they reference exist."""
 
 import json
 import re
@@ -40,7 +40,7 @@ CONFIGURATIONS = {
 
 @pytest.mark.parametrize("name", CONFIGURATIONS)
 def test_shipped_configuration_has_no_unexpected_warning(name):
-    """Only what the files say about themselves is left: that a listener inside a container network has no TLS."""
+    """The only expected warning is the documented one: a listener inside a container network has no TLS."""
     source = ConfigSource(name, parse_source(name, CONFIGURATIONS[name]()))
     addresses = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
     loaded = merge_sources([source], {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})

@@ -1,4 +1,4 @@
-"""The image does what the chart `hashicorp/vault` asks of it: `make full AREA=image CHART=folder`."""
+"""The image works with the Helm chart `hashicorp/vault`: `make full AREA=image CHART=folder`."""
 
 import json
 import os
@@ -28,7 +28,7 @@ VALUES = {
 
 @pytest.fixture(scope="module")
 def chart():
-    """Its folder. Who names one wants to know what is missing; others are told that nothing was tested."""
+    """Return the chart's directory. Missing tools fail the test if a chart is named; otherwise the test is skipped."""
     named = os.environ.get("STRONGROOM_CHART")
     lacks = missing()
     if isinstance(fetch("postgres"), str):
@@ -53,7 +53,7 @@ def image(chart):
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("values", VALUES)
 def test_helm_chart_pods_run_in_the_image(tmp_path, chart, image, values):
-    """As user 100 on a read-only root: command, probes, stop hook."""
+    """Run the command, probes and stop hook as user 100 on a read-only root."""
     root, environment = image
     command = ["helm", "template", "vault", chart, "--namespace", "default", *VALUES[values]]
     done = subprocess.run(command, check=False, capture_output=True, text=True)

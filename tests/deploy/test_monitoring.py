@@ -1,4 +1,4 @@
-"""Alerts, dashboard and runbooks speak of what there is."""
+"""Alerts, the dashboard and runbooks refer only to metrics, commands and log events that exist."""
 
 import io
 import json
@@ -27,7 +27,7 @@ RUNBOOKS = DEPLOY / "runbooks"
 CODE = re.compile(r"```hcl\n(.*?)```", re.DOTALL)
 METRIC = re.compile(r"\b(?:vault|strongroom|process)_\w+")
 ELSEWHERE = {"strongroom_backup_success_time", "process_cpu_seconds_total", "process_resident_memory_bytes"}
-"""Of the backup's script, and of prometheus-client."""
+"""The metrics of the backup script and of prometheus-client."""
 
 KNOWN = {f"vault_{to_prometheus_name(declared.name)}" for declared in DECLARED}
 
@@ -73,7 +73,6 @@ def commands(node=COMMANDS, before=()):
 @pytest.mark.integration
 @pytest.mark.parametrize("file", sorted(RUNBOOKS.glob("*.md")), ids=lambda file: file.stem)
 def test_runbook_commands_log_events_and_links_exist(file):
-    """Commands, events of the log, and links."""
     text, known = file.read_text(), set(commands())
     code = "\n".join(re.findall(r"```\w*\n(.*?)```", text, re.DOTALL) + re.findall(r"`([^`\n]+)`", text))
     for line in re.findall(r"(?:^|\()strongroom ([a-z -]+)", code, re.MULTILINE):
@@ -106,7 +105,7 @@ def test_on_call_policy_allows_the_runbook_commands():
         asked = [*name, "-output-policy", *words[len(name) :]]
         assert run(asked, {}, Streams(io.BytesIO(), out, io.StringIO())) == 0, line
         path, needed = re.match(r'path "(.*)" {\n  capabilities = \[(.*)\]', out.getvalue()).groups()
-        wanted = set(re.findall(r"\w+", needed)) - {"create"}  # "update" is enough for what is there
+        wanted = set(re.findall(r"\w+", needed)) - {"create"}  # "update" suffices for an existing object
         assert wanted <= set(acl.capabilities(path)), line
         tried += 1
     assert tried > 15

@@ -22,7 +22,7 @@ START_SECONDS_MAX = 150
 
 
 def configuration(home, binaries, port, api):
-    """The file with what it leaves to the machine. The agreement is Patroni's own, between one node."""
+    """Complete the file with machine-specific settings. The DCS is Patroni's built-in one, with a single node."""
     account = {"username": ADMIN, "password": ADMIN_PASSWORD}
     whole = yaml.safe_load(FILE.read_text())
     whole["bootstrap"]["initdb"] = [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, "no-sync"]
@@ -44,7 +44,7 @@ def configuration(home, binaries, port, api):
 
 @contextmanager
 def running_patroni():
-    """The port of its PostgreSQL, and that of its API."""
+    """Run Patroni, and yield the ports of its PostgreSQL and its API."""
     found, server = package("patroni"), package("postgres")
     home, port, api = folder("patroni-"), free_port(), free_port()
     (home / "patroni.yml").write_text(yaml.safe_dump(configuration(home, server.program.parent, port, api)))
@@ -61,7 +61,7 @@ def running_patroni():
 
 
 async def settled(port, api):
-    """A connection, and what Patroni agreed on; an error while there is none yet."""
+    """Return a connection and Patroni's cluster configuration. Raises an error until both exist."""
     with urllib.request.urlopen(f"http://127.0.0.1:{api}/config", timeout=10) as answer:
         agreed = json.load(answer)
     account = {"user": ADMIN, "password": ADMIN_PASSWORD, "database": "postgres"}

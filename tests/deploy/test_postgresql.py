@@ -1,4 +1,4 @@
-"""The tables and rights for `storage "postgresql"` that an administrator gives."""
+"""The scripts that create the tables and privileges for `storage "postgresql"`."""
 
 from pathlib import Path
 
@@ -20,7 +20,7 @@ def test_schema_script_equals_the_schema_that_the_server_creates():
 
 
 async def give(url):
-    """What an administrator does."""
+    """Run the scripts as an administrator."""
     connection = await asyncpg.connect(url)
     try:
         await connection.execute(f"CREATE ROLE {USER} LOGIN PASSWORD 'of-the-server'")

@@ -1,4 +1,4 @@
-"""Runbooks, followed by the letter: an alert comes of its cause in a real cluster, and the commands of its page end it."""
+"""Each alert is triggered in a real cluster, and the commands of its runbook, run as printed, resolve it."""
 
 import re
 import shlex
@@ -40,7 +40,7 @@ telemetry {{
 
 
 class AgingNodes(WatchedNodes):
-    """Their clocks can be put forward, so that hours pass in a moment."""
+    """Nodes whose clocks a test can advance by hours."""
 
     def __init__(self, folder, more):
         super().__init__(folder)
@@ -55,14 +55,14 @@ class AgingNodes(WatchedNodes):
         self.binary.chmod(0o755)
 
     def age(self, seconds):
-        """Let so many seconds pass on all nodes at once."""
+        """Advance the clocks of all nodes."""
         self._seconds += seconds
         with self._clock.open("r+b" if self._clock.exists() else "wb") as file:
             file.write(struct.pack("=qq", self._seconds, self._seconds))
 
 
 class Runbook:
-    """The page of an alert: only what stands there is typed, with the rights that the pages ask for."""
+    """An alert's runbook. Only its printed commands run, with the policy that the runbooks specify."""
 
     def __init__(self, alert, nodes, prometheus):
         self._alert = alert
@@ -85,12 +85,12 @@ class Runbook:
         self._nodes.eventually(lambda: not self.is_needed, f"{self._alert} ends")
 
     def look(self, node, words):
-        """What `journalctl -g` finds."""
+        """Search the logs as `journalctl -g` does."""
         assert f"-g '{words}'" in self._text
         assert words in node.log
 
     def type(self, node, command, **names):
-        """Run a command of the page at a node, with other names in the places of the page's."""
+        """Run a runbook command on a node, with its placeholders replaced."""
         assert command in self._text, command
         for name, value in names.items():
             command = command.replace(name, value)
@@ -118,7 +118,7 @@ def database():
 
 @pytest.fixture
 def watched(tmp_path, keys):
-    """Three nodes whose seal is another server, and a Prometheus that watches them."""
+    """Three nodes with a transit seal, and a Prometheus that scrapes them."""
     try:
         nodes = AgingNodes(tmp_path, SEAL.format(address=keys.address, token=keys.make_token("unseal")))
     except Skipped as reason:
@@ -136,7 +136,7 @@ def watched(tmp_path, keys):
 
 
 def seal_away(nodes, runbook, keys):
-    """The key service is away; later the token for it has ended."""
+    """Make the key service unreachable, and later invalidate the seal's token."""
     node = nodes.leader()
     keys.stop()
     nodes.age(HOUR // 4)
@@ -166,7 +166,7 @@ def seal_away(nodes, runbook, keys):
 
 
 def secrets_not_revoked(nodes, runbook, database):
-    """The engine's own account loses a right, and so cannot remove what it made."""
+    """Remove a privilege from the engine's account, so that it cannot revoke its credentials."""
     execute(database, "CREATE ROLE engine LOGIN CREATEROLE PASSWORD 'engine'")
     lease = make_credentials(nodes.leader(), database, "engine", "engine")
     execute(database, "ALTER ROLE engine NOCREATEROLE")
@@ -182,7 +182,7 @@ def secrets_not_revoked(nodes, runbook, database):
 
 
 def execute(database, statement):
-    """As the administrator of a database."""
+    """Run SQL as the database administrator."""
     connection = psycopg2.connect(database.url)
     connection.autocommit = True
     connection.cursor().execute(statement)
@@ -190,13 +190,13 @@ def execute(database, statement):
 
 
 def audit_refuses(nodes, runbook):
-    """A device takes nothing, and what it leaves to a node has no space there."""
+    """Make an audit device fail, and fill the disk of the node's fallback."""
     node = nodes.standbys()[0]
     with small_disk(node) as disk:
         device = {"type": "socket", "options": {"address": f"127.0.0.1:{free_port()}", "skip_test": "true"}}
         assert nodes.leader().request("PUT", "sys/audit/dead", device).status == 204
         disk.fill(left_bytes=200 << 20)
-        large = {"input": "", **{f"{number:0200d}": "" for number in range(5000)}}  # names stand in the record
+        large = {"input": "", **{f"{number:0200d}": "" for number in range(5000)}}  # the record contains names
         nodes.eventually(
             lambda: node.request("POST", "sys/tools/hash/sha2-256", large).status == 500, "requests are refused"
         )
@@ -204,18 +204,18 @@ def audit_refuses(nodes, runbook):
         runbook.look(node, "cannot write to the audit spool")
         runbook.type(nodes.leader(), "strongroom audit disable PATH", PATH="dead")
         runbook.ends()
-    rejoin(node)  # the small disk is gone: as the page says, with an empty folder
+    rejoin(node)  # the small disk is gone, so restart with an empty directory as the runbook says
 
 
 def rejoin(node):
-    """Start a node whose folder is empty."""
+    """Start a node with an empty data directory."""
     node.cluster.start(node)
     node.cluster.unseal(node)
     node.cluster.eventually(lambda: node.name in node.cluster.voters(), f"{node.name} is a voter again")
 
 
 def slow(nodes, runbook):
-    """One client has a node compute more than it can."""
+    """Overload a node's CPU from one client."""
     node, numbers, is_over = nodes.leader(), count(), threading.Event()
     assert node.request("POST", "sys/mounts/transit", {"type": "transit"}).status == 204
 
@@ -238,7 +238,7 @@ def slow(nodes, runbook):
 
 
 def strangers(nodes, runbook):
-    """A node is removed while it is down, and started again."""
+    """Remove a node while it is down, and restart it."""
     node = nodes.standbys()[0]
     nodes.stop(node)
     assert nodes.leader().request("POST", "sys/storage/raft/remove-peer", {"server_id": node.name}).status == 204

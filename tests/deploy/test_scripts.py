@@ -17,7 +17,7 @@ DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 
 @pytest.fixture
 def programs(tmp_path):
-    """A folder to be searched first for programs, with a `vault` that shows what it was asked."""
+    """Return a directory for the front of PATH, with a fake `vault` that prints its arguments."""
     folder = tmp_path / "bin"
     folder.mkdir()
     (folder / "vault").write_text('#!/bin/sh\necho "$VAULT_DEV_LISTEN_ADDRESS|vault $*"\nexit "${STATUS:-0}"\n')
@@ -59,7 +59,7 @@ def test_healthcheck_passes_when_sealed_and_fails_when_unreachable(programs, sta
 
 
 def test_backup_script_saves_verifies_copies_and_timestamps_a_snapshot(tmp_path):
-    """With nothing but the rights that its unit names; old ones go, and no token stays."""
+    """The script needs only the policy in its unit file, prunes old backups, and leaves no token behind."""
     unit = (DEPLOY / "systemd/strongroom-backup.service").read_text()
     policy = re.search(r"with this policy: (path .*)", unit)[1]
     folder, credentials, programs = (tmp_path / name for name in ("backups", "credentials", "bin"))
@@ -111,7 +111,7 @@ def test_systemd_accepts_the_unit_files(tmp_path):
         pytest.skip("NOT TESTED: there is no systemd-analyze here")
     units = [tmp_path / file.name for file in (DEPLOY / "systemd").glob("strongroom*.*") if file.suffix != ".sh"]
     assert len(units) == 3
-    for unit in units:  # what they run is not installed here
+    for unit in units:  # their programs are not installed here
         text = (DEPLOY / "systemd" / unit.name).read_text()
         unit.write_text(re.sub(r"^(ExecStart=)\S+", r"\1/bin/true", text, flags=re.MULTILINE))
     done = subprocess.run(

@@ -15,7 +15,7 @@ WRITTEN = [b"first", b"\x00" * 40, b"x" * 600, bytes(range(64))]
 
 
 def written(folder: Path) -> Path:
-    """A journal of four entries, closed; the path of its only segment."""
+    """Write a journal with four entries, and return the path of its only segment."""
     journal = FileJournal(folder, segment_bytes=SEGMENT_BYTES)
     for index, data in enumerate(WRITTEN, 1):
         journal.append(index, 1, data)
@@ -26,7 +26,7 @@ def written(folder: Path) -> Path:
 
 
 def check(folder: Path) -> list[bytes]:
-    """What the journal opens with; it must be a journal, in order, that takes further writes. Raises JournalCorrupt."""
+    """Open the journal and return its entries, which must be in order; it must accept writes. Raises JournalCorrupt."""
     journal = FileJournal(folder, segment_bytes=SEGMENT_BYTES)
     try:
         entries = list(journal.replay(0))
@@ -39,7 +39,7 @@ def check(folder: Path) -> list[bytes]:
 
 
 def one_input(data: bytes) -> None:
-    """The first three bytes say where in the segment the others go; a last odd byte cuts the file there."""
+    """Corrupt the segment. The first three bytes are the offset of the others; an odd last byte truncates the file."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         segment = written(folder)

@@ -1,4 +1,4 @@
-"""Where two spellings lead to the same thing, neither gets more than the other."""
+"""Two spellings of a path that reach the same object get the same access."""
 
 import random
 
@@ -6,9 +6,9 @@ import pytest
 from support.suites.spellings import World, running_world
 
 PAIRS = 100_000
-"""Policies and requests; a minute and a half of one processor."""
+"""The number of pairs of policies and requests; about 90 seconds of CPU time."""
 PARTS = 8
-"""Test processes share them; one takes work from another only while that has several tests left."""
+"""The pairs are split into this many tests, so that xdist can balance them between its workers."""
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Our parser of connection strings beside the one in libpq."""
+"""Our parser of connection strings, compared with libpq's."""
 
 import ctypes
 from itertools import count, takewhile

@@ -1,4 +1,4 @@
-"""The first lines of the README, outside the checkout, in an environment of their own."""
+"""The README's install commands work outside the checkout, in a new environment."""
 
 import os
 import subprocess
@@ -24,7 +24,7 @@ def built_package(folder: Path) -> str:
 
 
 def address(folder: Path) -> str:
-    """A repository as others find it: a bare one."""
+    """Create a bare clone, like the one that users install from."""
     if subprocess.run(["git", "rev-parse", "HEAD"], cwd=PROJECT, check=False, capture_output=True).returncode:
         pytest.skip("this is no clone")
     subprocess.run(["git", "clone", "--quiet", "--bare", PROJECT, folder / "strongroom.git"], check=True)

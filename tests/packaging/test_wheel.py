@@ -1,4 +1,4 @@
-"""What a user installs: the wheel's content, and how fast its command starts."""
+"""The content of the wheel, and the imports of its command."""
 
 import subprocess
 import sys
@@ -13,7 +13,7 @@ PROJECT = Path(__file__).resolve().parents[2]
 PACKAGES = {"strongroom_storage", "strongroom_cluster", "strongroom_node", "strongroom_client"}
 DEPLOY = "strongroom_node/deploy/"
 MODULES_MAX = 125
-"""With those of Python itself, which are most."""
+"""Includes the standard library's modules, which are the majority."""
 SERVER_SIDE = (
     "strongroom_storage",
     "strongroom_cluster",
@@ -93,7 +93,7 @@ def test_wheel_declares_its_command(wheel: zipfile.ZipFile) -> None:
 
 
 def test_cli_imports_no_heavy_module() -> None:
-    """Readiness probes run the command every few seconds, and its time is that of what it imports."""
+    """Readiness probes run the command every few seconds, and imports dominate its run time."""
     answer = subprocess.run([sys.executable, "-c", IMPORTED], capture_output=True, text=True, check=True)
     imported = answer.stdout.split()
     assert not [name for name in imported if name.split(".")[0] in SERVER_SIDE]

@@ -1,4 +1,4 @@
-"""Signatures, with those of AWS's own SDK as the judge."""
+"""AWS Signature Version 4, compared with botocore."""
 
 import datetime as dt
 

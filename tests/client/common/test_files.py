@@ -1,4 +1,4 @@
-"""Files that are written anew."""
+"""Atomic replacement of files."""
 
 import errno
 import os
@@ -10,7 +10,7 @@ from strongroom_client.common.files import write_atomically
 
 
 def test_a_full_disk_leaves_the_old_file_and_nothing_else(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else a part of a token, or of a policy, stays beside it."""
+    """A leftover temporary file would hold part of a token or a policy."""
     path = tmp_path / "token"
     write_atomically(str(path), b"old", 0o640)
 

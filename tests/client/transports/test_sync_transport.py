@@ -1,4 +1,4 @@
-"""TLS: what is trusted, and what is not."""
+"""The sync client's connections: TLS verification, client certificates and proxies."""
 
 import ssl
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ class TLSServer(ThreadingHTTPServer):
         self.socket = context.wrap_socket(self.socket, server_side=True)
 
     def handle_error(self, *_: object) -> None:
-        """A failed handshake is what these tests want."""
+        """Ignore errors, because these tests cause failed handshakes on purpose."""
 
 
 @pytest.fixture(scope="module")
@@ -135,7 +135,7 @@ def test_socks_proxy_is_rejected() -> None:
 def test_no_proxy_matches_domains_and_cidrs_as_on_the_server(
     monkeypatch: pytest.MonkeyPatch, address: str, connects_to: str
 ) -> None:
-    """With networks, too: else a token would go to the proxy that was not to see it. Nothing is opened origin."""
+    """CIDRs must match too, or a token would go to a proxy that must not see it."""
     for name, value in {"http_proxy": "http://proxy.test:3128", "no_proxy": "10.0.0.0/8,.inside.test"}.items():
         monkeypatch.setenv(name, value)
     connection, proxy_headers = open_connection(Target(urlsplit(address)), Settings(address=address))

@@ -1,4 +1,4 @@
-"""Certificates and keys from files as people save them."""
+"""Loading certificates and keys from files in the encodings that editors produce."""
 
 import os
 import ssl
@@ -15,13 +15,13 @@ from strongroom_client.transports.tls import create_tls_context
 
 @pytest.fixture(scope="module")
 def bundle() -> str:
-    """Two authorities, and a comment that is not ASCII."""
+    """Return a bundle with two CAs and a non-ASCII comment."""
     return "# Prüfstelle\n" + "".join(trustme.CA().cert_pem.bytes().decode() for _ in range(2))
 
 
 @pytest.fixture(scope="module")
 def own() -> tuple[str, str, str]:
-    """A certificate, its key, and the key of another."""
+    """Return a certificate, its key, and an unrelated key."""
     authority = trustme.CA()
     issued, other = authority.issue_cert("a.test"), authority.issue_cert("b.test")
     pems = (issued.cert_chain_pems[0], issued.private_key_pem, other.private_key_pem)

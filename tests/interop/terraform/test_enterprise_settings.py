@@ -1,6 +1,6 @@
 """Settings that the provider sends only to Vault Enterprise take effect.
 
-Terraform's state shows the configured value even if the provider omitted it, so these tests ask the server.
+Terraform's state shows the configured value even if the provider omitted it, so these tests query the server.
 """
 
 from contextlib import closing

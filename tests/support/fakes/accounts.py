@@ -1,4 +1,4 @@
-"""A server on loopback that has accounts, and can stop: the system outside of `example_engine.py`."""
+"""A fake account server on loopback: the external system of `example_engine.py`."""
 
 import asyncio
 
@@ -9,7 +9,7 @@ KEY = "s3cret"
 
 
 class FakeAccounts(LoopbackServer):
-    """Gets a question and sends an answer a line, each a JSON object, on connections that stay open."""
+    """Exchanges requests and responses as JSON lines over persistent connections."""
 
     def __init__(self):
         super().__init__(self._converse)
@@ -18,7 +18,7 @@ class FakeAccounts(LoopbackServer):
         self.may_answer.set()
 
     async def unused(self):
-        """Wait until nobody is connected."""
+        """Wait until no client is connected."""
         async with asyncio.timeout(60):
             while self.connections:
                 await asyncio.sleep(0.01)

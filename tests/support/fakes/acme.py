@@ -1,4 +1,4 @@
-"""A client of ACME, and what it proves its names with: a web server and a name server on loopback."""
+"""A test ACME client, with a web server and a DNS server on loopback for its challenges."""
 
 import asyncio
 import hashlib
@@ -27,7 +27,7 @@ def b64(raw: bytes) -> str:
 
 
 def jws(header: dict[str, Any], payload: bytes, key: Any) -> dict[str, str]:
-    """A signed request."""
+    """Build a signed request."""
     protected, text = b64(json.dumps(header).encode()), b64(payload)
     algorithm = JWSRegistry(algorithms=[header["alg"]]).get_alg(header["alg"])
     signature = algorithm.sign(f"{protected}.{text}".encode(), key)
@@ -35,7 +35,7 @@ def jws(header: dict[str, Any], payload: bytes, key: Any) -> dict[str, str]:
 
 
 def make_csr(names: list[str], key: Any = None, common: str = "") -> str:
-    """A CSR as ACME sends it."""
+    """Build a CSR in ACME's encoding."""
     builder = x509.CertificateSigningRequestBuilder(
         x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common)] if common else [])
     ).add_extension(x509.SubjectAlternativeName([x509.DNSName(name) for name in names]), critical=False)
@@ -50,7 +50,7 @@ class Client:
         self.key, self.kid, self.nonce = ECKey.generate_key("P-256"), "", ""
 
     async def post(self, url: str, payload: Any = None, **header: Any) -> tuple[int, Any, dict[str, str]]:
-        """A signed request to a URL, or to a path of the directory; status, object and headers of its answer."""
+        """Send a signed request to a URL or a directory path, and return the response's status, body and headers."""
         url = url if "://" in url else f"{self.base}/{self.directory}/{url}"
         if not self.nonce:
             found = await self.mounted.request("header", f"{self.directory}/new-nonce")
@@ -74,7 +74,7 @@ class Client:
         return status, account
 
     def bind(self, binding: dict[str, str]) -> dict[str, str]:
-        """An external account binding."""
+        """Build an external account binding."""
         header = {"alg": "HS256", "kid": binding["id"], "url": f"{self.base}/{self.directory}/new-account"}
         secret = OctKey.import_key({"kty": "oct", "k": binding["key"]})
         return jws(header, json.dumps(self.key.as_dict(private=False)).encode(), secret)
@@ -89,7 +89,7 @@ class Client:
 
 
 def alpn_context(folder: Path, name: str, proof: str, *more: x509.GeneralName) -> ssl.SSLContext:
-    """What a web server shows to prove its name in TLS (RFC 8737)."""
+    """Build the certificate for a TLS-ALPN-01 challenge (RFC 8737)."""
     key, subject = ec.generate_private_key(ec.SECP256R1()), x509.Name([])
     digest = b"\x04\x20" + hashlib.sha256(proof.encode()).digest()
     now = datetime.now(UTC)
@@ -108,7 +108,7 @@ def alpn_context(folder: Path, name: str, proof: str, *more: x509.GeneralName) -
 
 
 class Web:
-    """A web server that counts who connects. `files` are its answers by path; `redirect` sends everybody there."""
+    """A web server that counts connections. `files` maps paths to bodies; `redirect` redirects every request."""
 
     def __init__(self) -> None:
         self.files: dict[str, str] = {}
@@ -127,7 +127,7 @@ class Web:
 
 @asynccontextmanager
 async def running_web(**options: Any):
-    """A web server on a free port of 127.0.0.1."""
+    """Run a web server on a free port of 127.0.0.1."""
     web = Web()
     async with LoopbackServer(web.serve, **options) as server:
         web.port = server.port
@@ -135,7 +135,7 @@ async def running_web(**options: Any):
 
 
 class Names(asyncio.DatagramProtocol):
-    """A name server: every name is 127.0.0.1, but for those in `addresses`; TXT records are in `texts`."""
+    """A DNS server. Names resolve to 127.0.0.1 unless they are in `addresses`; `texts` holds the TXT records."""
 
     def __init__(self) -> None:
         self.addresses: dict[str, str] = {}
@@ -158,7 +158,7 @@ class Names(asyncio.DatagramProtocol):
 
 @asynccontextmanager
 async def running_names():
-    """The name server on a free port, and its address."""
+    """Run the DNS server on a free port, and yield it with its address."""
     transport, names = await asyncio.get_running_loop().create_datagram_endpoint(Names, local_addr=("127.0.0.1", 0))
     try:
         yield names, "127.0.0.1:{}".format(transport.get_extra_info("sockname")[1])

@@ -1,4 +1,4 @@
-"""An authenticator app: reads what a phone's camera would, and makes passcodes."""
+"""A fake TOTP authenticator app, which enrolls from a QR code and generates passcodes."""
 
 import base64
 from urllib.parse import parse_qs, urlsplit
@@ -23,5 +23,5 @@ class Authenticator:
         )
 
     def passcode(self, *, steps=0):
-        """The present passcode, or one so many steps from now."""
+        """Return the passcode of the current time step, or of one at an offset."""
         return self._totp.generate(int(self.clock()) + steps * self.period).decode()

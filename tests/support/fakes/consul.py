@@ -62,7 +62,7 @@ class FakeConsul(FakeVault):
     changed: threading.Condition = field(default_factory=threading.Condition)
 
     def status(self, check: str) -> str:
-        """What others see of a check."""
+        """Return the visible state of a check."""
         found = self.checks[check]
         return "critical" if self.now() > found.renewed + found.ttl else found.status
 
@@ -101,7 +101,7 @@ class FakeConsul(FakeVault):
                 self.end(name)
 
     def end(self, name: str) -> None:
-        """Invalidate a session, as when its node is away for too long."""
+        """Invalidate a session, as when its node is unreachable for too long."""
         with self.changed:
             session = self.sessions.pop(name, None)
             for key in self.keys.values():

@@ -1,4 +1,4 @@
-"""The part of GitHub's API that logins need, in the shapes that https://docs.github.com/en/rest documents."""
+"""A fake of the GitHub API calls that logins need, following https://docs.github.com/en/rest."""
 
 import json
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ SCOPES = "read:org"
 
 
 class FakeGitHub(FakeVault):
-    """Users by token. `lead_away` is where the links to further pages point, which nobody must follow blindly."""
+    """Users by token. `lead_away` is the target of pagination links, which a client must not follow unchecked."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -22,7 +22,7 @@ class FakeGitHub(FakeVault):
         self.refusal: Answer | None = None
 
     def token(self, login: str, organizations: list[str], teams: dict[str, list[str]] | None = None) -> str:
-        """A token of a user; `teams` are names by organization."""
+        """Create a user's token. `teams` holds team names by organization."""
         token = f"ghp_{len(self.users)}"
         self.users[token] = {
             "login": login,

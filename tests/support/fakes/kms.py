@@ -1,4 +1,4 @@
-"""A key service in memory: it can be away, refuse, rotate its key, and counts what it was asked."""
+"""A fake in-memory KMS that can be unreachable, reject calls and rotate its key. It counts its calls."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ from strongroom_storage.seal.wrapped import WrappedKey
 
 
 class FakeKMS:
-    """`failure` is raised instead of every answer while it is set."""
+    """While `failure` is set, every call raises it."""
 
     def __init__(self, name="key"):
         self.name = name

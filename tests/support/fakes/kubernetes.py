@@ -44,7 +44,7 @@ class FakeCluster(FakeVault):
     def token(
         self, namespace: str = "prod", name: str = "web", uid: str = "u-1", key: str = "cluster", **claims: Any
     ) -> str:
-        """A new token of an account, which the cluster knows from now on unless another one's key signed it."""
+        """Issue a service account token. The cluster accepts it unless a foreign key signed it."""
         account = {"namespace": namespace, "serviceaccount": {"name": name, "uid": uid}}
         body = {"iss": ISSUER, "aud": [AUDIENCE], "iat": 1, "exp": 1 << 32, "kubernetes.io": account, **claims}
         token = jwt.encode({"alg": "RS256"}, body, signing_key(key))
@@ -74,7 +74,7 @@ class FakeCluster(FakeVault):
         return _json(404, {"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404})
 
     def _account(self, path: str) -> Answer:
-        """What `get` on an account shows to who may see it: `system:auth-delegator` alone may not."""
+        """Return a service account to an authorized caller. `system:auth-delegator` alone is not authorized."""
         if not self.shows_accounts:
             return _json(403, {"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403})
         *_, namespace, _, name = path.split("/")

@@ -1,7 +1,6 @@
-"""Duo, Okta and PingID, as far as a login needs them. They look at requests as the real ones document it.
+"""Fakes of Duo, Okta and PingID for login MFA. They validate requests as the real services document it.
 
-Each is asked like `sdk.web.ask`. `people` says what the device of a user answers: "yes", "no", or anything that a
-test needs.
+Each is called like `sdk.web.ask`. `people` holds the response of each user's device: "yes", "no", or any other value.
 """
 
 import base64
@@ -22,7 +21,7 @@ def answered(status, body):
 
 
 class FakeService:
-    """Remembers what it was asked; is away when told."""
+    """Records its requests, and can simulate an outage."""
 
     def __init__(self, clock, **people):
         self.clock, self.people = clock, people
@@ -81,7 +80,7 @@ class FakeOkta(FakeService):
 
     token, host = "00token", "acme.okta.example"
     polls = 2
-    """How often the device has not answered yet."""
+    """The number of polls for which the push is still pending."""
 
     def __init__(self, clock, **people):
         super().__init__(clock, **people)
@@ -120,7 +119,7 @@ class FakeOkta(FakeService):
 
 
 class FakePingID(FakeService):
-    """<https://developer.pingidentity.com/pingid-api/>: signed requests, signed answers."""
+    """<https://developer.pingidentity.com/pingid-api/>: signed requests and responses."""
 
     key, token, org = b"k" * 32, "tok", "org-1"
     idp_url = "https://idp.pingidentity.example/pingid"

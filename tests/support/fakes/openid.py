@@ -1,6 +1,6 @@
-"""An OpenID provider that speaks the protocol for real: authlib on the server's side, over TLS, in a thread of the test.
+"""A test OpenID provider built on authlib, which serves TLS in a thread.
 
-It logs everybody in as `user` without asking. What it says can be bent, which is what attacks are made of.
+It logs every caller in as `user` without a prompt. Tests can alter its responses to check that they are rejected.
 """
 
 import secrets
@@ -94,12 +94,12 @@ class _Token(TokenMixin):
 
 
 class _Quiet(WSGIRequestHandler):
-    """Leaves it to clients to hang up: they wait for the end of TLS then, which else may come after the test's own."""
+    """Lets clients close the connection. Otherwise their TLS shutdown could outlast the test."""
 
     protocol_version = "HTTP/1.1"
 
     def send_header(self, keyword, value):
-        if keyword != "Connection":  # werkzeug says "close" in every answer
+        if keyword != "Connection":  # werkzeug sends "close" in every response
             super().send_header(keyword, value)
 
     def log(self, *_args, **_more):
@@ -107,7 +107,7 @@ class _Quiet(WSGIRequestHandler):
 
 
 class OpenIDProvider:
-    """`keys` sign and are shown; `document` and `claims` are laid over what it would say."""
+    """`keys` are the published signing keys; `document` and `claims` override the defaults."""
 
     def __init__(self) -> None:
         self.keys = [self.new_key()]
@@ -130,20 +130,20 @@ class OpenIDProvider:
         return ECKey.generate_key("P-256", {"kid": secrets.token_hex(4), "use": "sig", "alg": "ES256"})
 
     def sign(self, **claims: object) -> str:
-        """A token of the newest key."""
+        """Return a token signed with the latest key."""
         now = int(time.time())
         said = {"iss": self.address, "sub": "ann", "aud": "vault", "iat": now, "exp": now + 600, **claims}
         return jwt.encode({"alg": "ES256", "kid": self.keys[-1].kid}, said, self.keys[-1], ["ES256"])
 
     def browse(self, url: str) -> dict[str, str]:
-        """What a browser does with an authorization URL: log in, and be sent back. The query of where it was sent."""
+        """Follow an authorization URL as a browser does, and return the query of the redirect."""
         opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=self.client_tls()), _NoRedirects())
         with opener.open(url, timeout=60) as answer:
             back = answer.headers.get("Location", "")
         return dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(back).query))
 
     def client_tls(self) -> ssl.SSLContext:
-        """What a client needs to trust the provider, and nobody else."""
+        """Return the CA certificate that verifies only this provider."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.authority.configure_trust(context)
         return context
@@ -236,7 +236,7 @@ class _NoRedirects(urllib.request.HTTPErrorProcessor):
 
 @contextmanager
 def running_provider() -> Iterator[OpenIDProvider]:
-    """A provider at `address`, on loopback, for the length of the block."""
+    """Run a provider on loopback, at `address`."""
     provider = OpenIDProvider()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     provider.authority.issue_cert("127.0.0.1").configure_cert(context)

@@ -1,7 +1,7 @@
-"""The part of RabbitMQ's management API that users need, as https://www.rabbitmq.com/docs/management#http-api has it.
+"""A fake of RabbitMQ's user management API, following https://www.rabbitmq.com/docs/management#http-api.
 
-RabbitMQ 3.10.8 answers the same: a user is made with 201 and changed with 204, removed with 204 and then 404, needs `tags`,
-and gets rights only for a virtual host that is there, with patterns that are regular expressions.
+As in RabbitMQ 3.10.8, creating a user returns 201, updating it 204, and deleting it 204 and then 404. A user needs
+`tags`. Permissions need an existing virtual host and valid regular expressions.
 """
 
 import base64
@@ -19,7 +19,7 @@ ADMIN, PASSWORD = "vault", "s3cret"
 
 @dataclass(slots=True)
 class FakeRabbitMQ(FakeVault):
-    """Users with tags and rights. `fail_at` has the number of the change from now that fails: "before" or "after"."""
+    """Users with tags and permissions. `fail_at` makes the nth next change fail "before" or "after" it is applied."""
 
     users: dict[str, dict[str, Any]] = field(default_factory=dict)
     tags: list[str] = field(default_factory=lambda: ["administrator"])
@@ -28,7 +28,7 @@ class FakeRabbitMQ(FakeVault):
 
     @property
     def connection(self) -> dict[str, str]:
-        """What an engine has to know."""
+        """The connection settings for an engine."""
         return {"connection_uri": self.address, "username": ADMIN, "password": PASSWORD}
 
     def respond(self, asked: Asked) -> Answer:
@@ -36,7 +36,7 @@ class FakeRabbitMQ(FakeVault):
         if login != f"{ADMIN}:{PASSWORD}":
             return _refused(401, "Login failed")
         if not asked.path.startswith("/api/"):
-            return Answer(404, b"<html>Not Found</html>")  # of a proxy before it
+            return Answer(404, b"<html>Not Found</html>")  # from a reverse proxy
         if asked.path == "/api/whoami":
             return Answer(200, json.dumps({"name": ADMIN, "tags": self.tags}).encode())
         if asked.method == "GET":

@@ -1,4 +1,4 @@
-"""A RADIUS server in this process, which can be told to answer as an attacker would."""
+"""A fake in-process RADIUS server, which can also send forged responses."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -10,7 +10,7 @@ PEOPLE = {"ann": "ann-pw", "Zoë": "paß-wort, und zwar ein langes"}
 
 
 class FakeRADIUS(asyncio.DatagramProtocol):
-    """Checks names and passwords as FreeRADIUS does. `answer` makes the datagrams that are sent instead."""
+    """Checks names and passwords as FreeRADIUS does. `answer` builds replacement datagrams."""
 
     secret = SECRET
 
@@ -33,7 +33,7 @@ class FakeRADIUS(asyncio.DatagramProtocol):
             self.transport.sendto(datagram, address)
 
     def usual(self, question):
-        """Signed, and true."""
+        """Build a correct, signed response."""
         return [self.reply(question, AccessAccept if self.knows(question) else AccessReject)]
 
     def knows(self, question):
@@ -49,7 +49,7 @@ class FakeRADIUS(asyncio.DatagramProtocol):
 
 @asynccontextmanager
 async def running_fake_radius():
-    """The server, for the length of the block."""
+    """Run the server until the block exits."""
     loop = asyncio.get_running_loop()
     transport, server = await loop.create_datagram_endpoint(FakeRADIUS, local_addr=("127.0.0.1", 0))
     try:

@@ -1,4 +1,4 @@
-"""An auth method that says whatever a test wants: `login` with a name, groups and whatever else `Login` has."""
+"""A fake auth method whose `login` returns the name, groups and other `Login` fields that a test sends."""
 
 import msgspec
 
@@ -10,7 +10,10 @@ from strongroom_node.sdk.response import Response
 
 
 class Scripted:
-    """Provide `type` to a core, mount it as `scripted`, log in with the fields of `Login`. `renewal` answers renewals."""
+    """Register `type` with a core, mount it as `scripted`, and log in with `Login` fields.
+
+    `renewal` handles renewals.
+    """
 
     def __init__(self):
         self.renewal = None
@@ -27,7 +30,7 @@ class Scripted:
 
 
 async def mount_scripted(node, path="scripted"):
-    """The method, mounted at `auth/<path>/`, and its accessor."""
+    """Mount the method at `auth/<path>/`, and return it with its accessor."""
     scripted = Scripted()
     node.core.components.plugins.register(scripted.type)
     await node.request("update", f"sys/auth/{path}", type="scripted")
@@ -35,5 +38,5 @@ async def mount_scripted(node, path="scripted"):
 
 
 async def log_in(node, path="scripted", **login):
-    """The `Auth` of a login."""
+    """Log in, and return the `Auth`."""
     return (await node.request("update", f"auth/{path}/login", "", login=login)).auth

@@ -1,4 +1,4 @@
-"""AWS as it is: moto forgives much that AWS refuses, and never stops in the middle."""
+"""A strict front end for moto, which adds AWS's validation and injects failures."""
 
 import asyncio
 import urllib.error
@@ -24,10 +24,10 @@ _PARTS = {
 
 @dataclass(slots=True)
 class StrictAWS(FakeVault):
-    """Hands questions on to moto, and notes them.
+    """Records requests and forwards them to moto.
 
-    `fail_at` has the number of the question from now that fails, with how: "before" and "after" it was done, without
-    an answer; anything else is AWS' word for a refusal, with a reason after a colon.
+    `fail_at` makes the nth next request fail. "before" and "after" drop the response before or after the request takes
+    effect. Any other value is an AWS error code, optionally with a message after a colon.
     """
 
     moto: Moto = field(default_factory=lambda: Moto(""))
@@ -43,7 +43,7 @@ class StrictAWS(FakeVault):
         return [call["Action"] for call in self.calls]
 
     def begin(self, **fail_at: str) -> None:
-        """Forget the questions so far; `n2="before"` fails the second one from now."""
+        """Clear the recorded requests; `n2="before"` fails the second one from now."""
         self.calls.clear()
         self.fail_at = {int(name[1:]): how for name, how in fail_at.items()}
 
@@ -79,7 +79,7 @@ class StrictAWS(FakeVault):
         return Answer(200, ET.tostring(root))
 
     def _refusal(self, call: dict[str, str]) -> tuple[str, str] | None:
-        """What AWS refuses, and moto does not."""
+        """Check for the errors that AWS returns and moto does not."""
         user = call.get("UserName", "")
         if call["Action"] == "CreateUser" and len(user) > 64:
             return "ValidationError", "1 validation error detected"
@@ -117,16 +117,16 @@ def running_strict_aws(moto: Moto) -> Iterator[StrictAWS]:
 
 
 def keys_of(moto: Moto, user: str) -> list[str]:
-    """The access keys of a user, oldest first."""
+    """Return the access keys of a user, oldest first."""
     listed = moto.call("iam", "ListAccessKeys", UserName=user)
     return [key.text or "" for key in listed.iterfind(".//{*}AccessKeyId")]
 
 
 async def task_done(node: Node, kind: str, name: str, seconds: float = 31.0, mount: str = "aws/") -> None:
-    """Move the clock, and have a task of the mount done that is due by then."""
+    """Advance the clock, and run the mount's task that becomes due."""
     engine = node.core.components.router.find(mount).engine
     node.time += seconds
     async with asyncio.timeout(60):
         while (task := engine.system.task(kind, name)) is not None and task.at <= node.time:
-            node.core.components.expiration.start_tidy("leases")  # wakes the worker, whose clock stands still here
+            node.core.components.expiration.start_tidy("leases")  # wakes the worker, whose clock is frozen here
             await asyncio.sleep(0.02)

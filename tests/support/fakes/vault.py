@@ -1,4 +1,4 @@
-"""An HTTP server that gives prepared answers and remembers what it was asked, for tests of the client side."""
+"""A fake Vault server for client tests, which returns prepared responses and records its requests."""
 
 import json
 import ssl
@@ -36,7 +36,7 @@ class Answer:
 
 @dataclass(slots=True)
 class FakeVault:
-    """Answers by method and path; several answers for one path are given in turn, the last one from then on."""
+    """Holds responses by method and path. Several for one path are returned in order, and the last one repeats."""
 
     address: str = ""
     asked: list[Asked] = field(default_factory=list)
@@ -54,7 +54,7 @@ class FakeVault:
         return prepared.pop(0) if len(prepared) > 1 else prepared[0]
 
     def respond(self, asked: Asked) -> Answer:
-        """What a request is answered with; fakes of other services decide for themselves."""
+        """Return the response to a request. Fakes of other services override this."""
         return self.next_answer(asked.method, asked.path)
 
     def paths(self) -> list[str]:
@@ -101,7 +101,7 @@ class TLSServer(ThreadingHTTPServer):
 def running_fake(
     server_class: type[ThreadingHTTPServer] = ThreadingHTTPServer, vault: FakeVault | None = None, **options: Any
 ) -> Iterator[FakeVault]:
-    """A fake on a free loopback port, or with the given server class and its options."""
+    """Run a fake on a free loopback port, or with the given server class and its options."""
     vault = vault or FakeVault()
     server = server_class(options.pop("server_address", ("127.0.0.1", 0)), _handler(vault), **options)
     server.daemon_threads = True

@@ -1,4 +1,4 @@
-"""Audit files: what a server has written into one, and an in-process node that has one."""
+"""Read audit log files, and run an in-process node that writes one."""
 
 import asyncio
 import itertools
@@ -17,7 +17,7 @@ _MARKER_NUMBERS = itertools.count()
 
 
 def entries_in(file: Path) -> list[dict[str, Any]]:
-    """The whole lines: of the last one there may be only the beginning yet."""
+    """Return the complete lines; the last one may be partly written."""
     written, _, _ = file.read_text().rpartition("\n")
     return [json.loads(line) for line in written.splitlines()]
 

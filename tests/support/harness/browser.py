@@ -50,7 +50,7 @@ def running_chromium() -> Iterator[Browser]:
 
 
 def is_full_run() -> bool:
-    """Return whether `make full AREA=ui` asks for larger counts."""
+    """Return whether `make full AREA=ui` requests larger counts."""
     return bool(os.environ.get("STRONGROOM_UI_FULL"))
 
 

@@ -1,4 +1,4 @@
-"""A keeper over an in-memory store, and a core that only counts what it is asked."""
+"""A seal manager over an in-memory store, with a fake core that counts its calls."""
 
 from strongroom_cluster.store import open_store
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
@@ -10,14 +10,14 @@ STATIC = {"current_key_id": "k1", "current_key": "11" * 32}
 
 
 def forged_beside(*shares):
-    """A share of nothing, with a coordinate that none of the given shares has."""
+    """Return an invalid key share, with a coordinate that none of the given shares has."""
     taken = {int(share[-2:], 16) for share in shares}
     coordinate = next(x for x in range(1, 256) if x not in taken)
     return "11" * 32 + f"{coordinate:02x}"
 
 
 class CeremonyHarness:
-    """A store, a keeper and everything the core would do, written down."""
+    """A store, a seal manager, and a record of the calls to the core."""
 
     def __init__(self, kind="shamir", settings=None, store=None, *, seal=None, old=None):
         self.store = store or open_store(None)

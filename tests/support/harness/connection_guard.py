@@ -1,4 +1,4 @@
-"""Holds tests of guards to servers of their own: if a guard fails, the test does, and nobody else is asked."""
+"""Restrict a test to its own servers, so that a broken guard fails the test instead of contacting another host."""
 
 import asyncio
 from typing import Any

@@ -1,4 +1,4 @@
-"""A listener on a real socket over a core that a test directs, and a client that speaks raw bytes."""
+"""An HTTP listener on a real socket in front of a fake core, and a client that sends raw bytes."""
 
 import asyncio
 import json
@@ -34,7 +34,7 @@ class FakeSettings:
 
 
 class FakeCore:
-    """Answers every request with what it was asked, or as `answer` says; remembers them all."""
+    """Records every request, and echoes it or responds with `answer`."""
 
     leader = Core.leader
     cluster = StandaloneBackend(None)
@@ -109,7 +109,7 @@ class Client:
         self.writer.write(data)
 
     async def reply(self, *, is_head=False):
-        """The next answer."""
+        """Read the next response."""
         async with asyncio.timeout(PATIENCE_SECONDS):
             head = (await self.reader.readuntil(b"\r\n\r\n")).decode()
             first, *lines = head[:-4].split("\r\n")
@@ -129,7 +129,7 @@ class Client:
         return await self.request(message("GET", path, *headers))
 
     async def rest(self):
-        """Everything until the server hangs up."""
+        """Read until the server closes the connection."""
         async with asyncio.timeout(PATIENCE_SECONDS):
             return await self.reader.read()
 
@@ -137,12 +137,12 @@ class Client:
         return await self.rest() == b""
 
     async def is_alive(self):
-        """Whether the connection still answers."""
+        """Return whether the server still responds on this connection."""
         return (await self.get("/v1/alive")).status == 200
 
 
 def message(method, path, *headers, body=b""):
-    """The bytes of a request."""
+    """Encode a request."""
     lines = [f"{method} {path} HTTP/1.1", "Host: node", *headers]
     if body:
         lines.append(f"Content-Length: {len(body)}")
@@ -168,12 +168,12 @@ class Edge:
                 await asyncio.sleep(0)
 
     async def connection(self):
-        """The listener's only connection, once it is there."""
+        """Wait for the listener's only connection, and return it."""
         await self.until(lambda: len(self.listener.connections) == 1)
         return next(iter(self.listener.connections))
 
     def sweep(self):
-        """What the listener does when every deadline has passed."""
+        """Run the listener's timeout handling as if every deadline had passed."""
         self.listener.expire_connections(self.listener.loop.time() + 1e9)
 
 

@@ -1,4 +1,4 @@
-"""One mounted engine over a store in memory: what the pipeline does around an engine, without the pipeline."""
+"""Run one engine on an in-memory store, with a minimal substitute for the request pipeline."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -28,7 +28,7 @@ from strongroom_storage.view import StorageView
 
 
 class Clock:
-    """Unix seconds that stand still until told."""
+    """A manual clock in Unix seconds."""
 
     def __init__(self, now: float = 1_700_000_000.0) -> None:
         self.seconds = now
@@ -41,7 +41,7 @@ class Clock:
 
 
 class MadeHere:
-    """An intent without a lease store: what the engine writes with it is written."""
+    """An intent without a lease store, which commits the engine's writes directly."""
 
     def __init__(self, view: StorageView, request: Request, secret: Secret) -> None:
         self._view = view
@@ -69,7 +69,7 @@ class MadeHere:
 
 
 class System:
-    """What engines ask of the node."""
+    """A fake of the node services that engines use."""
 
     def __init__(self, clock: Clock, view: StorageView, mount: Mount) -> None:
         self.now = clock
@@ -113,7 +113,7 @@ class System:
         return True
 
     def intend(self, request: Request, secret: Secret, **how: Any) -> "MadeHere":
-        """As the node does for a caller who may hold leases."""
+        """Behave as the node does for a caller that may hold leases."""
         return MadeHere(self.view, request, secret)
 
     def has_lease(self, lease_id: str) -> bool:
@@ -129,7 +129,7 @@ class System:
         self.retried.append(system)
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
-        """Tasks as they would stand if the transaction were committed at once."""
+        """A view of the tasks as if the transaction were committed immediately."""
         self.tasks.pop((kind, name), None)
         if at:
             self.tasks[kind, name] = Task(at=at, system=system)
@@ -142,7 +142,7 @@ class System:
 
 
 async def open_memory(clock: Clock) -> LocalStore:
-    """An unsealed store in memory."""
+    """Open an unsealed in-memory store."""
     store = open_store(None, clock=clock)
     await store.start()
     key = random_bytes(32)
@@ -152,7 +152,7 @@ async def open_memory(clock: Clock) -> LocalStore:
 
 
 def a_mount(kind: str, *, is_auth: bool = False, options: dict[str, str] | None = None, **config: Any) -> Mount:
-    """A mount table entry at its type's usual path."""
+    """Build a mount table entry at its type's default path."""
     accessor = f"auth_{kind}_0a1b2c3d" if is_auth else f"{kind}_0a1b2c3d"
     return Mount(
         uuid="00000000-0000-4000-8000-000000000001",
@@ -218,15 +218,15 @@ class Mounted:
         return await handler(self.engine, request)
 
     async def body(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
-        """The data of the answer as a client reads them, None for an empty answer."""
+        """Return the response data as a client decodes it, or None for an empty response."""
         response = await self.request(operation, path, data, **more)
         return None if response is None else json_of(response)
 
     def standing(self, login: Login) -> list[int]:
-        """What the core compares of a login that waits for its second factor; it ends when this is another."""
+        """Return the value that the core compares during a login's MFA wait. A change cancels the login."""
         return [self.view.index_of(key) for key in login.records]
 
 
 def json_of(response: Response) -> Any:
-    """The answer's data after a trip through JSON."""
+    """Return the response data after a JSON round trip."""
     return msgspec.json.decode(msgspec.json.encode(response.data))

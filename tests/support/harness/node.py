@@ -1,4 +1,4 @@
-"""A whole core, asked without HTTP."""
+"""A complete in-process node that tests call without HTTP."""
 
 from contextlib import asynccontextmanager
 
@@ -14,7 +14,7 @@ START = 1_700_000_000.0
 
 
 class Node:
-    """A development core, over memory or a folder, with a clock that stands still until it is moved."""
+    """A dev-mode core on memory or a directory, with a manual clock."""
 
     def __init__(self, folder=None, host=None, **config):
         self.time = START
@@ -40,7 +40,7 @@ class Node:
     async def request(
         self, operation, path, token="root", body=(), /, *, wrap=0.0, address="127.0.0.1", headers=None, **data
     ):
-        """The response of one request. `body` takes fields that have the name of a keyword, such as `address`."""
+        """Send one request and return its response. `body` takes fields whose names are keywords, such as `address`."""
         if operation in {"list", "scan"} and not path.endswith("/"):
             path += "/"
         request = Request(
@@ -57,7 +57,7 @@ class Node:
         return await self.core.dispatcher.handle(request)
 
     async def expect_error(self, operation, path, token="root", body=(), /, **more):
-        """The error that one request ends with."""
+        """Send a request that must fail, and return its error."""
         try:
             answer = await self.request(operation, path, token, body, **more)
         except RequestError as error:
@@ -68,7 +68,7 @@ class Node:
         await self.request("update", f"sys/policies/acl/{name}", policy=text)
 
     async def token(self, *policies, **wishes):
-        """A new token with these policies only."""
+        """Create a token with only these policies."""
         answer = await self.request(
             "update", "auth/token/create", policies=list(policies), no_default_policy=True, **wishes
         )

@@ -1,4 +1,4 @@
-"""One store as other processes see it, each with caches of its own: a worker that maps it, a standby that copies it."""
+"""Views of one store from other processes, each with its own caches: a worker's mapping and a standby's copy."""
 
 from functools import partial
 from unittest import mock
@@ -19,7 +19,7 @@ from strongroom_storage.errors import RootKeyInvalid
 
 
 class Mapped:
-    """The store of another process, which this one sees as it is when it looks: `LMDBBackend` with `read_only`."""
+    """A read-only view of another process's store, like `LMDBBackend` with `read_only`."""
 
     def __init__(self, store) -> None:
         self._store, self._epochs_before = store, 0
@@ -37,7 +37,7 @@ class Mapped:
 
 
 class Copied(Mapped):
-    """A copy to which each change is applied, too; made anew when the store was replaced."""
+    """A replica that applies every change, and is rebuilt when the store is replaced."""
 
     def __init__(self, store) -> None:
         self._original, write = store, store.apply
@@ -60,7 +60,7 @@ class Copied(Mapped):
 
 
 class Onlooker:
-    """A process that answers from such a store, and has `core` answer what it cannot. `start` before use."""
+    """Serves requests from such a view, and forwards the rest to `core`. Call `start` before use."""
 
     def __init__(self, core, backend) -> None:
         self._core = core
@@ -87,13 +87,13 @@ class Onlooker:
             self.barrier.keys.import_root_key(self._core.components.barrier.keys.export_root_key())
 
     async def forward(self, _peer, _address, _header, payload, _seconds):
-        """As the core process answers its workers."""
+        """Handle a forwarded request as the core process does for its workers."""
         request = decode_request(payload, defer_forwarded_body)
         return pack_response(await _answer(self._core.dispatcher, request))
 
 
 async def answer_of(dispatcher, operation, path, data, token, address):
-    """Status and body that a client would be sent."""
+    """Return the status and body that a client would receive."""
     request = Request(Operation(operation), path, data, "r", token, address)
     answer = await _answer(dispatcher, request)
     return answer.status, answer.body

@@ -1,4 +1,4 @@
-"""An operator at a terminal: the command line against a server process."""
+"""Run the CLI against a server process, as an operator does."""
 
 import json
 import re
@@ -18,14 +18,14 @@ class Operator:
         self.token = token
 
     def run(self, *arguments: str, status: int = 0) -> str:
-        """What the command prints to both outputs. Fails the test on another exit status."""
+        """Run a command, and return its stdout and stderr. An unexpected exit status fails the test."""
         done = self._run(*arguments)
         told = f"{' '.join(arguments)}: {done.returncode}\n{done.stdout}{done.stderr}\n{self.server.log[-2000:]}"
         assert done.returncode == status, told
         return done.stdout + done.stderr
 
     def table(self, *arguments: str, status: int = 0) -> dict[str, str]:
-        """The rows of the table that the command prints."""
+        """Run a command, and return the rows of its table."""
         rows = (re.split(r" {2,}", line, maxsplit=1) for line in self.run(*arguments, status=status).splitlines())
         return {row[0]: row[1] for row in rows if len(row) == 2}
 
@@ -35,7 +35,7 @@ class Operator:
         return made
 
     def status(self) -> dict:
-        """The seal's status, asked without the command line, which takes ten times as long."""
+        """Return the seal status over HTTP, which is ten times faster than the CLI."""
         with urllib.request.urlopen(f"{self.server.address}/v1/sys/seal-status", timeout=60) as answer:
             return json.load(answer)
 

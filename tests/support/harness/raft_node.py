@@ -1,4 +1,4 @@
-"""A whole core over a replicated store of one node, asked without HTTP."""
+"""A complete in-process node on a single-member Raft store, which tests call without HTTP."""
 
 import time
 from contextlib import asynccontextmanager
@@ -18,7 +18,7 @@ from strongroom_node.seals.registry import create_seal
 
 
 class RaftNode:
-    """One unsealed node. `failures` is what stopped it."""
+    """One unsealed node. `failures` holds the errors that stopped it."""
 
     def __init__(self, folder: Path, seal=None, now=time.time, node_id="n0", **config) -> None:
         address = f"127.0.0.1:{free_port()}"
@@ -96,7 +96,7 @@ async def running_raft_node(folder: Path, **config):
 
 
 class Body:
-    """An upload that a test holds in its hands. `gate`, if given, is waited for before each piece."""
+    """An upload that the test controls. It waits for the optional `gate` before each chunk."""
 
     def __init__(self, data: bytes, *, step: int = 1 << 16, length=-1, gate=None, error=None) -> None:
         self.data, self.step, self.gate, self.error = data, step, gate, error

@@ -1,4 +1,4 @@
-"""What a simulated world replaces in this process is given back: other tests run in it."""
+"""Restore the process-wide state that a simulation replaces, because other tests share the process."""
 
 import logging
 import time
@@ -12,7 +12,7 @@ from strongroom_cluster.raft import clock as raft_clock
 
 @contextmanager
 def real_world_after() -> Iterator[None]:
-    """Have the real clock and log again behind the block. Within it pysyncobj says nothing."""
+    """Silence pysyncobj within the block, and restore the real clock and logging afterwards."""
     logging.getLogger("pysyncobj").setLevel(logging.CRITICAL + 1)
     yield
     structlog.reset_defaults()

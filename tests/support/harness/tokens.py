@@ -1,4 +1,4 @@
-"""Tokens, leases and wrapping over an in-memory store, with a clock that stands still."""
+"""A harness for tokens, leases and wrapping on an in-memory store, with a manual clock."""
 
 import asyncio
 
@@ -23,7 +23,7 @@ MOUNT = Mount(uuid="u1", path="db/", type="fake", accessor="fake_1234")
 
 
 class Clock:
-    """Unix seconds that move only when told."""
+    """A manual clock in Unix seconds."""
 
     def __init__(self, at=1_700_000_000.0):
         self.at = at
@@ -36,7 +36,7 @@ class Clock:
 
 
 class Stretches:
-    """Stands for a function; `counts` says how often it was called between two passes of the event loop."""
+    """Wraps a function; `counts` holds its number of calls in each iteration of the event loop."""
 
     def __init__(self, function):
         self.function, self.counts = function, []
@@ -52,7 +52,7 @@ class Stretches:
 
 
 class Engines:
-    """What a harness's secrets are in; a test may replace its methods."""
+    """The fake mount of the harness's secrets. A test may replace its methods."""
 
     def __init__(self, harness):
         self.harness = harness
@@ -68,7 +68,7 @@ class Engines:
 
 
 class TokenHarness:
-    """One node's tokens and leases; `revoked` has the leases its engine took back."""
+    """One node's tokens and leases. `revoked` holds the leases that its engine revoked."""
 
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
@@ -90,7 +90,7 @@ class TokenHarness:
         return harness
 
     def attach(self):
-        """What a process that starts anew has: the store and nothing else."""
+        """Simulate a restart, which keeps only the store."""
         self.index = LeaseIndex(self.barrier)
         self.tokens = TokenStore(self.barrier, self.index, self.clock)
         self.leases = LeaseStore(self.barrier, self.index, self.tokens, self.clock, Engines(self), self.pause)
@@ -105,13 +105,13 @@ class TokenHarness:
         return await self.run_task(accessor, kind, name)
 
     async def run_task(self, accessor, kind, name):
-        """An engine whose tasks are done once."""
+        """An engine whose tasks run once."""
 
     async def revoke_together(self, leases):
         return False
 
     async def pause(self, seconds):
-        """A node waits while the clock goes on."""
+        """Sleep by advancing the clock."""
         self.clock.pass_(seconds)
         self.pauses.append(seconds)
 
@@ -122,7 +122,7 @@ class TokenHarness:
         self.revoked.append(lease.id)
 
     async def token(self, parent=None, ttl=3600.0, **more):
-        """A service token (or another `type`); the token and its entry."""
+        """Create a token, by default of type service, and return it with its entry."""
         values = {"policies": ("default",), "path": "auth/token/create", "renewable": True, **more}
         draft = TokenEntry(
             key="",
@@ -143,24 +143,24 @@ class TokenHarness:
         system="",
         **more,
     ):
-        """The lease of a secret that is not made yet."""
+        """Build the lease of a secret that does not exist yet."""
         request = Request(operation=Operation.READ, path=path, mount=mount, auth=entry)
         secret = Secret(kind="creds", **{"ttl": 600.0, **more})
         intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active)
         return intents.intend(request, secret, limits, self.require_live, pending_creation, system)
 
     async def lease(self, entry, **more):
-        """A secret's lease; the answer."""
+        """Register a secret's lease, and return the response."""
         return await self.intend(entry, **more).settle({"password": "x"})
 
     def require_live(self):
-        """No mount of this harness ends."""
+        """The harness never removes a mount."""
 
     async def require_active(self):
         """This harness has one node."""
 
     def records(self):
-        """Every key of tokens, leases and cubbyholes, but for what a cluster always has."""
+        """Return the storage keys of tokens, leases and cubbyholes, except those that every cluster has."""
         keys = [
             f"{area}/{key}" for area in ("token", "lease", "cubbyhole") for key in self.barrier.view(f"{area}/").walk()
         ]

@@ -1,4 +1,4 @@
-"""A transit mount that is asked in one line."""
+"""Shorthand requests to an in-process transit mount."""
 
 import base64
 from typing import Any
@@ -10,37 +10,37 @@ from strongroom_node.sdk.response import Response
 
 
 class Transit(Mounted):
-    """A mount that is asked in one line."""
+    """A transit mount with one method for each common request."""
 
     async def key(self, name: str = "k", **fields: Any) -> Any:
-        """Make a key."""
+        """Create a key."""
         return await self.body("update", f"keys/{name}", fields)
 
     async def post(self, path: str, **fields: Any) -> Any:
-        """What a POST is answered with."""
+        """Send a POST, and return the response data."""
         return await self.body("update", path, fields)
 
     async def get(self, path: str, **fields: Any) -> Any:
-        """What a GET is answered with."""
+        """Send a GET, and return the response data."""
         return await self.body("read", path, fields)
 
     async def encrypt(self, plaintext: bytes, name: str = "k", **fields: Any) -> str:
-        """A ciphertext."""
+        """Encrypt, and return the ciphertext."""
         answer = await self.post(f"encrypt/{name}", plaintext=b64(plaintext), **fields)
         return answer["ciphertext"]
 
     async def decrypt(self, ciphertext: str, name: str = "k", **fields: Any) -> bytes:
-        """The plaintext."""
+        """Decrypt, and return the plaintext."""
         answer = await self.post(f"decrypt/{name}", ciphertext=ciphertext, **fields)
         return base64.b64decode(answer["plaintext"])
 
     async def batch(self, path: str, items: list[Any], **fields: Any) -> tuple[Response, list[Any]]:
-        """The answer to a batch, and its results."""
+        """Send a batch, and return the response and its results."""
         response = await self.request("update", path, {"batch_input": items, **fields})
         return response, json_of(response)["batch_results"]
 
     async def expect_error(self, operation: str, path: str, **fields: Any) -> str:
-        """What the caller of a refused request is told."""
+        """Return the error message of a rejected request."""
         try:
             answer = await self.body(operation, path, fields)
         except RequestError as error:

@@ -1,4 +1,4 @@
-"""Authorities that sign whatever a test wants: certificates, revocation lists and OCSP answers."""
+"""Test CAs that sign arbitrary certificates, CRLs and OCSP responses."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -21,13 +21,13 @@ def subject(name, *units, organizations=()):
 
 
 def unknown(number, value, *, critical=False):
-    """An extension that nobody defines; a text becomes a UTF8String."""
+    """Build an extension with an unknown OID. A string is encoded as a UTF8String."""
     raw = value if isinstance(value, bytes) else b"\x0c" + bytes([len(value)]) + value.encode()
     return x509.UnrecognizedExtension(x509.ObjectIdentifier(number), raw), critical
 
 
 class Issued:
-    """A certificate, its key, and who signed it."""
+    """A certificate, its key and its issuer."""
 
     def __init__(self, certificate, key, issuer=None):
         self.certificate, self.key, self.issuer = certificate, key, issuer
@@ -46,12 +46,12 @@ class Issued:
 
     @property
     def chain(self):
-        """What a client sends: its certificate, and the authorities above it but for the root."""
+        """The chain that a client sends: its certificate and the intermediate CAs."""
         return [self.der] if self.issuer is None or self.issuer.issuer is None else [self.der, *self.issuer.chain]
 
 
 class Authority(Issued):
-    """A root, or with `parent` an authority below one. `now` is Unix seconds; everything it signs is in date then."""
+    """A root CA, or with `parent` an intermediate. Everything that it signs is valid at `now`, in Unix seconds."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class Authority(Issued):
     def issue(
         self, name="ann", *, units=(), organizations=(), names=(), usages=(CLIENT,), extensions=(), days=10, key=None
     ):
-        """A client's certificate; `names` are `x509.GeneralName`, `days` less than 0 make it expired."""
+        """Issue a client certificate. `names` are `x509.GeneralName`; with negative `days`, it is expired."""
         extensions = list(extensions)
         if names:
             extensions.append((x509.SubjectAlternativeName(names), not name))
@@ -85,7 +85,7 @@ class Authority(Issued):
         )
 
     def revoke(self, *issued, days=1, signer=None, extensions=(), of_each=(), name=None):
-        """A revocation list in DER, with extensions and some of each entry; `name` spells the authority's otherwise."""
+        """Build a CRL in DER, with CRL and entry extensions. `name` overrides the issuer name."""
         builder = x509.CertificateRevocationListBuilder().issuer_name(name or self.certificate.subject)
         builder = builder.last_update(self.now).next_update(self.now + days * DAY)
         for each in issued:
@@ -98,7 +98,7 @@ class Authority(Issued):
         return builder.sign((signer or self).key, hashes.SHA256()).public_bytes(Encoding.DER)
 
     def answer(self, issued, status=ocsp.OCSPCertStatus.GOOD, *, signer=None, hours=24, age_hours=0):
-        """An OCSP answer about a certificate of this authority; with `signer` somebody else signs it."""
+        """Build an OCSP response for a certificate of this CA. `signer` overrides the signer."""
         signed = signer or self
         begins = self.now - timedelta(hours=age_hours)
         builder = ocsp.OCSPResponseBuilder().add_response(
@@ -118,7 +118,7 @@ class Authority(Issued):
 
 
 def asks_at(url):
-    """The extension that names an OCSP server."""
+    """Build the extension that names an OCSP responder."""
     place = x509.AccessDescription(AuthorityInformationAccessOID.OCSP, x509.UniformResourceIdentifier(url))
     return x509.AuthorityInformationAccess([place]), False
 

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 PROJECT = Path(__file__).resolve().parents[3]
-# Database servers refuse to run as root, and other users may not be allowed to look into a folder of root's.
+# Database servers refuse to run as root, and other users may be unable to read root's directories.
 IS_HIDDEN = os.geteuid() == 0 and not all(folder.stat().st_mode & 1 for folder in (PROJECT, *PROJECT.parents))
 CACHE = Path("/var/cache/strongroom-tests") if IS_HIDDEN else PROJECT / ".cache" / "debian"
-SECONDS_MAX = 180  # for all of it; apt needs some ten of a processor
+SECONDS_MAX = 180  # in total; apt needs about ten seconds of CPU time
 PROGRAMS = {
     "slapd": ("slapd", "usr/sbin/slapd"),
     "freeradius": ("freeradius", "usr/sbin/freeradius"),
@@ -43,17 +43,17 @@ class Package:
 
     @classmethod
     def find(cls, root: Path, name: str) -> "Package | None":
-        """The one below `root`, if it has the program; the newest of several versions."""
+        """Return the package below `root` if it has the program, in the latest of several versions."""
         found = sorted(root.glob(PROGRAMS[name][1]))
         return cls(root, found[-1]) if found else None
 
     def path(self, name: str) -> Path:
-        """A file of the package, by its installed path."""
+        """Return a file of the package by its installed path."""
         return self.root / name.removeprefix("/")
 
     @property
     def environment(self) -> dict[str, str]:
-        """What its programs need to find their libraries."""
+        """The variables with which the package's programs find their libraries."""
         if self.root == Path("/"):
             return dict(os.environ)
         folders = sorted({str(library.parent) for library in self.root.glob("**/lib*.so*")})
@@ -61,7 +61,7 @@ class Package:
 
 
 def package(name: str) -> Package:
-    """One of `PROGRAMS`. Skips the test, loudly, where there is no way to get it."""
+    """Return one of `PROGRAMS`. Skip the test, with the reason, if it is unavailable."""
     found = fetch(name)
     if isinstance(found, str):
         pytest.skip(f"NOT TESTED against {name}: neither installed nor to be had from apt ({found})")
@@ -70,13 +70,13 @@ def package(name: str) -> Package:
 
 @functools.cache
 def fetch(name: str) -> Package | str:
-    """The package, or why there is none."""
+    """Return the package, or the reason why it is unavailable."""
     if installed := Package.find(Path("/"), name):
         return installed
     root = CACHE / name
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # two test processes want it at the same time
+        fcntl.flock(lock, fcntl.LOCK_EX)  # two test processes may unpack it concurrently
         if not root.exists():
             try:
                 _unpack(name, root)
@@ -86,7 +86,7 @@ def fetch(name: str) -> Package | str:
 
 
 def without_root() -> dict[str, Any]:
-    """For `subprocess`: as somebody else if we are root, since database servers refuse to run as root."""
+    """Return `subprocess` arguments that drop root, because database servers refuse to run as root."""
     if os.geteuid():
         return {}
     nobody = pwd.getpwnam("nobody")
@@ -100,7 +100,7 @@ def _unpack(name: str, root: Path) -> None:
     fresh.mkdir()
     try:
         _run(ends, fresh, "apt-get", "download", *_missing(ends, name, []))
-    except subprocess.CalledProcessError:  # no lists of packages, or old ones
+    except subprocess.CalledProcessError:  # the package lists are missing or outdated
         own = _own_lists()
         _run(ends, fresh, "apt-get", *own, "update")
         _run(ends, fresh, "apt-get", *own, "download", *_missing(ends, name, own))
@@ -117,7 +117,7 @@ def _own_lists() -> list[str]:
 
 
 def _missing(ends: float, name: str, options: list[str]) -> list[str]:
-    """The package and what it needs of those that are not installed."""
+    """Resolve the package and those of its dependencies that are not installed."""
     packages = PROGRAMS[name][0].split()
     plan = _run(ends, CACHE, "apt-get", *options, "--simulate", "--no-install-recommends", "install", *packages)
     return [line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")]

@@ -1,4 +1,4 @@
-"""A real RADIUS server on loopback: FreeRADIUS, with a few people in a file."""
+"""A real FreeRADIUS server on loopback, with a few users in a file."""
 
 import subprocess
 import tempfile
@@ -53,7 +53,7 @@ server default {{
 }}
 """
 
-# An answer is signed if the server is told so; releases since July 2024 do it by themselves.
+# Responses are signed only if configured; releases since July 2024 sign them by default.
 PEOPLE = """
 ann Cleartext-Password := "ann-pw"
     Message-Authenticator = 0x00
@@ -70,7 +70,7 @@ DEFAULT Auth-Type := Reject
 
 @dataclass(frozen=True, slots=True)
 class RADIUSServer:
-    """A running server. Answers about `old` are not signed."""
+    """A running server. Responses for the user `old` are not signed."""
 
     port: int
     secret: str = SECRET
@@ -78,7 +78,7 @@ class RADIUSServer:
 
 @contextmanager
 def running_freeradius() -> Iterator[RADIUSServer]:
-    """The server, for the length of the block. Skips the test where it cannot be had."""
+    """Run the server until the block exits. Skip the test if it is unavailable."""
     server = package("freeradius")
     with tempfile.TemporaryDirectory(prefix="freeradius-") as folder:
         home, port = Path(folder), free_port()

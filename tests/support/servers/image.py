@@ -1,4 +1,4 @@
-"""The image of `deploy/container` without a container engine: its base by debootstrap, the rest by buildah."""
+"""Build the image of `deploy/container` without a container engine, with debootstrap and buildah."""
 
 import json
 import os
@@ -18,13 +18,13 @@ PROGRAMS = ("buildah", "debootstrap", "helm", "ip", "nsenter", "unshare")
 
 
 def missing():
-    """What this machine lacks to build the image and to run pods of it."""
+    """Return what this machine lacks to build the image and run its pods."""
     lacks = [f"the program {name}" for name in PROGRAMS if shutil.which(name) is None]
     return lacks if os.geteuid() == 0 else ["the rights of root", *lacks]
 
 
 def buildah(*words):
-    """Its images are below `.cache`."""
+    """Run buildah, with its images stored below `.cache`."""
     folders = ["--root", CACHE / "store", "--runroot", CACHE / "run"]
     done = subprocess.run(["buildah", *folders, *words], cwd=PROJECT, check=False, capture_output=True, text=True)
     assert done.returncode == 0, f"buildah {words[0]}: {done.stdout[-2000:]}{done.stderr[-2000:]}"
@@ -32,7 +32,7 @@ def buildah(*words):
 
 
 def _make_base():
-    """Debian as its image has it, from Debian's mirror."""
+    """Build the Debian base image from Debian's mirror."""
     root = CACHE / "base"
     shutil.rmtree(root, ignore_errors=True)
     subprocess.run(
@@ -50,7 +50,7 @@ def _make_base():
 
 
 def _authorities():
-    """For a machine whose package index has a certificate of its own."""
+    """Support a machine whose package index uses a private CA."""
     if "PIP_CERT" not in os.environ:
         return []
     (CACHE / "pip.conf").write_text("[global]\ncert = /run/pip.pem\n")
@@ -59,7 +59,7 @@ def _authorities():
 
 @contextmanager
 def built_image():
-    """Its root, mounted, and its environment."""
+    """Provide the image's mounted root and its environment."""
     CACHE.mkdir(parents=True, exist_ok=True)
     if not buildah("images", "--quiet", "--filter", f"reference={BASE}"):
         _make_base()

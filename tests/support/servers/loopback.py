@@ -1,6 +1,6 @@
-"""A server in the process of a test, which leaves no connection behind.
+"""An in-process TCP server that leaves no connection open.
 
-A connection that is open when its event loop ends is reported once it is collected, as an error of the test that runs then.
+A connection that outlives its event loop is reported when it is garbage-collected, and fails an unrelated test.
 """
 
 import asyncio
@@ -14,29 +14,30 @@ Handle = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 class LoopbackServer:
-    """Gives each connection to `handle`, and closes it when that returns. `open` may follow `close`, on the same port."""
+    """Passes each connection to `handle`, and closes it afterwards. `open` may follow `close`, on the same port."""
 
     def __init__(self, handle: Handle, port: int = 0, host: str = HOST, **options: Any) -> None:
         """`options` are those of `asyncio.start_server`."""
         self.port = port
         self.connections: set[asyncio.Task[None]] = set()
-        """Those that are open, as the tasks that handle them."""
+        """The tasks that handle the open connections."""
         self._handle = handle
         self._host = host
         self._options = options
         self._server: asyncio.Server | None = None
 
     async def open(self) -> None:
-        """Take connections."""
+        """Start accepting connections."""
         self._server = await asyncio.start_server(self._serve, self._host, self.port, **self._options)
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def close(self) -> None:
-        """Take no connections, and cut those that there are. Idempotent."""
+        """Stop accepting connections, and abort the open ones. Idempotent."""
         server, self._server = self._server, None
         if server is None:
             return
-        # asyncio forgets to close what it accepted in the turn before `close`: so that nothing is, the turn between is quiet.
+        # asyncio leaks a connection that it accepts in the iteration before `close`, so one iteration passes without
+        # accepting.
         for listening in server.sockets:
             asyncio.get_running_loop().remove_reader(listening.fileno())
         ended = asyncio.ensure_future(server.wait_closed())  # after `close`, Python 3.11 would wait for nothing
@@ -46,7 +47,7 @@ class LoopbackServer:
         await ended
 
     async def cut(self) -> None:
-        """End all connections."""
+        """Abort all connections."""
         tasks = list(self.connections)
         for task in tasks:
             task.cancel()
@@ -64,7 +65,7 @@ class LoopbackServer:
         assert task is not None
         self.connections.add(task)
         try:
-            # Cut, or left by the other side: asyncio would log either.
+            # Aborted, or closed by the peer: asyncio would log either.
             with suppress(asyncio.CancelledError, OSError, EOFError):
                 if self._server is not None:
                     await self._handle(reader, writer)

@@ -1,4 +1,4 @@
-"""A stand-in for AWS: moto's server, a process of its own that speaks KMS, STS, IAM and EC2."""
+"""A fake AWS: a moto server process that serves KMS, STS, IAM and EC2."""
 
 import base64
 import json
@@ -24,7 +24,7 @@ ACCOUNT = "123456789012"
 
 
 CALL_SECONDS_MAX = 55.0
-"""The first question about EC2 takes seconds of computing."""
+"""The first EC2 request takes seconds of CPU time."""
 ANYBODY = AWSKeys("AKIAIOSFODNN7EXAMPLE", "x")
 VERSIONS = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
 
@@ -35,7 +35,7 @@ class Moto:
     admin: AWSKeys = ANYBODY
 
     def kms(self, operation: str, **parameters: object) -> dict:
-        """One call of the KMS API, which moto does not want signed."""
+        """Call the KMS API, for which moto needs no signature."""
         request = urllib.request.Request(
             self.address,
             data=json.dumps(parameters).encode(),
@@ -49,7 +49,7 @@ class Moto:
             return json.loads(answer.read() or b"{}")
 
     def call(self, service: str, action: str, keys: AWSKeys | None = None, **parameters: str) -> ET.Element:
-        """One call of an API that takes forms, signed by `keys`; raises for what is refused."""
+        """Call a form-encoded API, signed with `keys`. Raises if the call is rejected."""
         body = urllib.parse.urlencode({"Action": action, "Version": VERSIONS[service], **parameters}).encode()
         url = f"https://{service}.{REGION}.amazonaws.com"
         headers = sign_request(keys or self.admin, service, REGION, url, body, time.time())
@@ -59,32 +59,32 @@ class Moto:
             return ET.fromstring(answer.read())
 
     def make_user(self, name: str, path: str = "/") -> AWSKeys:
-        """A user with an access key."""
+        """Create a user with an access key."""
         self.call("iam", "CreateUser", UserName=name, Path=path)
         return _keys(self.call("iam", "CreateAccessKey", UserName=name))
 
     def make_administrator(self, name: str) -> AWSKeys:
-        """A user who may do everything."""
+        """Create a user with all permissions."""
         keys = self.make_user(name)
         self.call("iam", "PutUserPolicy", UserName=name, PolicyName="all", PolicyDocument=_policy("*", Resource="*"))
         return keys
 
     def make_session(self, role: str, session: str, path: str = "/") -> AWSKeys:
-        """A session of a new role."""
+        """Create a role and assume it."""
         trust = _policy("sts:AssumeRole", Principal={"AWS": "*"})
         made = self.call("iam", "CreateRole", RoleName=role, Path=path, AssumeRolePolicyDocument=trust)
         arn = made.findtext(".//{*}Role/{*}Arn")
         return _keys(self.call("sts", "AssumeRole", RoleArn=arn, RoleSessionName=session))
 
     def demand_signatures(self) -> None:
-        """From now on requests are checked as AWS does; an administrator signs those of this class."""
+        """Enable AWS's authentication checks. From now on, an administrator signs this class's requests."""
         self.admin = self.make_administrator("admin")
         request = urllib.request.Request(f"{self.address}/moto-api/reset-auth", b"0", {"Content-Type": "text/plain"})
         with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX):
             pass
 
     def make_key(self, alias: str = "") -> str:
-        """The ARN of a new key; an alias that exists is led to it."""
+        """Create a key and return its ARN. An existing alias is pointed at it."""
         arn = self.kms("CreateKey")["KeyMetadata"]["Arn"]
         if alias:
             known = {entry["AliasName"] for entry in self.kms("ListAliases")["Aliases"]}
@@ -109,7 +109,7 @@ def proof(
     region: str = "us-east-1",
     **more: str,
 ) -> dict[str, str]:
-    """What a caller sends to log in: a request to AWS that is signed and not sent. `more` are headers."""
+    """Build login data: a signed AWS request that is not sent. `more` holds extra headers."""
     headers = sign_request(
         keys, "sts", region, url, body, time.time(), {name.replace("_", "-"): more[name] for name in more}
     )

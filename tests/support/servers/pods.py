@@ -21,7 +21,7 @@ import yaml
 BRIDGE, GATEWAY = "pods", "10.88.0.1"
 ACCOUNT = "run/secrets/kubernetes.io/serviceaccount"  # /var/run is a link to /run
 DEVICES = {"null": 3, "zero": 5, "random": 8, "urandom": 9}
-UNVERIFIED = ssl._create_unverified_context()  # a kubelet looks at no certificate
+UNVERIFIED = ssl._create_unverified_context()  # a kubelet does not verify certificates
 
 
 def do(*command):
@@ -29,7 +29,7 @@ def do(*command):
 
 
 def make_network():
-    """A bridge for all pods. There is no way out of it."""
+    """Create an isolated bridge for all pods."""
     Path("/run/netns").mkdir(exist_ok=True)
     do("mount", "-t", "tmpfs", "tmpfs", "/run/netns")
     do("ip", "link", "set", "lo", "up")
@@ -39,7 +39,7 @@ def make_network():
 
 
 class Manifests:
-    """What `helm template` printed, and the secrets that an operator made, as texts by their names and keys."""
+    """The output of `helm template`, and the operator's Secrets as text by name and key."""
 
     def __init__(self, text, secrets):
         self.all = [each for each in yaml.safe_load_all(text) if each]
@@ -53,14 +53,14 @@ class Manifests:
         return found
 
     def files(self, volume):
-        """The texts that a volume has from the beginning."""
+        """Return the initial files of a volume."""
         source = next((each for each in self.pod["volumes"] if each["name"] == volume), {})
         if "configMap" in source:
             return self.find("ConfigMap", source["configMap"]["name"])["data"]
         return self.secrets[source["secret"]["secretName"]] if "secret" in source else {}
 
     def environment(self, fields, before):
-        """As a kubelet makes it: `$(NAME)` is what was named before."""
+        """Build the environment as a kubelet does: `$(NAME)` expands to an earlier variable."""
         made = dict(before)
         for each in self.container["env"]:
             source = each.get("valueFrom", {})
@@ -75,7 +75,7 @@ class Manifests:
 
 
 class Pod:
-    """One of the set, by its number. `before` is the environment of the image and of the kubelet."""
+    """One pod of the StatefulSet, by ordinal. `before` is the environment of the image and the kubelet."""
 
     def __init__(self, manifests, number, image, folder, before):
         self.manifests, self.container = manifests, manifests.container
@@ -172,7 +172,7 @@ class Pod:
         return (self.folder / "log").read_text(errors="replace")
 
     def run(self, *command, seconds=60):
-        """What `kubectl exec` and probes do."""
+        """Run a command in the pod, as `kubectl exec` and probes do."""
         inside = ["nsenter", f"--target={self.first}", "--mount", "--net", "--pid", "--root", "--wd"]
         return subprocess.run(
             [*inside, *self._as_user(command)],
@@ -180,7 +180,7 @@ class Pod:
         )  # fmt: skip
 
     def passes(self, probe):
-        """Whether a probe of the container would, asked once."""
+        """Run a probe of the container once, and return whether it passes."""
         asked = self.container[probe]
         try:
             if "exec" in asked:
@@ -193,7 +193,7 @@ class Pod:
             return False
 
     def stop(self):
-        """As a kubelet does: the hook, then SIGTERM. Gives the seconds it took; more than there is grace is an error."""
+        """Run the stop hook, then send SIGTERM. Return the seconds taken; exceeding the grace period is an error."""
         began = time.monotonic()
         grace = self.manifests.pod["terminationGracePeriodSeconds"]
         self.run(*self.container["lifecycle"]["preStop"]["exec"]["command"], seconds=grace)

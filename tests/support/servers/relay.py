@@ -1,4 +1,4 @@
-"""A relay in front of a server, which cuts connections, takes no new ones or stops passing anything on."""
+"""A TCP relay in front of a server, which can abort connections, refuse new ones or stop forwarding."""
 
 import asyncio
 from contextlib import suppress
@@ -8,7 +8,7 @@ from support.servers.server import free_port
 
 
 class Relay(LoopbackServer):
-    """Passes bytes on while `passes` is set."""
+    """Forwards bytes while `passes` is set."""
 
     def __init__(self, port: int) -> None:
         """`port` is the server's."""

@@ -1,4 +1,4 @@
-"""An earlier release of this program, taken from the repository's history and run with the dependencies of today."""
+"""Extract an earlier release from the repository's history, to run it with the current dependencies."""
 
 import shlex
 import subprocess
@@ -15,7 +15,7 @@ class ReleaseMissing(Exception):
 
 
 def unpack(folder: Path, commit: str = FIRST) -> Path:
-    """Put a release into an empty folder; its command. Raises ReleaseMissing."""
+    """Extract a release into an empty directory, and return its command. Raises ReleaseMissing."""
     listing = subprocess.run(
         ["git", "ls-tree", "--name-only", commit, *LAYERS], cwd=PROJECT, capture_output=True, text=True, check=False
     )

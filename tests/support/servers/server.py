@@ -20,14 +20,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT_TOKEN = "root"
-START_SECONDS_MAX = 120.0  # a machine with other work; nothing waits so long otherwise
+START_SECONDS_MAX = 120.0  # allows for a busy machine
 STOP_SECONDS_MAX = 60.0
 POLL_SECONDS = 0.05
-START_ATTEMPTS = 3  # a free port may be taken by somebody else between looking and binding
+START_ATTEMPTS = 3  # another process may take a free port before the server binds it
 PORTS = range(10_000, 30_000)
 _given: set[int] = set()  # ports are often bound much later than they are chosen
 
-# The command beside the interpreter that runs the tests, so that no activated environment is needed.
+# The command in the directory of the running interpreter, so that no activated environment is needed.
 BINARY = Path(os.environ.get("STRONGROOM_TEST_BINARY") or Path(sys.executable).with_name("strongroom")).absolute()
 DEV_ARGUMENTS = f"server -dev -dev-root-token-id={ROOT_TOKEN} -dev-listen-address=127.0.0.1:{{port}}"
 DEV_COMMAND = f"{BINARY} {DEV_ARGUMENTS}"
@@ -47,12 +47,12 @@ cluster_addr = "https://127.0.0.1:{cluster_port}"
 
 
 class ServerDidNotStart(Exception):
-    """The process ended, or did not answer in time; the message holds the end of its log."""
+    """The process exited or did not respond in time. The message holds the tail of its log."""
 
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A running process that answers at `address`."""
+    """A running server process that listens at `address`."""
 
     address: str
     token: str
@@ -65,7 +65,7 @@ class Server:
 
 
 def free_port() -> int:
-    """A loopback port that nobody listens on, below those the kernel gives to clients, so that none of them takes it."""
+    """Return a free loopback port below the ephemeral range, so that no client connection takes it."""
     while True:
         port = PORTS.start + secrets.randbelow(len(PORTS))
         if port in _given:
@@ -77,7 +77,7 @@ def free_port() -> int:
 
 
 def clean_environment(home: Path, extra: Mapping[str, str] | None = None) -> dict[str, str]:
-    """The environment of a user who set nothing: no VAULT_* or BAO_* variable but VAULT_WORKERS, an empty HOME."""
+    """Return a clean environment: an empty HOME, and no VAULT_* or BAO_* variable except VAULT_WORKERS."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("VAULT_", "BAO_"))}
     if "VAULT_WORKERS" in os.environ:
         kept["VAULT_WORKERS"] = os.environ["VAULT_WORKERS"]
@@ -97,7 +97,7 @@ def create_offline_environment() -> Iterator[dict[str, str]]:
 
 @contextmanager
 def running_dev(environment: Mapping[str, str] | None = None, binary: Path = BINARY) -> Iterator[Server]:
-    """An unsealed in-memory server with the root token `root`, for the length of the block."""
+    """Run an unsealed in-memory server with the root token `root` until the block exits."""
     with (
         tempfile.TemporaryDirectory(prefix="strongroom-test-") as folder,
         _running([f"{binary}", *DEV_ARGUMENTS.split()], Path(folder), environment) as server,
@@ -107,7 +107,7 @@ def running_dev(environment: Mapping[str, str] | None = None, binary: Path = BIN
 
 @contextmanager
 def running_production(folder: Path, extra_configuration: str = "", binary: Path = BINARY) -> Iterator[Server]:
-    """A server with a configuration file and durable storage below `folder`; used again, it continues with what is there."""
+    """Run a server with a configuration file and durable storage below `folder`. Existing data is kept."""
     data = folder / "data"
     data.mkdir(mode=0o700, parents=True, exist_ok=True)
     with _running([f"{binary}", "server", f"-config={folder}/server.hcl"], folder, None, extra_configuration) as server:
@@ -164,7 +164,7 @@ def _start(command: list[str], port: int, home: Path, environment: Mapping[str, 
 
 
 def answers(address: str) -> bool:
-    """Whether anything speaks HTTP at the address (a sealed or uninitialised server does too)."""
+    """Return whether a server responds to HTTP at the address, even if it is sealed or uninitialized."""
     try:
         with urllib.request.urlopen(f"{address}/v1/sys/health", timeout=1):
             return True
@@ -184,7 +184,7 @@ def ended_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 
 def stop(process: subprocess.Popen[bytes]) -> int:
-    """Ask the process to end, insist after a while; its exit status."""
+    """Terminate the process, kill it after a timeout, and return its exit status."""
     if process.poll() is None:
         process.send_signal(signal.SIGTERM)
         if not ended_within(process, STOP_SECONDS_MAX):

@@ -1,4 +1,4 @@
-"""A real directory: OpenLDAP's server on loopback, with the people and groups of the recorded answers and some more."""
+"""A real OpenLDAP server on loopback, with the users and groups of the conformance recordings and some more."""
 
 import socket
 import subprocess
@@ -68,7 +68,7 @@ class Directory:
 
 
 def tree() -> str:
-    """As `helpers/slapd.sh` of the recordings has it, and below `ou=more` what only our tests need."""
+    """Build the entries of the recordings' `helpers/slapd.sh`, and our own below `ou=more`."""
     parts = [ROOT, *(FOLDER.format(name, BASE) for name in ("people", "groups", "svc", "dynamic", "more", "managed"))]
     more, service = f"ou=more,{BASE}", f"ou=svc,{BASE}"
     parts += [_person(name, PEOPLE, uid=".uid", more=f"mail: {name}@example.org\n") for name in ("ann", "bob", "eve")]
@@ -92,7 +92,7 @@ def _person(name: str, parent: str, uid: str = "", more: str = "") -> str:
 
 @contextmanager
 def running_slapd() -> Iterator[Directory]:
-    """The server, for the length of the block. Skips the test where it cannot be had."""
+    """Run the server until the block exits. Skip the test if it is unavailable."""
     slapd = package("slapd")
     with tempfile.TemporaryDirectory(prefix="slapd-") as folder:
         home = Path(folder)

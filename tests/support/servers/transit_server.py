@@ -31,7 +31,7 @@ path "transit/encrypt/{key}" {{ capabilities = ["update"] }}
 path "transit/decrypt/{key}" {{ capabilities = ["update"] }}
 """
 
-# Its own seal is static, so that it opens by itself when it is started again.
+# Its own seal is static, so that it auto-unseals after a restart.
 CONFIGURATION = """
 storage "raft" {{
   path                   = "{folder}/data"
@@ -54,7 +54,7 @@ disable_mlock = true
 
 
 class TransitServer:
-    """A server at `address`; `token` may do everything. It can be stopped and started again, at the same address."""
+    """A server at `address`, with the root token `token`. It keeps its address across restarts."""
 
     def __init__(self, folder: Path, binary: Path) -> None:
         self.folder = folder
@@ -65,7 +65,7 @@ class TransitServer:
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        """Start it, and make it ready if it is new."""
+        """Start the server, and initialize it on the first start."""
         (self.folder / "data").mkdir(exist_ok=True)
         (self.folder / "server.hcl").write_text(
             CONFIGURATION.format(folder=self.folder, port=self.port, cluster_port=self.cluster_port)
@@ -93,7 +93,7 @@ class TransitServer:
             self.process = None
 
     def request(self, method: str, path: str, body: object = None, token: str | None = None) -> dict:
-        """The answer, empty for none. Raises HTTPError."""
+        """Send a request, and return the response body, which may be empty. Raises HTTPError."""
         request = urllib.request.Request(
             f"{self.address}/v1/{path}",
             data=None if body is None else json.dumps(body).encode(),
@@ -110,7 +110,7 @@ class TransitServer:
         self.request("PUT", f"sys/policies/acl/{name}", {"policy": POLICY.format(key=name)})
 
     def make_token(self, key: str, **wishes: object) -> str:
-        """A token that may use one key and nothing else."""
+        """Create a token that may use only one key."""
         body = {"policies": [key], "no_parent": True, **wishes}
         return self.request("POST", "auth/token/create", body)["auth"]["client_token"]
 
@@ -119,7 +119,7 @@ class TransitServer:
 
     def _is_ready(self) -> bool:
         try:
-            return self.request("GET", "sys/health")["standby"] is False  # an active node answers 200, others do not
+            return self.request("GET", "sys/health")["standby"] is False  # only an active node returns 200
         except urllib.error.HTTPError as error:
             error.close()
             return False
@@ -136,7 +136,7 @@ class TransitServer:
 
 @contextmanager
 def running_transit_server(name: str) -> Iterator[TransitServer]:
-    """A server of one of `BINARIES`, for the length of the block."""
+    """Run one of `BINARIES` until the block exits."""
     with tempfile.TemporaryDirectory(prefix="strongroom-transit-") as folder:
         server = TransitServer(Path(folder), BINARIES[name])
         try:

@@ -1,4 +1,4 @@
-"""The services that stood behind the recorded answers, from the folder of the recordings."""
+"""Run the external services that the conformance recordings depend on, from the recordings' directory."""
 
 import os
 import subprocess
@@ -15,7 +15,7 @@ RECORDINGS = PROJECT / (os.environ.get("STRONGROOM_SHARED") or "../shared") / "c
 
 @contextmanager
 def running_upstream() -> Iterator[str]:
-    """The address of the key sets, the OpenID provider and the Kubernetes API of the recordings."""
+    """Yield the address of the recordings' key sets, OpenID provider and Kubernetes API."""
     port = free_port()
     process = subprocess.Popen([sys.executable, RECORDINGS / "helpers" / "fake_upstream.py", str(port)])
     try:

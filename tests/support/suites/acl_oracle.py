@@ -1,4 +1,4 @@
-"""A slow ACL, written from the rules in words, to hold the fast one against."""
+"""A slow reference ACL, written from the documented rules, against which the real one is tested."""
 
 
 def oracle_segments_match(pattern, path):
@@ -39,14 +39,14 @@ def oracle_priority(pattern, is_exact):
 
 
 def oracle_closest(patterns, path):
-    """Priority and pattern of the rule for one spelling of a path, or None."""
+    """Return the priority and pattern of the rule for one spelling of a path, or None."""
     exact = [p for p in patterns if p == path and not oracle_is_segment_pattern(p) and not p.endswith("*")]
     found = exact or [p for p in patterns if oracle_matches(p, path)]
     return max(((oracle_priority(p, bool(exact)), p) for p in found), default=None)
 
 
 def oracle_deciding_pattern(rules, path, is_list):
-    """The one pattern whose rules decide, or None. `rules` is a list of (pattern, set of capability names)."""
+    """Return the pattern whose rules decide, or None. `rules` is a list of (pattern, set of capability names)."""
     patterns, denied = [p for p, _ in rules], {p for p, names in rules if "deny" in names}
     slashed, bare = oracle_closest(patterns, path), None
     if is_list and path.endswith("/"):

@@ -1,7 +1,7 @@
-"""What holds for every kind of record that an engine or auth method declares, and an example of each.
+"""The shared test suite for the record types that engines and auth methods declare, with an example of each.
 
-`EXAMPLES` has what to write, by type of mount and pattern, or the reason why only the type's own tests can try it. A
-test sees to it that no declared kind is missing.
+`EXAMPLES` holds the fields to write, by mount type and pattern, or the reason why only the type's own tests cover it. A
+test checks that no declared type is missing.
 """
 
 import ssl
@@ -137,11 +137,11 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
 }
 
 NAMES = {"config/sts/{account_id}": ("111111111111", "222222222222", "333333333333")}
-"""Three names in their order, of kinds for which `a`, `b` and `c-1` are none."""
+"""Three sorted names for the record types that do not accept `a`, `b` and `c-1`."""
 
 
 def record_paths(paths: tuple[Path, ...]) -> Iterator[Path]:
-    """The paths that read and write records which are declared as `Records`."""
+    """Return the paths that read and write records declared as `Records`."""
     for before, path in pairwise((Path(""), *paths)):
         is_listed = _is_declared(before) and path.pattern.startswith(before.pattern + "/{")
         if path.read is not None and (is_listed or (path.list is None and _is_declared(path))):
@@ -154,7 +154,7 @@ def _is_declared(path: Path) -> bool:
 
 
 async def check_records(mounted, path: Path, example: dict[str, Any]) -> None:
-    """Try one kind of record on a mount that has none of it."""
+    """Test one record type on a mount that has no such record."""
     if path.captures:
         await _check_named(mounted, path, example)
     else:
@@ -224,7 +224,7 @@ async def _check_named(mounted, path, example):
 
 
 def _check_shown(path, example, shown):
-    """What was written is read again, but for secrets. Clients in Go read no `60.0` as a number."""
+    """Check that written fields, except secrets, are read back. Go clients cannot decode `60.0` as an integer."""
     assert not [name for name, value in shown.items() if isinstance(value, float)]
     for name, value in example.items():
         if path.fields[name].secret:

@@ -1,10 +1,10 @@
-"""What every seal has to do, whatever keeps its key.
+"""The shared test suite that every seal type must pass.
 
 A kind of seal runs it by naming a subclass `Test...` and giving its fixtures:
 
 - `seal`: one that works,
 - `stranger`: one of the same kind with another key,
-- `away`: one whose service cannot be reached, or None where nothing can be away,
+- `away`: one whose service cannot be reached, or None where the seal has no external service,
 - `rotate`: an awaitable that makes the key rotate and returns the seal to go on with, or None for a kind without
   rotation.
 """

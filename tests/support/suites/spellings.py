@@ -1,4 +1,4 @@
-"""Random policies, and requests that spell one thing in two ways, asked of a whole core and of a slow oracle."""
+"""Generate random policies and equivalent spellings of requests, and compare a real core with a slow oracle."""
 
 import random
 from contextlib import asynccontextmanager
@@ -25,7 +25,7 @@ CAPABILITIES = (["deny"], ["deny"], ["read", "list"], ["update"], list(NEEDS.val
 
 @dataclass(frozen=True)
 class Thing:
-    """A path of a mount with a name in it: `before` and `after` are what stands around the name."""
+    """A mount's path that contains a name. `before` and `after` are the text around the name."""
 
     named: NamedPath
     before: str
@@ -38,7 +38,7 @@ class Thing:
 
 
 def things(core):
-    """Every path of every mount whose name has several spellings, as the declarations say."""
+    """List every path whose declaration gives its name several spellings."""
     found = []
     for mount in core.components.mounts.all().values():
         for named in core.components.router.get_route(mount).names.values():
@@ -50,12 +50,12 @@ def things(core):
 
 
 def in_letters(chance, text):
-    """The same text in other letters."""
+    """Return the text with different letter case."""
     return "".join(chance.choice((character.lower(), character.upper())) for character in text)
 
 
 def spelled(chance, thing, name, operation):
-    """A target as some client writes it."""
+    """Spell a target as some client might."""
     if thing.is_place:
         name += "/" if operation in {Operation.READ, Operation.DELETE} and chance.random() < 0.5 else ""
     else:
@@ -66,7 +66,7 @@ def spelled(chance, thing, name, operation):
 
 
 def rules(chance, thing, name):
-    """Patterns that are about the thing or near it, with capabilities."""
+    """Generate patterns that match the object or nearly do, with capabilities."""
     for _ in range(chance.randint(1, 5)):
         written = chance.choice(
             (name, name if thing.is_place else in_letters(chance, name), chance.choice(NAMES), TEMPLATE)
@@ -86,7 +86,7 @@ def rules(chance, thing, name):
 
 
 def oracle(thing, written, value, path, operation):
-    """What the rules say of a thing, found slowly: one spelling for everything, then rule by rule."""
+    """Evaluate the rules slowly: normalize all spellings, then apply each rule."""
     first = thing.before.count("/")
     last = None if thing.is_rest else first + 1
 
@@ -117,7 +117,7 @@ def oracle(thing, written, value, path, operation):
 
 
 class World:
-    """A core that is asked only for its decisions."""
+    """Wraps a core to query only its authorization decisions."""
 
     def __init__(self, core):
         self.core, self.things = core, things(core)
@@ -137,13 +137,13 @@ class World:
         raise AssertionError("the decision waits for something")
 
     def check_all(self, seeds):
-        """Random pairs, one of each seed."""
+        """Check one random pair for each seed."""
         assert len(self.things) > 40
         for seed in seeds:
             self.check(seed)
 
     def check(self, seed):
-        """One random pair of policies and requests."""
+        """Check one random pair of policies and requests."""
         chance = random.Random(seed)
         thing, name = chance.choice(self.things), chance.choice(NAMES)
         if thing.is_rest and chance.random() < 0.2:
@@ -167,7 +167,7 @@ class World:
 
 @asynccontextmanager
 async def running_world():
-    """A node with a mount of every auth method."""
+    """Run a node with a mount of every auth method."""
     async with running_node() as node:
         for method in (
             "approle",

@@ -1,4 +1,4 @@
-"""Several real server processes that are one cluster, on free loopback ports, each stopped by its process id."""
+"""A test cluster of real server processes on free loopback ports, each stopped by its process ID."""
 
 import functools
 import http.client
@@ -19,7 +19,7 @@ from support.servers.server import BINARY, ServerDidNotStart, clean_environment,
 
 STATIC_SEAL = 'seal "static" {{\n  current_key_id = "k1"\n  current_key    = "{key}"\n}}\n'
 SHAMIR = ""
-# Of servers of tests in which nobody is to be replaced: a leader may stand still for 1.5 s, as the disk does now and then.
+# Timing for tests without a failover: the leader may stall for 1.5 s, as the disk sometimes does.
 PATIENT = {"VAULT_RAFT_PERFORMANCE_MULTIPLIER": "5"}
 SECONDS_MAX = 120.0
 PAUSE_SECONDS = 0.02
@@ -65,7 +65,7 @@ class Reply:
 
 
 class Unanswered(OSError):
-    """No answer: the connection was refused, ended, or took too long."""
+    """No response: the connection was refused, was closed, or timed out."""
 
 
 @dataclass
@@ -79,7 +79,7 @@ class Node:
     process: subprocess.Popen[bytes] | None = None
     environment: dict[str, str] = field(default_factory=dict)
     host: str = "127.0.0.1"
-    prefix: tuple[str, ...] = ()  # of its command line, as `ip netns exec`
+    prefix: tuple[str, ...] = ()  # a command prefix, such as `ip netns exec`
     extra: str = ""  # configuration that only this node has
 
     @property
@@ -130,7 +130,7 @@ class Node:
 
 
 class Cluster:
-    """Nodes n0, n1, ... below a folder. `found` makes them one cluster of voters."""
+    """Nodes n0, n1, ... below a directory. `found` forms a cluster of voters from them."""
 
     def __init__(
         self,
@@ -149,7 +149,7 @@ class Cluster:
         self.plan = plan  # shares and threshold, where the seal needs some
         self.seal = seal.format(key=os.urandom(32).hex()) if seal else ""
         self.extra = extra
-        self.autopilot = autopilot  # how often it looks; in a test nobody wants to wait for it
+        self.autopilot = autopilot  # a short polling interval keeps tests fast
         self.patience = SECONDS_MAX
         self.nodes: dict[str, Node] = {}
         self.token = ""
@@ -158,7 +158,7 @@ class Cluster:
             self.add()
 
     def add(self) -> Node:
-        """One more node, not started."""
+        """Add a node without starting it."""
         name = f"n{len(self.nodes)}"
         home = self.folder / name
         (home / "data").mkdir(mode=0o700, parents=True)
@@ -178,7 +178,7 @@ class Cluster:
     # --- processes
 
     def configuration(self, node: Node, *, joins: bool = True) -> str:
-        """What stands in a node's file."""
+        """Return the text of a node's configuration file."""
         others = [other for other in self if other is not node] if joins else []
         lines = "".join(f'  retry_join {{ leader_api_addr = "{other.address}" }}\n' for other in others)
         return CONFIGURATION.format(
@@ -193,7 +193,7 @@ class Cluster:
         )
 
     def start(self, node: Node, *, joins: bool = True) -> None:
-        """Start a node and wait until it answers."""
+        """Start a node and wait until it responds."""
         text = self.configuration(node, joins=joins)
         (node.folder / "server.hcl").write_text(text + self.extra + node.extra)
         with (node.folder / "server.log").open("ab") as log:
@@ -214,23 +214,23 @@ class Cluster:
         return self.health(node) is not None
 
     def kill(self, node: Node) -> None:
-        """As a power switch would, for the process."""
+        """Kill a node's process without letting it shut down."""
         assert node.process is not None
         node.process.kill()
         node.process.wait(10)
 
     def stop(self, node: Node) -> int:
-        """SIGTERM; the exit status."""
+        """Send SIGTERM, and return the exit status."""
         assert node.process is not None
         return stop(node.process)
 
     def wipe(self, node: Node) -> None:
-        """Empty the storage folder of a node that does not run."""
+        """Empty the storage directory of a stopped node."""
         shutil.rmtree(node.folder / "data")
         (node.folder / "data").mkdir(mode=0o700)
 
     def pause(self, node: Node) -> None:
-        """Return when no thread of it runs any more."""
+        """Suspend a node, and wait until all its threads have stopped."""
         os.kill(node.pid, signal.SIGSTOP)
         threads = Path(f"/proc/{node.pid}/task")
         self.wait(lambda: all(_is_stopped(thread) for thread in threads.iterdir()), f"{node.name} stands still")
@@ -239,7 +239,7 @@ class Cluster:
         os.kill(node.pid, signal.SIGCONT)
 
     def close(self) -> None:
-        """End everything, whatever state it is in."""
+        """Stop all nodes, whatever their state."""
         running = [node.process for node in self if node.is_running and node.process is not None]
         for process in running:
             with suppress(ProcessLookupError):
@@ -250,10 +250,10 @@ class Cluster:
                 process.kill()
                 process.wait(10)
 
-    # --- becoming one cluster
+    # --- forming the cluster
 
     def found(self, stabilization: str = "0s") -> None:
-        """Initialise the first node, start all others, and wait until everybody votes."""
+        """Initialize the first node, start all others, and wait until all are voters."""
         first, *others = self
         self.start(first, joins=False)
         self.initialise(first)
@@ -279,7 +279,7 @@ class Cluster:
         self.wait(lambda: self.health(node) == 200, f"{node.name} is active")
 
     def unseal(self, node: Node) -> None:
-        """Give a node its shares, where it needs some."""
+        """Submit the key shares to a node, if its seal needs them."""
         if self.seal:
             self.wait(lambda: self.health(node) in {200, 429}, f"{node.name} unsealed itself")
             return
@@ -289,16 +289,16 @@ class Cluster:
             assert answer.status == 200, answer
         assert not answer.body["sealed"], answer
 
-    # --- looking and asking
+    # --- requests and status
 
     def root(self, node: Node, method: str, path: str, body: Any = None, **more: Any) -> Reply:
-        """A request with the root token, which must succeed."""
+        """Send a request with the root token, which must succeed."""
         answer = node.request(method, path, body, self.token, **more)
         assert answer.status < 300, f"{node.name} {method} {path}: {answer}"
         return answer
 
     def health(self, node: Node) -> int | None:
-        """The status code of `sys/health`, None without an answer."""
+        """Return the status code of `sys/health`, or None without a response."""
         with suppress(Unanswered):
             return node.request("GET", "sys/health", seconds=2).status
         return None
@@ -307,7 +307,7 @@ class Cluster:
         return [node for node in self if node.is_running]
 
     def leader(self) -> Node:
-        """The node that is active; waits until there is exactly one."""
+        """Wait until exactly one node is active, and return it."""
         found: list[Node] = []
 
         def is_one() -> bool:
@@ -324,7 +324,7 @@ class Cluster:
             leader = self.leader()
             if leader is not node:
                 response = leader.request("PUT", "sys/step-down", token=self.token)
-                assert response.status in {204, 503}, response  # 503: an election replaced the leader meanwhile
+                assert response.status in {204, 503}, response  # 503: an election has replaced the leader
             return leader is node
 
         self.wait(step_down_other, f"{node.name} is active")
@@ -334,7 +334,7 @@ class Cluster:
         return [node for node in self.running() if node is not leader]
 
     def servers(self) -> dict[str, dict[str, Any]]:
-        """The members by id, as any node tells them; empty if none can."""
+        """Return the members by ID as any node reports them, or nothing if no node can."""
         for node in self.running():
             with suppress(Unanswered):
                 answer = node.request("GET", "sys/storage/raft/configuration", token=self.token, seconds=8)
@@ -343,7 +343,7 @@ class Cluster:
         return {}
 
     def format(self) -> int:
-        """The newest format that all members read, as the active node tells it."""
+        """Return the latest format that all members support, as the active node reports it."""
         answer = self.leader().request("GET", "sys/storage/raft/configuration", token=self.token)
         return answer.data["config"].get("format", 1) if answer.status == 200 else 0
 
@@ -351,7 +351,7 @@ class Cluster:
         return {name for name, server in self.servers().items() if server["voter"]}
 
     def wait(self, condition: Callable[[], bool], what: str, seconds: float = 0.0) -> None:
-        """Until the condition holds, at most `patience` unless told. Raises AssertionError with the ends of the logs."""
+        """Wait for a condition, by default for `patience` seconds. Raises AssertionError with the tails of the logs."""
         seconds = seconds or self.patience
         deadline = time.monotonic() + seconds
         while not condition():
@@ -362,7 +362,7 @@ class Cluster:
 
 
 def _is_stopped(thread: Path) -> bool:
-    """Whether a thread stands still, or has ended."""
+    """Return whether a thread is stopped or has exited."""
     try:
         return (thread / "stat").read_text().rpartition(")")[2].split()[0] == "T"
     except OSError:
@@ -380,7 +380,7 @@ def running_cluster(
     autopilot: str = "200ms",
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[Cluster]:
-    """A cluster of voters, for the length of the block."""
+    """Run a cluster of voters until the block exits."""
     cluster = Cluster(folder, count, seal, extra, plan, binary, autopilot, environment)
     try:
         cluster.found()

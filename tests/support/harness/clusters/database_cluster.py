@@ -1,4 +1,4 @@
-"""Several real server processes over one database, configured as operators' guides print it."""
+"""A test cluster of real server processes on one database, configured as in the operator guides."""
 
 import json
 from collections.abc import Iterator
@@ -84,7 +84,7 @@ class DatabaseCluster(Cluster):
         )
 
     def found(self, stabilization: str = "0s") -> None:
-        """Start all nodes and initialise the first; nobody is invited."""
+        """Start all nodes and initialize the first. No join is needed."""
         with ThreadPoolExecutor() as threads:
             list(threads.map(self.start, self))
         first, *others = self
@@ -95,7 +95,7 @@ class DatabaseCluster(Cluster):
 
 @contextmanager
 def running_database_cluster(folder: Path, url: str, count: int = 3, **more: Any) -> Iterator[DatabaseCluster]:
-    """A cluster that serves, for the length of the block."""
+    """Run an initialized cluster until the block exits."""
     cluster = DatabaseCluster(folder, url, count, **more)
     try:
         cluster.found()

@@ -1,4 +1,4 @@
-"""Clusters of real processes that a real Prometheus watches with the files of `deploy/monitoring`, and causes of alerts."""
+"""Test clusters that a real Prometheus monitors with the files of `deploy/monitoring`, and triggers for alerts."""
 
 import json
 import re
@@ -19,7 +19,7 @@ MONITORING = Path(__file__).resolve().parents[4] / "deploy" / "monitoring"
 
 
 class WatchedNodes(SecuredNodes):
-    """Their listeners show metrics to everybody, as `prometheus.yml` wants it."""
+    """Nodes whose listeners serve metrics without a token, as `prometheus.yml` expects."""
 
     def configuration(self, node, *, joins=True):
         text, plain = super().configuration(node, joins=joins), "  tls_disable     = true\n"
@@ -28,7 +28,10 @@ class WatchedNodes(SecuredNodes):
 
 
 class Prometheus:
-    """It runs with the files of `deploy/monitoring`, but looks each second, waits for nothing before it alerts, and forgets minutes within seconds."""
+    """A Prometheus with the files of `deploy/monitoring`, sped up.
+
+    It scrapes every second, fires alerts without delay, and shortens ranges of minutes to seconds.
+    """
 
     def __init__(self, nodes, folder):
         found = package("promtool")
@@ -69,7 +72,7 @@ class Prometheus:
 
     @property
     def alerts(self):
-        """But those that come of the test itself: a busy machine, and one restart after the other."""
+        """Return the alerts, except those that the test itself causes: a busy machine and repeated restarts."""
         return self.firing - {"StrongroomSlow", "StrongroomStalls", "StrongroomElections"}
 
     def has(self, expression):
@@ -78,7 +81,7 @@ class Prometheus:
 
 @contextmanager
 def small_disk(node):
-    """Have a node go on with its data on a disk that can be filled."""
+    """Move a node's data to a disk that the test can fill."""
     node.cluster.stop(node)
     kept = node.data.rename(node.folder / "kept")
     with tiny_disks(node.data, mebibytes=300) as (disk,):
@@ -89,7 +92,7 @@ def small_disk(node):
 
 
 def make_credentials(node, server, username=ADMIN, password=ADMIN_PASSWORD):
-    """An engine that makes accounts in a database with the rights of a user there; the lease of one account."""
+    """Mount a database engine with a database user's privileges, and return the lease of one account."""
     connection = {
         "plugin_name": "postgresql-database-plugin",
         "connection_url": f"postgresql://{{{{username}}}}:{{{{password}}}}@{server.address}/app?sslmode=disable",

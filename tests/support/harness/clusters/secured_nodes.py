@@ -1,4 +1,4 @@
-"""Nodes that have, beside their plain listener, one as a balancer wants it: with TLS and the PROXY protocol."""
+"""Nodes with a second listener for a load balancer, which uses TLS and the PROXY protocol."""
 
 import time
 
@@ -22,10 +22,10 @@ listener "tcp" {{
 
 
 class SecuredNodes(KVCluster):
-    """They open by themselves. `ports` are those of the secured listeners."""
+    """Nodes that auto-unseal. `ports` are those of the TLS listeners."""
 
     def __init__(self, folder, days=90, more=""):
-        """The certificate lasts for so many days from now."""
+        """Issue a certificate that expires after a number of days."""
         self.ports = []
         super().__init__(folder, seal=STATIC_SEAL, extra=more)
         self._authority = Authority(now=time.time() - AGE_DAYS * DAY.total_seconds(), days=400)
@@ -33,7 +33,7 @@ class SecuredNodes(KVCluster):
         self.issue(days)
 
     def issue(self, days):
-        """Put another certificate where the nodes have theirs."""
+        """Replace the certificate files of the nodes."""
         issued = self._authority.issue(
             "nodes", names=[x509.DNSName("localhost")], usages=(SERVER,), days=AGE_DAYS + days
         )

@@ -1,4 +1,4 @@
-"""Nodes whose clients are all served by workers, so that a test knows who answered it."""
+"""Nodes that serve all clients from worker processes, so that a test knows which process responded."""
 
 import re
 import sys
@@ -18,7 +18,7 @@ sys.exit(main())
 
 
 def only_workers(folder: Path) -> Path:
-    """The `strongroom` command, but a server has two workers, and serves nobody itself while one of them can."""
+    """Return a `strongroom` command whose server has two workers, and serves no client itself while a worker can."""
     program = folder / "only-workers"
     program.write_text(_PROGRAM.format(python=sys.executable))
     program.chmod(0o700)
@@ -26,12 +26,12 @@ def only_workers(folder: Path) -> Path:
 
 
 def workers(node: Node) -> list[int]:
-    """Process numbers of the workers that serve."""
+    """Return the PIDs of the serving workers."""
     return [int(pid) for pid in re.findall(r"worker started: pid=(\d+)", node.log) if lives(int(pid))]
 
 
 def lives(pid: int) -> bool:
-    """Whether a process has not ended; nobody may have asked yet how."""
+    """Return whether a process is running. An unreaped zombie is not."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except OSError:

@@ -1,4 +1,4 @@
-"""Somebody who had a member's keys once and sees every later record: what of it can they open?"""
+"""Model an attacker who once had a member's keys and sees all later records, to check what it can decrypt."""
 
 from collections.abc import Iterable
 
@@ -12,15 +12,15 @@ from strongroom_storage.errors import FrameInvalid, RootKeyInvalid, StoreCorrupt
 
 
 class Thief:
-    """Root keys and keys of terms. `learn` adds what records give away, until nothing more does."""
+    """Known root keys and term keys. `learn` adds every key that can be recovered from records."""
 
     def __init__(self, barrier: Barrier) -> None:
-        """Take everything from an open barrier."""
+        """Copy all keys from an unsealed barrier."""
         self.roots = {barrier.keys.root_key()}
         self.keys = {term.key.reveal() for term in barrier.keys.require_keyring().terms}
 
     def learn(self, records: Iterable[tuple[bytes, bytes]]) -> None:
-        """Open every keyring and every successor that the known keys open. Records are those of a store."""
+        """Decrypt every keyring and successor key in a store's records that the known keys can decrypt."""
         records = [(key, record) for key, record in records if not key.startswith(RESERVED)]
         known = -1
         while known != len(self.roots) + len(self.keys):
@@ -32,7 +32,7 @@ class Thief:
                     self._open_successor(record[BODY_OFFSET:])
 
     def reads(self, key: bytes, record: bytes) -> bytes | None:
-        """The value in a record, if a known key opens it."""
+        """Return a record's value, if a known key decrypts it."""
         if record[FLAGS_OFFSET] != FLAGS_BARRIER:
             return None
         for known in self.keys:

@@ -1,4 +1,4 @@
-"""A disk that is full when a test says so: the calls that need space fail as the kernel makes them fail."""
+"""Simulate a full disk: system calls that need space fail as they do in the kernel."""
 
 import errno
 import os
@@ -8,10 +8,10 @@ import pytest
 
 
 class FullDisk:
-    """Patches `posix_fallocate` and `pwrite`. Below `folders`, only; for files of all other folders nothing changes.
+    """Patches `posix_fallocate` and `pwrite` for the files below `folders`.
 
-    `tears` says how many bytes of a write still fit; without it a write to space that was taken before succeeds, as
-    on ext4, XFS and tmpfs.
+    `tears` is the number of bytes of a write that still fit. Without it, a write to preallocated space succeeds, as on
+    ext4, XFS and tmpfs.
     """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""How long the event loop is held at a time, as processor time of its thread: other load does not change that."""
+"""Measure how long the event loop is blocked, in CPU time of its thread, which other load does not affect."""
 
 import asyncio
 import time
@@ -14,7 +14,7 @@ class Pauses:
 
 @contextmanager
 def pauses():
-    """Look at every turn of the running loop until the end of the block."""
+    """Measure every iteration of the running loop until the block exits."""
     loop, found, last, ends = asyncio.get_running_loop(), Pauses(), time.thread_time(), False
 
     def look():

@@ -1,4 +1,4 @@
-"""A small file system of its own for a test: a tmpfs, which only root may mount. Elsewhere the test is skipped, and says so."""
+"""A small tmpfs that a test can fill. Mounting needs root; without it, the test is skipped."""
 
 import errno
 import os
@@ -11,7 +11,7 @@ import pytest
 
 
 class Unmountable(Exception):
-    """No small disk can be had on this machine; the message says why."""
+    """This machine cannot mount a tmpfs; the message has the reason."""
 
 
 class TinyDisk:
@@ -23,7 +23,7 @@ class TinyDisk:
         _mount("-t", "tmpfs", "-o", f"size={mebibytes}m,mode=0700", "strongroom-test", str(folder))
 
     def resize(self, mebibytes: int) -> None:
-        """Make room, or take it."""
+        """Resize the file system."""
         _mount("-o", f"remount,size={mebibytes}m", str(self.folder))
 
     @property
@@ -32,7 +32,7 @@ class TinyDisk:
         return space.f_bavail * space.f_frsize
 
     def fill(self, left_bytes: int = 0) -> None:
-        """Take all that is free, as a log file would that nobody rotates, but for so many bytes."""
+        """Fill the free space except for a number of bytes, as an unrotated log file would."""
         with (self.folder / "ballast").open("ab") as file:
             size, step = 0, self.free_bytes
             while step >= 4096 and self.free_bytes > left_bytes:
@@ -40,13 +40,13 @@ class TinyDisk:
                     wanted = max(4096, min(step, self.free_bytes - left_bytes))
                     os.posix_fallocate(file.fileno(), size, wanted)
                     size += wanted
-                except OSError as error:  # somebody else was faster
+                except OSError as error:  # another writer filled it first
                     if error.errno != errno.ENOSPC:
                         raise
                     step //= 2
 
     def empty(self) -> None:
-        """Give it back."""
+        """Free the filled space."""
         (self.folder / "ballast").unlink()
 
     def close(self) -> None:
@@ -55,7 +55,7 @@ class TinyDisk:
 
 @contextmanager
 def tiny_disks(*folders: Path, mebibytes: int) -> Iterator[list[TinyDisk]]:
-    """One for each folder, for the length of the block."""
+    """Mount a tmpfs on each directory until the block exits."""
     disks: list[TinyDisk] = []
     try:
         try:

@@ -1,4 +1,4 @@
-"""Journals that lost what they had confirmed, as after a disk that said it synced and did not."""
+"""Corrupt a journal as a disk does that acknowledges a sync without performing it."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ from strongroom_cluster.segment import HEADER_BYTES
 
 
 def cut(journal: Path, count: int) -> int:
-    """Replace the last `count` written bytes of the newest file by zeros, but not its head; how many there were."""
+    """Zero the last `count` written bytes of the latest segment, except its header. Return the number zeroed."""
     path = max(journal.glob("*.log"))
     content = path.read_bytes()
     end = len(content.rstrip(b"\x00"))

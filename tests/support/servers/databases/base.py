@@ -1,4 +1,4 @@
-"""What test servers of databases have in common: a folder of their own, another user than root, a life of starts and stops."""
+"""The base of the test database servers: a private directory, an unprivileged user, and process control."""
 
 import os
 import signal
@@ -23,7 +23,7 @@ class DatabaseServer(ABC):
     crashes_with = signal.SIGKILL
 
     def __init__(self, server: Package, home: Path) -> None:
-        """`home` has its data and its log."""
+        """`home` holds the server's data and log."""
         self.home = home
         self.port = free_port()
         self._server = server
@@ -39,14 +39,14 @@ class DatabaseServer(ABC):
 
     @abstractmethod
     def command(self) -> list[str | Path]:
-        """How it is started."""
+        """Return the command that starts the server."""
 
     @abstractmethod
     def is_ready(self, pid: int) -> bool:
-        """Whether the process takes connections."""
+        """Return whether the server accepts connections."""
 
     def start(self) -> None:
-        """Start it, and wait until it takes connections."""
+        """Start the server, and wait until it accepts connections."""
         with (self.home / "log").open("ab") as log:
             self._process = subprocess.Popen(
                 self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self._server.environment,
@@ -59,11 +59,11 @@ class DatabaseServer(ABC):
             time.sleep(POLL_SECONDS)
 
     def stop(self) -> None:
-        """End it and all connections, in good order."""
+        """Shut down the server and its connections cleanly."""
         self._end(self.stops_with)
 
     def crash(self) -> None:
-        """End it at once; what it had not written is recovered when it starts again."""
+        """Kill the server. It runs crash recovery at the next start."""
         self._end(self.crashes_with)
 
     def _end(self, how: signal.Signals) -> None:
@@ -75,18 +75,18 @@ class DatabaseServer(ABC):
         self._process = None
 
     def freeze(self) -> None:
-        """Take new connections and answer none. Those that there are may go on."""
+        """Suspend the server, so that new connections hang. Existing connections may continue."""
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """Go on after `freeze`."""
+        """Resume after `freeze`."""
         assert self._process is not None
         self._process.send_signal(signal.SIGCONT)
 
 
 def folder(prefix: str) -> Path:
-    """A new folder for the user that the server runs as."""
+    """Create a directory that belongs to the server's user."""
     home = Path(tempfile.mkdtemp(prefix=prefix))
     if user := without_root():
         os.chown(home, user["user"], user["group"])
@@ -94,7 +94,7 @@ def folder(prefix: str) -> Path:
 
 
 def run(command: list[str | Path], server: Package | None = None, text: str = "") -> None:
-    """Run a program of the server, as the user that it runs as."""
+    """Run one of the server's programs as the server's user."""
     environment = None if server is None else server.environment
     done = subprocess.run(
         command, check=False, input=text, capture_output=True, text=True, env=environment, cwd="/",

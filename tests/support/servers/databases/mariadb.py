@@ -1,4 +1,4 @@
-"""Real MariaDB servers on loopback, each with a folder of its own."""
+"""Real MariaDB servers on loopback, each with its own directory."""
 
 import atexit
 import functools
@@ -29,13 +29,13 @@ class MariaDB(MySQLServer):
         return [*options(self._server, self.home), *network, *self.options]
 
     def is_ready(self, pid: int) -> bool:
-        """It writes its PID file then."""
+        """Check for the PID file, which the server writes once it is ready."""
         path = self.home / "pid"
         return path.exists() and path.read_text().strip() == str(pid)
 
 
 def options(server: Package, home: Path) -> list[str | Path]:
-    """How it is started, whatever for: small, and without care for a power cut."""
+    """Return the options of every start: small buffers and no durability."""
     share = server.path("/usr/share/mysql")
     return [
         server.program,
@@ -55,7 +55,7 @@ def options(server: Package, home: Path) -> list[str | Path]:
 
 @contextmanager
 def running_mariadb(*more_options: str) -> Iterator[MariaDB]:
-    """A server with the administrator `vaultadmin` and the database `app`. Skips the test where none can be had."""
+    """Run a server with the administrator `vaultadmin` and the database `app`. Skip the test if it is unavailable."""
     server = package("mariadb")
     home = folder("mariadb-")
     try:
@@ -72,7 +72,7 @@ def running_mariadb(*more_options: str) -> Iterator[MariaDB]:
 
 @functools.cache
 def _prepared(server: Package) -> Path:
-    """A data folder that was never used, to be copied."""
+    """Return a pristine data directory to copy."""
     home = folder("mariadb-")
     atexit.register(shutil.rmtree, home, ignore_errors=True)
     run(["mkdir", home / "data"])

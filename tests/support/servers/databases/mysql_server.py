@@ -44,7 +44,7 @@ class MySQLServer(DatabaseServer):
                 try:
                     cursor.execute(f"KILL {session}")
                 except pymysql.OperationalError as error:
-                    if error.args[0] != 1094:  # it has closed meanwhile
+                    if error.args[0] != 1094:  # it has already closed
                         raise
         return len(sessions)
 

@@ -1,4 +1,4 @@
-"""Real PostgreSQL servers on loopback, each with a folder of its own: started in a fraction of a second, stopped, crashed, frozen."""
+"""Real PostgreSQL servers on loopback, each with its own directory, that tests can stop, crash and freeze."""
 
 import atexit
 import functools
@@ -35,7 +35,7 @@ class Postgres(DatabaseServer):
 
     @property
     def url(self) -> str:
-        """For clients, as the superuser."""
+        """The superuser's connection URL."""
         return f"postgresql://{ADMIN}:{ADMIN_PASSWORD}@{self.address}/{DATABASE}?sslmode=disable"
 
     def command(self) -> list[str | Path]:
@@ -43,7 +43,7 @@ class Postgres(DatabaseServer):
         return [self._server.program, "-D", self.home / "data", *settings]
 
     def is_ready(self, pid: int) -> bool:
-        """It writes so into the last line of its PID file."""
+        """Check the last line of the PID file, in which the server reports readiness."""
         try:
             lines = (self.home / "data" / "postmaster.pid").read_text().split("\n")
         except FileNotFoundError:
@@ -80,7 +80,7 @@ def _find_conda_server(version: int) -> Package:
 
 @functools.cache
 def _prepared(server: Package) -> Path:
-    """A data folder that was never used, to be copied. Making one takes seconds."""
+    """Return a pristine data directory to copy. Initializing one takes seconds."""
     home = folder("postgres-")
     atexit.register(shutil.rmtree, home, ignore_errors=True)
     (home / "password").write_text(ADMIN_PASSWORD)

@@ -1,4 +1,4 @@
-"""A standby of a test's PostgreSQL that confirms every commit, and can take its place."""
+"""A synchronous standby of a test's PostgreSQL, which a test can promote."""
 
 import asyncio
 import shutil
@@ -13,7 +13,7 @@ from support.servers.databases.postgres import Postgres
 
 
 class Standby(Postgres):
-    """Follows until `promote`."""
+    """Replicates from the primary until `promote`."""
 
     def is_ready(self, pid: int) -> bool:
         lines = (self.home / "data" / "postmaster.pid").read_text().split("\n") if self._has_pid_file() else []
@@ -23,13 +23,13 @@ class Standby(Postgres):
         return (self.home / "data" / "postmaster.pid").exists()
 
     def promote(self) -> None:
-        """Take writes from now on. Whoever was the primary goes on running, and can confirm nothing any more."""
+        """Promote the standby. The old primary keeps running, but can no longer acknowledge commits."""
         ask(self, "SELECT pg_promote()")
 
 
 @contextmanager
 def standby_of(primary: Postgres) -> Iterator[Standby]:
-    """The primary is restarted once; from then on its commits wait for the standby."""
+    """Start a standby and restart the primary once, after which commits wait for the standby."""
     home = folder("postgres-standby-")
     primary.stop()
     run(["cp", "--archive", "--reflink=auto", primary.home / "data", home / "data"])
@@ -48,7 +48,7 @@ def standby_of(primary: Postgres) -> Iterator[Standby]:
 
 
 def ask(server: Postgres, *texts: str) -> None:
-    """Run statements as the administrator, one by one; also where an event loop runs."""
+    """Run statements one by one as the administrator. This also works inside a running event loop."""
     with ThreadPoolExecutor(1) as thread:
         thread.submit(asyncio.run, _ask(server, texts)).result()
 
