@@ -36,15 +36,15 @@ def test_request_has_the_configured_headers_and_a_json_body(vault: FakeVault) ->
     vault.answer("PUT", "kv/a b", {"data": {}})
     client = client_of(vault, namespace="/team/", wrap_ttl="1m0s", headers=(("Foo", "1"),))
     client.call("PUT", "/kv/a b/", {"k": "<é>"})
-    asked = vault.asked[0]
-    assert asked.path == "kv/a b"
-    assert asked.json == {"k": "<é>"}
-    assert b"\\u003c" in asked.body
-    assert asked.headers["X-Vault-Token"] == "hvs.secret"
-    assert asked.headers["X-Vault-Request"] == "true"
-    assert asked.headers["X-Vault-Namespace"] == "team/"
-    assert asked.headers["X-Vault-Wrap-TTL"] == "1m0s"
-    assert asked.headers["Foo"] == "1"
+    request = vault.asked[0]
+    assert request.path == "kv/a b"
+    assert request.json == {"k": "<é>"}
+    assert b"\\u003c" in request.body
+    assert request.headers["X-Vault-Token"] == "hvs.secret"
+    assert request.headers["X-Vault-Request"] == "true"
+    assert request.headers["X-Vault-Namespace"] == "team/"
+    assert request.headers["X-Vault-Wrap-TTL"] == "1m0s"
+    assert request.headers["Foo"] == "1"
 
 
 def test_patch_is_sent_as_a_json_merge_patch(vault: FakeVault) -> None:
@@ -286,8 +286,8 @@ def test_settings_are_read_from_the_environment() -> None:
 
 
 def test_trailing_newlines_in_environment_variables_are_ignored() -> None:
-    given = {"ADDR": "https://v:8200 ", "CACERT": "/ca.pem", "SKIP_VERIFY": "true", "CLIENT_KEY": ""}
-    settings = settings_from_environment({f"VAULT_{name}": f"{value}\r\n" for name, value in given.items()})
+    variables = {"ADDR": "https://v:8200 ", "CACERT": "/ca.pem", "SKIP_VERIFY": "true", "CLIENT_KEY": ""}
+    settings = settings_from_environment({f"VAULT_{name}": f"{value}\r\n" for name, value in variables.items()})
     assert (settings.address, settings.ca_cert) == ("https://v:8200", "/ca.pem")
     assert (settings.skip_verify, settings.client_key) == (True, "")
 
@@ -340,4 +340,4 @@ def test_wrap_endpoint_gets_a_default_wrap_ttl(vault: FakeVault) -> None:
     vault.answer("PUT", "sys/wrapping/wrap", {"data": {}})
     client_of(vault).call("PUT", "sys/wrapping/wrap", {"a": "b"})
     client_of(vault, wrap_ttl="30s").call("PUT", "/sys/wrapping/wrap", {"a": "b"})
-    assert [asked.headers["X-Vault-Wrap-TTL"] for asked in vault.asked] == ["5m", "30s"]
+    assert [request.headers["X-Vault-Wrap-TTL"] for request in vault.asked] == ["5m", "30s"]

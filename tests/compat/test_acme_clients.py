@@ -55,10 +55,10 @@ async def balanced(addresses: list[str], folder: Path):
     async def pass_on(request: web.Request) -> web.Response:
         url, body = next(turns) + request.raw_path, await request.read()
         headers = {name: value for name, value in request.headers.items() if name.lower() == "content-type"}
-        async with session.request(request.method, url, data=body, headers=headers, allow_redirects=False) as answer:
-            statuses.append((request.method, request.path, answer.status))
-            kept = {name: answer.headers[name] for name in (*HEADERS, "Content-Type") if name in answer.headers}
-            return web.Response(status=answer.status, body=await answer.read(), headers=kept)
+        async with session.request(request.method, url, data=body, headers=headers, allow_redirects=False) as response:
+            statuses.append((request.method, request.path, response.status))
+            kept = {name: response.headers[name] for name in (*HEADERS, "Content-Type") if name in response.headers}
+            return web.Response(status=response.status, body=await response.read(), headers=kept)
 
     app = web.Application()
     app.router.add_route("*", "/{rest:.*}", pass_on)
@@ -76,8 +76,8 @@ async def balanced(addresses: list[str], folder: Path):
 
 
 def is_written(cluster: Cluster, node: Node, path: str, fields: dict[str, object]) -> bool:
-    answer = node.request("POST", path, fields, cluster.token)
-    return answer.status < 300 or "path is already in use" in str(answer.body)
+    response = node.request("POST", path, fields, cluster.token)
+    return response.status < 300 or "path is already in use" in str(response.body)
 
 
 @pytest.fixture
@@ -152,8 +152,8 @@ async def test_certbot_obtains_a_certificate_with_external_account_binding(serve
     await run(tmp_path, "renew", "--force-renewal", "--no-random-sleep-on-renew")
     second = x509.load_pem_x509_certificate((live / "cert.pem").read_bytes())
     assert first.serial_number != second.serial_number
-    found = second.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    assert tuple(found.get_values_for_type(x509.DNSName)) == NAMES
+    sans = second.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert tuple(sans.get_values_for_type(x509.DNSName)) == NAMES
     await run(tmp_path, "revoke", directory, f"--cert-path={live / 'cert.pem'}", "--no-delete-after-revoke")
     assert f"{second.serial_number:040x}" in server.revoked()
 
@@ -192,7 +192,9 @@ async def test_acme_libraries_obtain_certificates(server, tmp_path):
     ):
         binding = server.bind()
         command = [CLIENTS / program[0]] if len(program) == 1 else [program[0], CLIENTS / program[1]]
-        made = await play(server, tmp_path, *command, server.directory, binding["id"], binding["key"], NAMES[0], *more)
-        found = made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        assert found.get_values_for_type(x509.DNSName) == [NAMES[0]]
-        assert f"{made.serial_number:040x}" in server.revoked(), "which is the last thing that each of them does"
+        certificate = await play(
+            server, tmp_path, *command, server.directory, binding["id"], binding["key"], NAMES[0], *more
+        )
+        sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        assert sans.get_values_for_type(x509.DNSName) == [NAMES[0]]
+        assert f"{certificate.serial_number:040x}" in server.revoked(), "which is the last thing that each of them does"

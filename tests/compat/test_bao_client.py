@@ -25,7 +25,7 @@ def client(address: str, home: Path) -> TransitServer:
 
     def run(*arguments: str, status: int = 0, token: str = "", stdin: str = "") -> subprocess.CompletedProcess[str]:
         extra = {"VAULT_ADDR": address} | ({"VAULT_TOKEN": token} if token else {})
-        answer = subprocess.run(
+        result = subprocess.run(
             [BAO, *arguments],
             input=stdin,
             capture_output=True,
@@ -34,10 +34,10 @@ def client(address: str, home: Path) -> TransitServer:
             check=False,
             env=clean_environment(home, extra),
         )
-        assert answer.returncode == status, (
-            f"bao {' '.join(arguments)}: {answer.returncode}\n{answer.stdout}{answer.stderr}"
+        assert result.returncode == status, (
+            f"bao {' '.join(arguments)}: {result.returncode}\n{result.stdout}{result.stderr}"
         )
-        return answer
+        return result
 
     return run
 
@@ -76,7 +76,7 @@ def test_userpass_login_returns_a_token(bao: TransitServer, unique: Unique) -> N
     mount = unique("cli-userpass")
     bao("auth", "enable", f"-path={mount}", "userpass")
     bao("write", f"auth/{mount}/users/ada", "password=a password", "policies=default")
-    answer = as_json(
+    response = as_json(
         bao(
             "login",
             "-method=userpass",
@@ -87,7 +87,7 @@ def test_userpass_login_returns_a_token(bao: TransitServer, unique: Unique) -> N
             token="",
         )
     )
-    assert answer["auth"]["metadata"] == {"username": "ada"}
+    assert response["auth"]["metadata"] == {"username": "ada"}
     assert as_json(bao("token", "lookup", "-format=json", token=""))["data"]["display_name"] == f"{mount}-ada"
     bao("login", "-method=userpass", f"-path={mount}", "username=ada", "password=wrong", token="", status=2)
     assert f"{mount}/" in as_json(bao("auth", "list", "-format=json"))
@@ -137,14 +137,14 @@ def test_kv1_and_generic_commands_manage_secrets(bao: TransitServer, unique: Uni
 
 
 def test_token_commands_manage_a_token(bao: TransitServer) -> None:
-    made = as_json(bao("token", "create", "-policy=default", "-ttl=1h", "-format=json"))["auth"]
-    assert as_json(bao("token", "lookup", "-format=json", made["client_token"]))["data"]["policies"] == ["default"]
-    assert as_json(bao("token", "lookup", "-format=json", "-accessor", made["accessor"]))["data"]["id"] == ""
-    renewed = as_json(bao("token", "renew", "-increment=10m", "-format=json", token=made["client_token"]))["auth"]
+    auth = as_json(bao("token", "create", "-policy=default", "-ttl=1h", "-format=json"))["auth"]
+    assert as_json(bao("token", "lookup", "-format=json", auth["client_token"]))["data"]["policies"] == ["default"]
+    assert as_json(bao("token", "lookup", "-format=json", "-accessor", auth["accessor"]))["data"]["id"] == ""
+    renewed = as_json(bao("token", "renew", "-increment=10m", "-format=json", token=auth["client_token"]))["auth"]
     assert renewed["lease_duration"] == 600
-    assert bao("token", "capabilities", made["client_token"], "sys/mounts").stdout.strip() == "deny"
-    bao("token", "revoke", made["client_token"])
-    bao("token", "lookup", made["client_token"], status=2)
+    assert bao("token", "capabilities", auth["client_token"], "sys/mounts").stdout.strip() == "deny"
+    bao("token", "revoke", auth["client_token"])
+    bao("token", "lookup", auth["client_token"], status=2)
 
 
 def test_policy_commands_write_read_list_and_delete(bao: TransitServer, unique: Unique, tmp_path: Path) -> None:
@@ -194,22 +194,22 @@ def test_operator_commands_initialize_unseal_and_seal(tmp_path: Path) -> None:
     with running_production(tmp_path) as server:
         run = client(server.address, tmp_path)
         run("status", status=2)
-        made = as_json(run("operator", "init", "-key-shares=3", "-key-threshold=2", "-format=json"))
-        assert len(made["unseal_keys_b64"]) == 3
-        run("operator", "unseal", made["unseal_keys_b64"][0])
+        init = as_json(run("operator", "init", "-key-shares=3", "-key-threshold=2", "-format=json"))
+        assert len(init["unseal_keys_b64"]) == 3
+        run("operator", "unseal", init["unseal_keys_b64"][0])
         run("status", status=2)
-        run("operator", "unseal", made["unseal_keys_b64"][2])
+        run("operator", "unseal", init["unseal_keys_b64"][2])
         run("status")
-        run("token", "lookup", token=made["root_token"])
-        run("operator", "seal", token=made["root_token"])
+        run("token", "lookup", token=init["root_token"])
+        run("operator", "seal", token=init["root_token"])
         run("status", status=2)
 
 
 def test_data_survives_a_restart(tmp_path: Path) -> None:
     with running_production(tmp_path) as server:
         run = client(server.address, tmp_path)
-        made = as_json(run("operator", "init", "-key-shares=1", "-key-threshold=1", "-format=json"))
-        share, token = made["unseal_keys_b64"][0], made["root_token"]
+        init = as_json(run("operator", "init", "-key-shares=1", "-key-threshold=1", "-format=json"))
+        share, token = init["unseal_keys_b64"][0], init["root_token"]
         run("operator", "unseal", share)
         run("secrets", "enable", "-path=kept", "-version=2", "kv", token=token)
         run("kv", "put", "-mount=kept", "a/b", "x=1", token=token)

@@ -79,7 +79,7 @@ def replay(area: str, report: Path, *server: str, launcher: Sequence[str | Path]
         running_slapd() if area.startswith("ldap-") else nullcontext() as directory,
         running_postgres() if area == "database" else nullcontext() as database,
     ):
-        answer = subprocess.run(
+        result = subprocess.run(
             [
                 sys.executable,
                 *launcher,
@@ -103,16 +103,16 @@ def replay(area: str, report: Path, *server: str, launcher: Sequence[str | Path]
             check=False,
             env=clean_environment(report.parent),
         )
-    printed = answer.stdout + answer.stderr
+    printed = result.stdout + result.stderr
     assert report.exists(), f"the runner could not run {area}:\n{printed[-3000:]}"
-    found: dict[str, list[str]] = json.loads(report.read_text())
-    assert found, f"no scenario of {area} was run:\n{printed}"
+    reported: dict[str, list[str]] = json.loads(report.read_text())
+    assert reported, f"no scenario of {area} was run:\n{printed}"
     listed = {scenario for scenario in known("Every server") if scenario.startswith(f"{area}/")}
     if report.stem == "standby":
         listed |= {scenario for scenario in known("A standby") if scenario.startswith(f"{area}/")}
     if launcher:
         listed |= {scenario for scenario in known("In a namespace") if scenario.startswith(f"{area}/")}
-    lines = [f"{scenario}: {difference}" for scenario, differences in found.items() for difference in differences]
+    lines = [f"{scenario}: {difference}" for scenario, differences in reported.items() for difference in differences]
     excused = {entry: [line for line in lines if line.startswith((f"{entry}:", f"{entry} "))] for entry in listed}
     unexpected = [line for line in lines if not any(line in known_lines for known_lines in excused.values())]
     assert not unexpected, "not as recorded:\n" + "\n".join(unexpected[:40])

@@ -75,8 +75,8 @@ def test_wrong_token_is_not_authenticated(open_client: Open) -> None:
 
 
 def test_token_logs_in_and_is_renewed_and_revoked(root: hvac.Client, open_client: Open, policy: str) -> None:
-    made = root.auth.token.create(policies=[policy], ttl="1h", renewable=True, meta={"team": "blue"})
-    client = open_client(made["auth"]["client_token"])
+    created = root.auth.token.create(policies=[policy], ttl="1h", renewable=True, meta={"team": "blue"})
+    client = open_client(created["auth"]["client_token"])
     assert client.is_authenticated()
     itself = client.auth.token.lookup_self()["data"]
     assert itself["policies"] == sorted(["default", policy])
@@ -91,27 +91,27 @@ def test_token_logs_in_and_is_renewed_and_revoked(root: hvac.Client, open_client
 
 
 def test_token_is_managed_by_its_accessor(root: hvac.Client, open_client: Open) -> None:
-    made = root.auth.token.create(policies=["default"], ttl="10m")["auth"]
-    assert root.auth.token.lookup_accessor(made["accessor"])["data"]["id"] == ""
-    root.auth.token.revoke_accessor(made["accessor"])
-    assert not open_client(made["client_token"]).is_authenticated()
+    auth = root.auth.token.create(policies=["default"], ttl="10m")["auth"]
+    assert root.auth.token.lookup_accessor(auth["accessor"])["data"]["id"] == ""
+    root.auth.token.revoke_accessor(auth["accessor"])
+    assert not open_client(auth["client_token"]).is_authenticated()
 
 
 def test_token_is_created_from_a_role(root: hvac.Client, unique: Unique) -> None:
     role = unique("role")
     root.auth.token.create_or_update_role(role, allowed_policies=["default"], orphan=True, path_suffix="svc")
     assert role in root.auth.token.list_roles()["data"]["keys"]
-    made = root.auth.token.create(role_name=role, policies=["default"])["auth"]
-    found = root.auth.token.lookup(made["client_token"])["data"]
-    assert found["orphan"] is True
-    assert found["role"] == role
+    auth = root.auth.token.create(role_name=role, policies=["default"])["auth"]
+    token_data = root.auth.token.lookup(auth["client_token"])["data"]
+    assert token_data["orphan"] is True
+    assert token_data["role"] == role
     root.auth.token.delete_role(role)
 
 
 def test_batch_token_is_issued(root: hvac.Client, open_client: Open, kv2: str, policy: str) -> None:
-    made = root.auth.token.create(policies=[policy], type="batch", ttl="10m")["auth"]
-    assert made["accessor"] == ""
-    client = open_client(made["client_token"])
+    auth = root.auth.token.create(policies=[policy], type="batch", ttl="10m")["auth"]
+    assert auth["accessor"] == ""
+    client = open_client(auth["client_token"])
     client.secrets.kv.v2.create_or_update_secret("team/a", {"x": "1"}, mount_point=kv2)
     assert client.auth.token.lookup_self()["data"]["type"] == "batch"
 
@@ -124,10 +124,10 @@ def test_userpass_user_logs_in_renews_and_changes_the_password(
     )
     assert root.auth.userpass.list_user(mount_point=userpass)["data"]["keys"] == ["ada"]
     client = open_client(None)
-    answer = client.auth.userpass.login("ada", "one long password", mount_point=userpass)
-    assert client.token == answer["auth"]["client_token"]
-    assert answer["auth"]["metadata"] == {"username": "ada"}
-    assert answer["auth"]["lease_duration"] == 1200
+    response = client.auth.userpass.login("ada", "one long password", mount_point=userpass)
+    assert client.token == response["auth"]["client_token"]
+    assert response["auth"]["metadata"] == {"username": "ada"}
+    assert response["auth"]["lease_duration"] == 1200
     assert client.auth.token.renew_self()["auth"]["renewable"] is True
     assert client.auth.token.lookup_self()["data"]["display_name"] == f"{userpass}-ada"
     root.auth.userpass.update_password_on_user("ada", password="another password", mount_point=userpass)
@@ -200,9 +200,9 @@ def test_kv2_secrets_are_listed(root: hvac.Client, kv2: str) -> None:
 def test_kv1_stores_secrets(root: hvac.Client, kv1: str) -> None:
     kv = root.secrets.kv.v1
     kv.create_or_update_secret("app/db", {"user": "app", "deep": {"list": [1, 2.5, None, True, "é"]}}, mount_point=kv1)
-    answer = kv.read_secret("app/db", mount_point=kv1)
-    assert answer["data"] == {"user": "app", "deep": {"list": [1, 2.5, None, True, "é"]}}
-    assert answer["lease_duration"] == 2764800
+    response = kv.read_secret("app/db", mount_point=kv1)
+    assert response["data"] == {"user": "app", "deep": {"list": [1, 2.5, None, True, "é"]}}
+    assert response["lease_duration"] == 2764800
     assert kv.list_secrets("app", mount_point=kv1)["data"]["keys"] == ["db"]
     kv.delete_secret("app/db", mount_point=kv1)
     with pytest.raises(errors.InvalidPath):
@@ -250,10 +250,10 @@ def test_transit_encrypts_and_decrypts(root: hvac.Client, transit: str) -> None:
     assert [one["plaintext"] for one in opened] == [text, "aGk="]
     with pytest.raises(errors.InvalidRequest):
         keys.decrypt_data("new", batch_input=[*sealed, {"ciphertext": "vault:v1:AAAA"}], mount_point=transit)
-    made = keys.generate_data_key("new", key_type="plaintext", bits=512, mount_point=transit)["data"]
-    assert len(base64.b64decode(made["plaintext"])) == 64
-    opened = keys.decrypt_data("new", ciphertext=made["ciphertext"], mount_point=transit)
-    assert opened["data"]["plaintext"] == made["plaintext"]
+    data_key = keys.generate_data_key("new", key_type="plaintext", bits=512, mount_point=transit)["data"]
+    assert len(base64.b64decode(data_key["plaintext"])) == 64
+    opened = keys.decrypt_data("new", ciphertext=data_key["ciphertext"], mount_point=transit)
+    assert opened["data"]["plaintext"] == data_key["plaintext"]
 
 
 def test_transit_encrypts_with_derived_and_convergent_keys(root: hvac.Client, transit: str) -> None:
@@ -272,9 +272,9 @@ def test_transit_signs_and_verifies(root: hvac.Client, transit: str, kind: str) 
     keys = root.secrets.transit
     keys.create_key("s", key_type=kind, mount_point=transit)
     how = {"hash_algorithm": "sha2-512", "marshaling_algorithm": "asn1", "mount_point": transit}
-    made = keys.sign_data("s", hash_input="aGk=", **how)["data"]["signature"]
-    assert keys.verify_signed_data("s", hash_input="aGk=", signature=made, **how)["data"]["valid"] is True
-    assert keys.verify_signed_data("s", hash_input="aG8=", signature=made, **how)["data"]["valid"] is False
+    signature = keys.sign_data("s", hash_input="aGk=", **how)["data"]["signature"]
+    assert keys.verify_signed_data("s", hash_input="aGk=", signature=signature, **how)["data"]["valid"] is True
+    assert keys.verify_signed_data("s", hash_input="aG8=", signature=signature, **how)["data"]["valid"] is False
     batch = keys.sign_data("s", batch_input=[{"input": "aGk="}], mount_point=transit)["data"]["batch_results"]
     assert batch[0]["signature"].startswith("vault:v1:")
 
@@ -282,13 +282,13 @@ def test_transit_signs_and_verifies(root: hvac.Client, transit: str, kind: str) 
 def test_transit_generates_hmacs_hashes_and_random_bytes(root: hvac.Client, transit: str) -> None:
     keys = root.secrets.transit
     keys.create_key("k", mount_point=transit)
-    made = keys.generate_hmac("k", hash_input="aGk=", algorithm="sha2-384", mount_point=transit)["data"]["hmac"]
-    checked = keys.verify_signed_data("k", hash_input="aGk=", hmac=made, hash_algorithm="sha2-384", mount_point=transit)
+    hmac = keys.generate_hmac("k", hash_input="aGk=", algorithm="sha2-384", mount_point=transit)["data"]["hmac"]
+    checked = keys.verify_signed_data("k", hash_input="aGk=", hmac=hmac, hash_algorithm="sha2-384", mount_point=transit)
     assert checked["data"]["valid"] is True
     hashed = keys.hash_data("aGk=", algorithm="sha2-256", output_format="hex", mount_point=transit)
     assert hashed["data"]["sum"] == hashlib.sha256(b"hi").hexdigest()
-    found = keys.generate_random_bytes(n_bytes=16, output_format="hex", mount_point=transit)
-    assert len(found["data"]["random_bytes"]) == 32
+    random_bytes = keys.generate_random_bytes(n_bytes=16, output_format="hex", mount_point=transit)
+    assert len(random_bytes["data"]["random_bytes"]) == 32
 
 
 def test_generic_calls_read_write_list_and_delete(root: hvac.Client, kv1: str) -> None:
@@ -314,9 +314,9 @@ def test_policies_are_managed(root: hvac.Client, open_client: Open, kv2: str, po
         with pytest.raises(errors.Forbidden):
             attempt()
     wanted = [f"{kv2}/data/team/mine", "sys/seal"]
-    found = root.sys.get_capabilities(wanted, token=client.token)["data"]
-    assert found[wanted[0]] == ["create", "read", "update"]
-    assert found[wanted[1]] == ["deny"]
+    capabilities = root.sys.get_capabilities(wanted, token=client.token)["data"]
+    assert capabilities[wanted[0]] == ["create", "read", "update"]
+    assert capabilities[wanted[1]] == ["deny"]
 
 
 def test_lease_is_revoked_by_id(root: hvac.Client, open_client: Open, userpass: str) -> None:

@@ -23,16 +23,16 @@ def test_approle_login_succeeds(root: hvac.Client, open_client: Open, approle: s
     roles.create_or_update_approle("web", token_policies=["default"], token_ttl="20m", mount_point=approle)
     assert roles.list_roles(mount_point=approle)["data"]["keys"] == ["web"]
     role_id = roles.read_role_id("web", mount_point=approle)["data"]["role_id"]
-    made = roles.generate_secret_id("web", metadata={"host": "h1"}, mount_point=approle)["data"]
+    secret = roles.generate_secret_id("web", metadata={"host": "h1"}, mount_point=approle)["data"]
     client = open_client(None)
-    answer = client.auth.approle.login(role_id, made["secret_id"], mount_point=approle)["auth"]
-    assert answer["metadata"] == {"role_name": "web", "host": "h1"}
+    auth = client.auth.approle.login(role_id, secret["secret_id"], mount_point=approle)["auth"]
+    assert auth["metadata"] == {"role_name": "web", "host": "h1"}
     assert client.auth.token.renew_self()["auth"]["lease_duration"] == 1200
-    seen = roles.read_secret_id("web", made["secret_id"], mount_point=approle)["data"]
-    assert seen["secret_id_accessor"] == made["secret_id_accessor"]
-    roles.destroy_secret_id_accessor("web", made["secret_id_accessor"], mount_point=approle)
+    seen = roles.read_secret_id("web", secret["secret_id"], mount_point=approle)["data"]
+    assert seen["secret_id_accessor"] == secret["secret_id_accessor"]
+    roles.destroy_secret_id_accessor("web", secret["secret_id_accessor"], mount_point=approle)
     with pytest.raises(errors.InvalidRequest, match="invalid role or secret ID"):
-        client.auth.approle.login(role_id, made["secret_id"], mount_point=approle)
+        client.auth.approle.login(role_id, secret["secret_id"], mount_point=approle)
 
 
 def test_a_wrapped_secret_id_is_unwrapped_once(root: hvac.Client, open_client: Open, approle: str) -> None:

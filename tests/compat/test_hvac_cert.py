@@ -57,8 +57,8 @@ def test_client_certificate_logs_in_and_renews(tmp_path: Path) -> None:
 
         standby = f"https://127.0.0.1:{cluster.tls_port}"
         client = hvac.Client(url=standby, verify=str(tmp_path / "ca.pem"), cert=ann)
-        answer = client.auth.cert.login(cert_pem=ann[0], key_pem=ann[1])["auth"]
-        assert (answer["metadata"]["common_name"], answer["policies"]) == ("ann", ["default", "dev"])
+        auth = client.auth.cert.login(cert_pem=ann[0], key_pem=ann[1])["auth"]
+        assert (auth["metadata"]["common_name"], auth["policies"]) == ("ann", ["default", "dev"])
         assert client.auth.token.renew_self()["auth"]["lease_duration"] == 600
         with pytest.raises(errors.InvalidRequest, match="no client certificate found"):
             hvac.Client(url=cluster.leader().address, token=client.token).auth.token.renew_self()

@@ -42,8 +42,8 @@ def test_hvac_configures_kubernetes_auth_and_logs_in(
         assert root.auth.kubernetes.read_role("web", mount_point=mount)["token_ttl"] == 600
         assert root.auth.kubernetes.list_roles(mount_point=mount)["keys"] == ["web"]
         client = open_client(None)
-        made = client.auth.kubernetes.login("web", cluster.token(), mount_point=mount)["auth"]
-        assert (made["metadata"]["service_account_namespace"], made["lease_duration"]) == ("prod", 600)
+        auth = client.auth.kubernetes.login("web", cluster.token(), mount_point=mount)["auth"]
+        assert (auth["metadata"]["service_account_namespace"], auth["lease_duration"]) == ("prod", 600)
         assert client.auth.token.lookup_self()["data"]["display_name"] == f"{mount}-prod-web"
         assert client.auth.token.renew_self()["auth"]["renewable"]
         with pytest.raises(errors.Forbidden):
@@ -65,8 +65,8 @@ def test_hvac_configures_github_auth_and_logs_in(
         assert root.auth.github.read_team_mapping("dev-ops", mount_point=mount)["data"]["value"] == "default,ops"
         assert root.auth.github.read_user_mapping("ann", mount_point=mount)["data"]["value"] == "ann"
         client, token = open_client(None), github.token("ann", ["acme"], {"acme": ["Dev Ops"]})
-        made = client.auth.github.login(token, mount_point=mount)["auth"]
-        assert (made["policies"], made["lease_duration"]) == (["ann", "default", "ops"], 600)
+        auth = client.auth.github.login(token, mount_point=mount)["auth"]
+        assert (auth["policies"], auth["lease_duration"]) == (["ann", "default", "ops"], 600)
         assert client.auth.token.renew_self()["auth"]["lease_duration"] == 600
         with pytest.raises(errors.Forbidden):
             open_client(None).auth.github.login(github.token("eve", ["other"]), mount_point=mount)
@@ -101,8 +101,8 @@ def test_hvac_configures_aws_auth_and_logs_in(
     root.auth.aws.create_role("dev", bound_iam_principal_arn=arn, ttl="10m", policies=["default"], mount_point=mount)
     client = open_client(None)
     keys = {"access_key": ann.access_key, "secret_key": ann.secret_key, "role": "dev", "mount_point": mount}
-    made = client.auth.aws.iam_login(header_value="vault.test", **keys)["auth"]
-    assert (made["metadata"]["account_id"], made["lease_duration"]) == ("123456789012", 600)
+    auth = client.auth.aws.iam_login(header_value="vault.test", **keys)["auth"]
+    assert (auth["metadata"]["account_id"], auth["lease_duration"]) == ("123456789012", 600)
     assert client.auth.token.renew_self()["auth"]["lease_duration"] == 600
     with pytest.raises(errors.InvalidRequest, match="another server"):
         open_client(None).auth.aws.iam_login(header_value="other.test", **keys)
@@ -126,13 +126,13 @@ def test_aws_credentials_work_until_their_lease_is_revoked(
     policy = {"Statement": {"Effect": "Allow", "Action": "iam:ListGroups", "Resource": "*"}, "Version": "2012-10-17"}
     engine.create_or_update_role("groups", "iam_user", policy_document=policy, iam_tags={"team": "a"}, **at)
     assert engine.list_roles(**at)["data"]["keys"] == ["groups"]
-    made = engine.generate_credentials("groups", **at)
-    assert (made["lease_duration"], made["renewable"]) == (3600, True)
-    keys = AWSKeys(made["data"]["access_key"], made["data"]["secret_key"])
+    credentials = engine.generate_credentials("groups", **at)
+    assert (credentials["lease_duration"], credentials["renewable"]) == (3600, True)
+    keys = AWSKeys(credentials["data"]["access_key"], credentials["data"]["secret_key"])
     aws.call("iam", "ListGroups", keys)
     with pytest.raises(HTTPError):
         aws.call("iam", "ListUsers", keys)
-    root.write("sys/leases/revoke", lease_id=made["lease_id"], sync=True)
+    root.write("sys/leases/revoke", lease_id=credentials["lease_id"], sync=True)
     with pytest.raises(HTTPError):
         aws.call("iam", "ListGroups", keys)
     engine.create_or_update_role("session", "assumed_role", role_arns=[ROLE], **at)

@@ -38,19 +38,19 @@ def test_hvac_manages_database_connections_roles_and_credentials(
 
     database.create_role("app", "pg", [CREATION], default_ttl="10m", max_ttl="1h", mount_point=mount)
     assert database.read_role("app", mount_point=mount)["data"]["default_ttl"] == 600
-    made = database.generate_credentials("app", mount_point=mount)
-    assert logs_in(postgres, made["data"])
+    credentials = database.generate_credentials("app", mount_point=mount)
+    assert logs_in(postgres, credentials["data"])
 
-    user = made["data"]["username"]
+    user = credentials["data"]["username"]
     database.create_static_role("fixed", "pg", user, [ROTATION], 3600, mount_point=mount)
-    assert not logs_in(postgres, made["data"])
+    assert not logs_in(postgres, credentials["data"])
     first = database.get_static_credentials("fixed", mount_point=mount)["data"]
     database.rotate_static_role_credentials("fixed", mount_point=mount)
     assert not logs_in(postgres, first)
     assert logs_in(postgres, database.get_static_credentials("fixed", mount_point=mount)["data"])
     database.delete_static_role("fixed", mount_point=mount)
 
-    root.sys.revoke_lease(made["lease_id"])
+    root.sys.revoke_lease(credentials["lease_id"])
     database.reset_connection("pg", mount_point=mount)
     database.delete_connection("pg", mount_point=mount)
     with pytest.raises(errors.InvalidRequest, match="failed to find entry"):

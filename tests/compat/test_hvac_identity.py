@@ -33,22 +33,22 @@ def accessor(root: hvac.Client, mount: str) -> str:
 
 def test_hvac_manages_entities_and_aliases(root: hvac.Client, unique: Unique, people: str) -> None:
     identity, name = root.secrets.identity, unique("entity")
-    made = identity.create_or_update_entity(name=name, metadata={"team": "red"}, policies=["p"])["data"]["id"]
+    entity_id = identity.create_or_update_entity(name=name, metadata={"team": "red"}, policies=["p"])["data"]["id"]
     identity.create_or_update_entity_by_name(name=name, metadata={"team": "blue"})
-    assert identity.read_entity(made)["data"]["metadata"] == {"team": "blue"}
-    identity.update_entity(made, policies=["q"])
+    assert identity.read_entity(entity_id)["data"]["metadata"] == {"team": "blue"}
+    identity.update_entity(entity_id, policies=["q"])
     assert identity.read_entity_by_name(name)["data"]["policies"] == ["q"]
-    assert made in identity.list_entities()["data"]["keys"]
+    assert entity_id in identity.list_entities()["data"]["keys"]
     assert name in identity.list_entities_by_name(method="GET")["data"]["keys"]
-    where = {"canonical_id": made, "mount_accessor": accessor(root, people)}
+    where = {"canonical_id": entity_id, "mount_accessor": accessor(root, people)}
     alias = identity.create_or_update_entity_alias(name="ann", **where)["data"]["id"]
     identity.update_entity_alias(alias, name="anna", **where)
     assert identity.read_entity_alias(alias)["data"]["name"] == "anna"
     assert alias in identity.list_entity_aliases()["data"]["keys"]
-    found = identity.lookup_entity(alias_name="anna", alias_mount_accessor=where["mount_accessor"])
-    assert found["data"]["id"] == made
+    lookup = identity.lookup_entity(alias_name="anna", alias_mount_accessor=where["mount_accessor"])
+    assert lookup["data"]["id"] == entity_id
     other = identity.create_or_update_entity(name=unique("entity"))["data"]["id"]
-    identity.merge_entities(from_entity_ids=[made], to_entity_id=other)
+    identity.merge_entities(from_entity_ids=[entity_id], to_entity_id=other)
     assert identity.read_entity(other)["data"]["aliases"][0]["id"] == alias
     identity.delete_entity_alias(alias)
     identity.delete_entity(other)
@@ -115,13 +115,13 @@ def test_login_completes_with_totp_mfa(
     entity = ann.auth.userpass.login("ann", "pw", mount_point=people)["auth"]["entity_id"]
     method = root.write_data("identity/mfa/method/totp", data={"issuer": "x", "method_name": unique("phone")})
     both = {"method_id": method["data"]["method_id"], "entity_id": entity}
-    made = root.write_data("identity/mfa/method/totp/admin-generate", data=both)
-    app = Authenticator(made["data"]["url"], time.time)
+    enrollment = root.write_data("identity/mfa/method/totp/admin-generate", data=both)
+    app = Authenticator(enrollment["data"]["url"], time.time)
     enforced = {"mfa_method_ids": [both["method_id"]], "auth_method_accessors": [accessor(root, people)]}
     root.write_data(f"identity/mfa/login-enforcement/{people}", data=enforced)
-    answer = ann.auth.userpass.login("ann", "pw", use_token=False, mount_point=people)
-    asked = {"mfa_request_id": answer["auth"]["mfa_requirement"]["mfa_request_id"]}
-    asked["mfa_payload"] = {both["method_id"]: [app.passcode()]}
-    ann.token = ann.adapter.post("/v1/sys/mfa/validate", json=asked)["auth"]["client_token"]
+    response = ann.auth.userpass.login("ann", "pw", use_token=False, mount_point=people)
+    mfa_request = {"mfa_request_id": response["auth"]["mfa_requirement"]["mfa_request_id"]}
+    mfa_request["mfa_payload"] = {both["method_id"]: [app.passcode()]}
+    ann.token = ann.adapter.post("/v1/sys/mfa/validate", json=mfa_request)["auth"]["client_token"]
     assert ann.lookup_token()["data"]["entity_id"] == entity
     root.delete(f"identity/mfa/login-enforcement/{people}")

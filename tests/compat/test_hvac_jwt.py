@@ -38,8 +38,8 @@ def test_hvac_configures_jwt_auth_and_logs_in(
     assert methods.read_role("ci", path=mount)["data"]["role_type"] == "jwt"
     assert methods.list_roles(path=mount)["data"]["keys"] == ["ci"]
     client = open_client(None)
-    answer = client.auth.jwt.jwt_login("ci", provider.sign(), path=mount)["auth"]
-    assert (answer["metadata"], answer["lease_duration"]) == ({"role": "ci"}, 300)
+    auth = client.auth.jwt.jwt_login("ci", provider.sign(), path=mount)["auth"]
+    assert (auth["metadata"], auth["lease_duration"]) == ({"role": "ci"}, 300)
     assert client.auth.token.lookup_self()["data"]["display_name"] == f"{mount}-ann"
     with pytest.raises(errors.InvalidRequest, match="audience"):
         client.auth.jwt.jwt_login("ci", provider.sign(aud="another"), path=mount)
@@ -63,7 +63,7 @@ def test_hvac_configures_oidc_auth_and_logs_in(
     url = client.auth.oidc.oidc_authorization_url_request("people", BACK, path=mount)["data"]["auth_url"]
     nonce = parse_qs(urlsplit(url).query)["nonce"][0]
     back = provider.browse(url)
-    answer = client.auth.oidc.oidc_callback(back["state"], nonce, back["code"], path=mount)["auth"]
-    assert open_client(answer["client_token"]).is_authenticated()
+    auth = client.auth.oidc.oidc_callback(back["state"], nonce, back["code"], path=mount)["auth"]
+    assert open_client(auth["client_token"]).is_authenticated()
     with pytest.raises(errors.InvalidRequest, match="Expired or missing OAuth state"):
         client.auth.oidc.oidc_callback(back["state"], nonce, back["code"], path=mount)

@@ -37,8 +37,8 @@ def test_hvac_manages_ldap_users_and_groups(root: hvac.Client, open_client: Open
     assert root.auth.ldap.list_groups(mount_point=ldap)["data"]["keys"] == ["ops"]
     assert root.auth.ldap.read_user("ann.uid", mount_point=ldap)["data"] == {"groups": "extra", "policies": ["mine"]}
     client = open_client(None)
-    answer = client.auth.ldap.login("ann.uid", "ann-pw", mount_point=ldap)["auth"]
-    assert answer["policies"] == ["default", "mine", "ops"]
+    auth = client.auth.ldap.login("ann.uid", "ann-pw", mount_point=ldap)["auth"]
+    assert auth["policies"] == ["default", "mine", "ops"]
     assert client.auth.token.renew_self()["auth"]["lease_duration"] == 600
     root.auth.ldap.delete_group("ops", mount_point=ldap)
     with pytest.raises((errors.InvalidRequest, errors.InternalServerError), match="policies have changed"):
@@ -48,11 +48,11 @@ def test_hvac_manages_ldap_users_and_groups(root: hvac.Client, open_client: Open
 def test_ldap_groups_map_to_external_groups(root: hvac.Client, open_client: Open, ldap: str) -> None:
     accessor = root.sys.list_auth_methods()["data"][f"{ldap}/"]["accessor"]
     identity = root.secrets.identity
-    made = identity.create_or_update_group(f"{ldap}-dev", group_type="external", policies=["dev-of-identity"])
-    identity.create_or_update_group_alias("dev", mount_accessor=accessor, canonical_id=made["data"]["id"])
+    group = identity.create_or_update_group(f"{ldap}-dev", group_type="external", policies=["dev-of-identity"])
+    identity.create_or_update_group_alias("dev", mount_accessor=accessor, canonical_id=group["data"]["id"])
     for name, policies in (("bob", ["dev-of-identity"]), ("eve", None)):
-        answer = open_client(None).auth.ldap.login(f"{name}.uid", f"{name}-pw", mount_point=ldap)["auth"]
-        assert answer.get("identity_policies") == policies
+        auth = open_client(None).auth.ldap.login(f"{name}.uid", f"{name}-pw", mount_point=ldap)["auth"]
+        assert auth.get("identity_policies") == policies
 
 
 def test_five_wrong_passwords_lock_out_a_user(open_client: Open, ldap: str) -> None:

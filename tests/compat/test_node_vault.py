@@ -42,16 +42,16 @@ def program() -> Path:
         for source in SOURCES.iterdir():
             shutil.copy(source, CACHE)
         if not installed.exists() or installed.read_bytes() != wanted:
-            answer = run(NPM, "ci", "--no-audit", "--no-fund", "--ignore-scripts", cwd=CACHE)
-            if answer.returncode:
-                pytest.skip(f"npm COULD NOT INSTALL node-vault, the Node client was not tried: {answer.stderr[-500:]}")
+            result = run(NPM, "ci", "--no-audit", "--no-fund", "--ignore-scripts", cwd=CACHE)
+            if result.returncode:
+                pytest.skip(f"npm COULD NOT INSTALL node-vault, the Node client was not tried: {result.stderr[-500:]}")
             installed.write_bytes(wanted)
     return CACHE / "program.mjs"
 
 
 @pytest.mark.timeout(150)
 def test_node_vault_client_passes_all_checks(program: Path, dev_server: Server, unique: Callable[[str], str]) -> None:
-    answer = run(
+    result = run(
         str(NODE),
         str(program),
         cwd=CACHE,
@@ -59,5 +59,5 @@ def test_node_vault_client_passes_all_checks(program: Path, dev_server: Server, 
         PROGRAM_TOKEN=dev_server.token,
         PROGRAM_NAME=f"{unique('node')}-{os.getpid()}",
     )
-    assert answer.returncode == 0, answer.stdout + answer.stderr
-    assert answer.stdout.count("ok: ") == 9
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert result.stdout.count("ok: ") == 9

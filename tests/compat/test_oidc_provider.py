@@ -54,16 +54,16 @@ def ann(root: hvac.Client, dev_server: Server, unique: Callable[[str], str]) -> 
 
 def page(user: hvac.Client, location: str) -> str:
     """Authorize as the login page does for a logged-in user, and return the redirect URL."""
-    asked = {name: values[0] for name, values in parse_qs(urlsplit(location).query).items()}
+    parameters = {name: values[0] for name, values in parse_qs(urlsplit(location).query).items()}
     provider = urlsplit(location).path.split("/")[-2]
-    answer = requests.get(
+    response = requests.get(
         f"{user.url}/v1/{OIDC}/provider/{provider}/authorize",
-        params=asked,
+        params=parameters,
         headers={"X-Vault-Token": user.token},
         timeout=30,
     )
-    assert answer.status_code == 200, answer.text
-    return f"{asked['redirect_uri']}?code={answer.json()['code']}&state={answer.json()['state']}"
+    assert response.status_code == 200, response.text
+    return f"{parameters['redirect_uri']}?code={response.json()['code']}&state={response.json()['state']}"
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES384", "EdDSA"])
@@ -97,11 +97,11 @@ def test_a_user_logs_in_through_the_oidc_provider(
     sent = browser.get("/login", base_url=HOME)
     assert sent.status_code == 302
     back = urlsplit(page(ann, sent.location))
-    answer = browser.get(f"{back.path}?{back.query}", base_url=HOME)
-    assert answer.status_code == 200, answer.text
+    response = browser.get(f"{back.path}?{back.query}", base_url=HOME)
+    assert response.status_code == 200, response.text
     entity = root.secrets.identity.read_entity(ann.auth.token.lookup_self()["data"]["entity_id"])["data"]
-    for told in (answer.json["id_token"], answer.json["userinfo"]):
-        assert told["sub"] == entity["id"]
-        assert told["username"] == entity["name"]
-        assert told["teams"] == []
-    assert answer.json["id_token"]["aud"] == client["client_id"]
+    for claims in (response.json["id_token"], response.json["userinfo"]):
+        assert claims["sub"] == entity["id"]
+        assert claims["username"] == entity["name"]
+        assert claims["teams"] == []
+    assert response.json["id_token"]["aud"] == client["client_id"]

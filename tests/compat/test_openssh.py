@@ -32,8 +32,8 @@ def write(root: hvac.Client, unique: Callable[[str], str]) -> Iterator[Write]:
     root.sys.enable_secrets_engine("ssh", path=mount)
 
     def send(path: str, **fields: Any) -> dict[str, Any]:
-        answer = root.write_data(f"{mount}/{path}", data=fields)
-        return answer["data"] if isinstance(answer, dict) else {}
+        response = root.write_data(f"{mount}/{path}", data=fields)
+        return response["data"] if isinstance(response, dict) else {}
 
     yield send
     root.sys.disable_secrets_engine(mount)
@@ -42,9 +42,9 @@ def write(root: hvac.Client, unique: Callable[[str], str]) -> Iterator[Write]:
 @pytest.fixture
 def folder() -> Iterator[Path]:
     """Provide a directory that the unprivileged user can read, unlike pytest's directories."""
-    with tempfile.TemporaryDirectory(prefix="openssh-") as made:
-        Path(made).chmod(0o755)
-        yield Path(made)
+    with tempfile.TemporaryDirectory(prefix="openssh-") as directory:
+        Path(directory).chmod(0o755)
+        yield Path(directory)
 
 
 def run(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
@@ -52,8 +52,8 @@ def run(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
 
 
 def new_key(path: Path, kind: str) -> str:
-    made = run(str(KEYGEN), "-q", "-t", kind, "-N", "", "-C", "me@home", "-f", path)
-    assert made.returncode == 0, made.stderr
+    result = run(str(KEYGEN), "-q", "-t", kind, "-N", "", "-C", "me@home", "-f", path)
+    assert result.returncode == 0, result.stderr
     return path.with_name(path.name + ".pub").read_text()
 
 
@@ -73,11 +73,11 @@ def test_ssh_keygen_parses_a_signed_certificate(write: Write, folder: Path, auth
             default_critical_options={"force-command": "/bin/date", "verify-required": ""},
             default_extensions={"permit-pty": "", "login@example.com": "ann"},
         )
-        made = write("sign/r", public_key=public, valid_principals="bob,ann", ttl="1h")
-        (folder / "cert.pub").write_text(made["signed_key"])
+        signed = write("sign/r", public_key=public, valid_principals="bob,ann", ttl="1h")
+        (folder / "cert.pub").write_text(signed["signed_key"])
         text = run(str(KEYGEN), "-L", "-f", folder / "cert.pub").stdout
         assert "user certificate" in text
-        assert f"Serial: {int(made['serial_number'], 16)}\n" in text
+        assert f"Serial: {int(signed['serial_number'], 16)}\n" in text
         assert re.search(r'Key ID: "vault-token-[0-9a-f]{64}"', text)
         assert re.search(r"Principals: \n\s+ann\n\s+bob\n", text)
         assert re.search(r"Critical Options: \n\s+force-command /bin/date\n\s+verify-required\n", text)
@@ -106,11 +106,11 @@ def test_openssh_accepts_signed_user_and_host_certificates(write: Write, folder:
     )
 
     def login(principal: str, alias: str) -> str:
-        made = write("issue/user", key_type="ec", valid_principals=principal)
+        issued = write("issue/user", key_type="ec", valid_principals=principal)
         (folder / "user").unlink(missing_ok=True)
         (folder / "user").touch(0o600)
-        (folder / "user").write_text(made["private_key"])
-        (folder / "user-cert.pub").write_text(made["signed_key"])
+        (folder / "user").write_text(issued["private_key"])
+        (folder / "user-cert.pub").write_text(issued["signed_key"])
         options = {
             "ProxyCommand": f"{DROP} -i -e -f {folder}/sshd.conf",
             "HostKeyAlias": alias,
@@ -120,8 +120,8 @@ def test_openssh_accepts_signed_user_and_host_certificates(write: Write, folder:
             "IdentitiesOnly": "yes",
             "BatchMode": "yes",
         }
-        given = [word for name, value in options.items() for word in ("-o", f"{name}={value}")]
-        return run(str(SSH), "-F", "none", *given, f"{USER}@host", "true").stderr
+        option_arguments = [word for name, value in options.items() for word in ("-o", f"{name}={value}")]
+        return run(str(SSH), "-F", "none", *option_arguments, f"{USER}@host", "true").stderr
 
     accepted = login(USER, "h.example.com")
     assert f"Accepted publickey for {USER}" in accepted, accepted

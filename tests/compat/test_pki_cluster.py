@@ -28,8 +28,8 @@ QUESTIONS = int(os.environ.get("STRONGROOM_QUESTIONS", "100"))
 
 def fetched(url: str, body: bytes | None = None) -> bytes:
     request = urllib.request.Request(url, body, {"Content-Type": "application/ocsp-request"} if body else {})
-    with urllib.request.urlopen(request, timeout=60) as answer:
-        return answer.read()
+    with urllib.request.urlopen(request, timeout=60) as response:
+        return response.read()
 
 
 def status_of(address: str, raw: bytes) -> ocsp.OCSPCertStatus:
@@ -59,18 +59,18 @@ def test_a_revocation_is_visible_on_every_node(tmp_path: Path) -> None:
         write(2, "pki/roles/r", allow_any_name=True, key_type="ec", ttl="24h")
         revoked = set()
         for number in range(CERTIFICATES):
-            made = write(number, "pki/issue/r", common_name=f"{number}.test")
-            leaf = x509.load_pem_x509_certificate(made["certificate"].encode())
+            issued = write(number, "pki/issue/r", common_name=f"{number}.test")
+            leaf = x509.load_pem_x509_certificate(issued["certificate"].encode())
             question = ocsp.OCSPRequestBuilder().add_certificate(leaf, issuer, SHA256()).build()
             raw = question.public_bytes(Encoding.DER)
             other = nodes[(number + 1) % len(nodes)].address
             statuses = [status_of(other, raw)]
-            write(number, "pki/revoke", serial_number=made["serial_number"])
+            write(number, "pki/revoke", serial_number=issued["serial_number"])
             statuses.append(status_of(other, raw))
             assert statuses == [ocsp.OCSPCertStatus.GOOD, ocsp.OCSPCertStatus.REVOKED]
             revoked.add(leaf.serial_number)
-            found = x509.load_der_x509_crl(fetched(f"{other}/v1/pki/crl"))
-            assert {each.serial_number for each in found} == revoked
+            crl = x509.load_der_x509_crl(fetched(f"{other}/v1/pki/crl"))
+            assert {each.serial_number for each in crl} == revoked
 
 
 @pytest.mark.timeout(180 + QUESTIONS)
@@ -80,8 +80,8 @@ def test_ocsp_get_request_works_with_any_base64_characters() -> None:
         def write(path: str, **fields: object) -> bytes:
             body, headers = json.dumps(fields).encode(), {"X-Vault-Token": server.token}
             request = urllib.request.Request(f"{server.address}/v1/{path}", body, headers, method="POST")
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return answer.read()
+            with urllib.request.urlopen(request, timeout=60) as response:
+                return response.read()
 
         write("sys/mounts/pki", type="pki")
         write("pki/root/generate/internal", common_name="R", key_type="ec", ttl="700h")

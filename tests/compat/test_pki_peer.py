@@ -45,10 +45,10 @@ def csr(name, names):
 
 async def ours(mounted, path, body):
     try:
-        found = await mounted.body("update", path, {**body, "dry_run": True})
+        response = await mounted.body("update", path, {**body, "dry_run": True})
     except RequestError as error:
         return error.messages[0]
-    return None if found["would_issue"] else found["refusals"][0]["error"]
+    return None if response["would_issue"] else response["refusals"][0]["error"]
 
 
 @pytest.mark.skipif(not BAO.exists(), reason="NO OPENBAO: the rules of roles were compared with nobody's")

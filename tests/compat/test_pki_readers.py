@@ -92,14 +92,14 @@ async def make(folder: Path) -> None:
     issuer = x509.load_der_x509_certificate((await pki.request("read", "ca")).raw.body)
     for number in range(CERTIFICATES):
         await pki.request("update", "roles/r", random_role(source))
-        made = await pki.body("update", "issue/r", random_names(source))
-        leaf = x509.load_pem_x509_certificate(made["certificate"].encode())
+        issued = await pki.body("update", "issue/r", random_names(source))
+        leaf = x509.load_pem_x509_certificate(issued["certificate"].encode())
         if number % 3 == 0:
-            await pki.request("update", "revoke", {"serial_number": made["serial_number"]})
+            await pki.request("update", "revoke", {"serial_number": issued["serial_number"]})
         (folder / f"leaf-{number}.der").write_bytes(encode_der(leaf))
         question = ocsp.OCSPRequestBuilder().add_certificate(leaf, issuer, SHA256()).build()
-        answer = await pki.request("update", "ocsp", body=question.public_bytes(Encoding.DER), data={})
-        (folder / f"ocsp-{number}.der").write_bytes(answer.raw.body)
+        response = await pki.request("update", "ocsp", body=question.public_bytes(Encoding.DER), data={})
+        (folder / f"ocsp-{number}.der").write_bytes(response.raw.body)
     (folder / "root.der").write_bytes(encode_der(issuer))
     (folder / "list.der").write_bytes((await pki.request("read", "crl")).raw.body)
     await store.close()
@@ -118,21 +118,21 @@ async def test_other_x509_implementations_accept_certificates_and_crls(tmp_path)
     run("openssl", "x509", "-inform", "DER", "-in", tmp_path / "root.der", "-out", root)
     run("openssl", "crl", "-inform", "DER", "-in", tmp_path / "list.der", "-out", crl)
     options = ("-x509_strict", "-crl_check", "-CAfile", root, "-CRLfile", crl)
-    told = run("openssl", "verify", *options, *leaves, fails=True)
-    assert told.count(": OK") == len(leaves) - len(leaves[::3]), told[:2000]
-    assert told.count("certificate revoked") == len(leaves[::3]), told[:2000]
-    found: set[str] = set()
+    output = run("openssl", "verify", *options, *leaves, fails=True)
+    assert output.count(": OK") == len(leaves) - len(leaves[::3]), output[:2000]
+    assert output.count("certificate revoked") == len(leaves[::3]), output[:2000]
+    findings: set[str] = set()
     if LINT:
-        told = run(LINT, tmp_path)
-        assert told.startswith(f"{len(leaves)} certificates, {len(leaves[::3])} revoked\n")
-        found |= {line.split()[0] for line in told.splitlines()[1:]}
+        output = run(LINT, tmp_path)
+        assert output.startswith(f"{len(leaves)} certificates, {len(leaves[::3])} revoked\n")
+        findings |= {line.split()[0] for line in output.splitlines()[1:]}
     if PKILINT:
         folder = Path(PKILINT)
         commands = [(folder / "lint_pkix_cert", "lint", path) for path in leaves[::PKILINT_SHARE]]
         commands += [(folder / "lint_crl", "lint", "--type", "crl", "--profile", "PKIX", tmp_path / "list.der")]
         for command in commands:
-            told = run(*command, "-f", "CSV", "-s", "WARNING", fails=True)
-            found |= {line.split(",")[3] for line in told.splitlines()[1:] if line.count(",") >= 3}
-    print(f"{len(leaves)} certificates; findings: {sorted(found)}")
-    assert found <= KNOWN
+            output = run(*command, "-f", "CSV", "-s", "WARNING", fails=True)
+            findings |= {line.split(",")[3] for line in output.splitlines()[1:] if line.count(",") >= 3}
+    print(f"{len(leaves)} certificates; findings: {sorted(findings)}")
+    assert findings <= KNOWN
     assert shutil.which("openssl")

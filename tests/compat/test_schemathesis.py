@@ -104,7 +104,7 @@ def mount_all(server: Server) -> None:
 
 def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None:
     """Run schemathesis, and fail with its report unless it succeeds and the server still responds."""
-    answer = subprocess.run(
+    result = subprocess.run(
         [
             Path(sys.executable).with_name("schemathesis"),
             "run",
@@ -127,7 +127,7 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
         timeout=seconds_max,
         check=False,
     )
-    assert answer.returncode == 0, answer.stdout[-6000:] + answer.stderr[-2000:]
+    assert result.returncode == 0, result.stdout[-6000:] + result.stderr[-2000:]
     assert server.process.poll() is None
     client = hvac.Client(url=server.address, token=server.token)
     assert client.is_authenticated(), "the run took its own token away: add what did to LEFT_OUT"

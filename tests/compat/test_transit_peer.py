@@ -32,8 +32,8 @@ class Side:
         self.client.sys.enable_secrets_engine("transit", path=mount)
 
     def post(self, path: str, **fields: Any) -> Any:
-        answer = self.client.write_data(f"{self.mount}/{path}", data=fields)
-        return answer["data"] if isinstance(answer, dict) else None
+        response = self.client.write_data(f"{self.mount}/{path}", data=fields)
+        return response["data"] if isinstance(response, dict) else None
 
     def get(self, path: str) -> Any:
         return self.client.read(f"{self.mount}/{path}")["data"]
@@ -81,8 +81,8 @@ def importers(dev_server: Server, peer: Server) -> Iterator[dict[str, tuple[Side
 
 def shown(side: Side, name: str) -> Any:
     """Return a key's metadata without the fields that a restore adds. Times are cut to our precision, microseconds."""
-    told = {label: value for label, value in side.get(f"keys/{name}").items() if label != "restore_info"}
-    return json.loads(TIME.sub(lambda time: f"{time[1]}.{time[2]:0<6}Z", json.dumps(told)))
+    metadata = {label: value for label, value in side.get(f"keys/{name}").items() if label != "restore_info"}
+    return json.loads(TIME.sub(lambda time: f"{time[1]}.{time[2]:0<6}Z", json.dumps(metadata)))
 
 
 @pytest.mark.parametrize("kind", [*CIPHERS, "rsa-2048"])
@@ -142,9 +142,9 @@ def test_signatures_interoperate(sides: tuple[Side, Side], kind: str) -> None:
         for form in ("asn1", "jws"):
             for name in HASHES:
                 how = {"hash_algorithm": name, "marshaling_algorithm": form}
-                made = maker.post("sign/k", input=INPUT, **how)["signature"]
-                assert side.post("verify/k", input=INPUT, signature=made, **how)["valid"]
-                assert not side.post("verify/k", input="aGk=", signature=made, **how)["valid"]
+                signature = maker.post("sign/k", input=INPUT, **how)["signature"]
+                assert side.post("verify/k", input=INPUT, signature=signature, **how)["valid"]
+                assert not side.post("verify/k", input="aGk=", signature=signature, **how)["valid"]
     for export in ("signing-key", "public-key", "hmac-key"):
         exported = [side.get(f"export/{export}/k")["keys"]["1"] for side in sides]
         assert exported[0].rstrip("\n") == exported[1].rstrip("\n")
@@ -157,14 +157,14 @@ def test_rsa_schemes_and_salts_interoperate(sides: tuple[Side, Side]) -> None:
     for maker, side in ((one, two), (two, one)):
         for name in HASHES:
             how = {"hash_algorithm": name, "signature_algorithm": "pkcs1v15"}
-            made = maker.post("sign/k", input=INPUT, **how)
-            assert made == side.post("sign/k", input=INPUT, **how)
-            assert side.post("verify/k", input=INPUT, signature=made["signature"], **how)["valid"]
+            signed = maker.post("sign/k", input=INPUT, **how)
+            assert signed == side.post("sign/k", input=INPUT, **how)
+            assert side.post("verify/k", input=INPUT, signature=signed["signature"], **how)["valid"]
         for salt in ("auto", "hash", "0", "-1", "1", "20", "222"):
-            made = maker.post("sign/k", input=INPUT, salt_length=salt)["signature"]
-            for asked in (salt, "auto"):
-                assert side.post("verify/k", input=INPUT, signature=made, salt_length=asked)["valid"]
-            assert not side.post("verify/k", input=INPUT, signature=made, salt_length="21")["valid"]
+            signed = maker.post("sign/k", input=INPUT, salt_length=salt)["signature"]
+            for verify_salt in (salt, "auto"):
+                assert side.post("verify/k", input=INPUT, signature=signed, salt_length=verify_salt)["valid"]
+            assert not side.post("verify/k", input=INPUT, signature=signed, salt_length="21")["valid"]
         how = {"hash_algorithm": "none", "prehashed": True, "signature_algorithm": "pkcs1v15"}
         assert maker.post("sign/k", input=INPUT, **how) == side.post("sign/k", input=INPUT, **how)
 
@@ -177,8 +177,8 @@ def test_prehashed_input_of_any_length_interoperates(sides: tuple[Side, Side], k
     for maker, side in ((one, two), (two, one)):
         for length in (1, 20, 28, 32, 33, 48, 64):
             item = {"input": base64.b64encode(bytes(range(1, length + 1))).decode(), "prehashed": True}
-            made = maker.post("sign/k", **item)["signature"]
-            assert side.post("verify/k", signature=made, **item)["valid"]
+            signature = maker.post("sign/k", **item)["signature"]
+            assert side.post("verify/k", signature=signature, **item)["valid"]
 
 
 def test_derived_signing_keys_interoperate(sides: tuple[Side, Side]) -> None:
@@ -186,8 +186,8 @@ def test_derived_signing_keys_interoperate(sides: tuple[Side, Side]) -> None:
     one.post("keys/k", type="ed25519", derived=True, **OPEN)
     two.restore(one, "k")
     assert shown(one, "k") == shown(two, "k")
-    made = one.post("sign/k", input=INPUT, context=CONTEXT)
-    assert made == two.post("sign/k", input=INPUT, context=CONTEXT)
+    signed = one.post("sign/k", input=INPUT, context=CONTEXT)
+    assert signed == two.post("sign/k", input=INPUT, context=CONTEXT)
 
 
 @pytest.mark.parametrize("kind", ["aes256-gcm96", "ed25519", "hmac"])
@@ -198,9 +198,9 @@ def test_hmacs_interoperate(sides: tuple[Side, Side], kind: str) -> None:
     two.restore(one, "k")
     assert shown(one, "k") == shown(two, "k")
     for name in HASHES:
-        made = one.post(f"hmac/k/{name}", input=INPUT)
-        assert made == two.post(f"hmac/k/{name}", input=INPUT)
-        assert two.post(f"verify/k/{name}", input=INPUT, hmac=made["hmac"])["valid"]
+        response = one.post(f"hmac/k/{name}", input=INPUT)
+        assert response == two.post(f"hmac/k/{name}", input=INPUT)
+        assert two.post(f"verify/k/{name}", input=INPUT, hmac=response["hmac"])["valid"]
     assert one.post("hmac/k", input=INPUT, key_version=1) == two.post("hmac/k", input=INPUT, key_version=1)
 
 
@@ -250,8 +250,8 @@ def test_wrapped_keys_interoperate(importers: dict[str, tuple[Side, Side]], give
     elif kind == "hmac":
         assert one.post(f"hmac/{name}", input=INPUT) == two.post(f"hmac/{name}", input=INPUT)
     else:
-        made = one.post(f"sign/{name}", input=INPUT)["signature"]
-        assert two.post(f"verify/{name}", input=INPUT, signature=made)["valid"]
+        signature = one.post(f"sign/{name}", input=INPUT)["signature"]
+        assert two.post(f"verify/{name}", input=INPUT, signature=signature)["valid"]
 
 
 @pytest.mark.parametrize("giver", ["from ours", "from theirs"])

@@ -46,11 +46,11 @@ class Clients:
             headers = {"X-Vault-Token": self.token}
             try:
                 connection.request("POST" if body else "GET", f"/v1/kv/data/{number}", body, headers)
-                answer = connection.getresponse()
-                text = answer.read()
-                if answer.status not in {200, 404} or (answer.status == 404 and turn > 1):
-                    self.failures.append((turn, answer.status, text[:200]))
-                if answer.will_close:
+                response = connection.getresponse()
+                text = response.read()
+                if response.status not in {200, 404} or (response.status == 404 and turn > 1):
+                    self.failures.append((turn, response.status, text[:200]))
+                if response.will_close:
                     connection.close()
                     connection = None
             except (OSError, http.client.HTTPException) as error:
@@ -90,16 +90,20 @@ def is_open(port):
 
 
 def haproxy(nodes, folder, port):
-    found, file = package("haproxy"), configured("haproxy.cfg", nodes, folder, port)
-    return found, [found.program, "-W", "-db", "-f", file], [found.program, "-c", "-f", file]
+    haproxy_package, file = package("haproxy"), configured("haproxy.cfg", nodes, folder, port)
+    return (
+        haproxy_package,
+        [haproxy_package.program, "-W", "-db", "-f", file],
+        [haproxy_package.program, "-c", "-f", file],
+    )
 
 
 def nginx(nodes, folder, port):
-    found, file = package("nginx"), configured("nginx.conf", nodes, folder, port)
-    (module,) = found.root.glob("usr/lib/nginx/modules/ngx_stream_module.so")
+    nginx_package, file = package("nginx"), configured("nginx.conf", nodes, folder, port)
+    (module,) = nginx_package.root.glob("usr/lib/nginx/modules/ngx_stream_module.so")
     first = f"daemon off; pid {folder}/nginx.pid; load_module {module};"
-    command = [found.program, "-p", folder, "-e", "stderr", "-c", file, "-g", first]
-    return found, command, [*command, "-t"]
+    command = [nginx_package.program, "-p", folder, "-e", "stderr", "-c", file, "-g", first]
+    return nginx_package, command, [*command, "-t"]
 
 
 @pytest.mark.slow
@@ -110,11 +114,11 @@ def test_a_rolling_restart_fails_no_request(tmp_path, make):
     process = None
     try:
         nodes.found()
-        found, command, check = make(nodes, tmp_path, port)
-        done = subprocess.run(check, env=found.environment, check=False, capture_output=True, text=True)
+        balancer_package, command, check = make(nodes, tmp_path, port)
+        done = subprocess.run(check, env=balancer_package.environment, check=False, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         with (tmp_path / "balancer.log").open("wb") as log:
-            process = subprocess.Popen(command, env=found.environment, stdout=log, stderr=log)
+            process = subprocess.Popen(command, env=balancer_package.environment, stdout=log, stderr=log)
         nodes.eventually(lambda: is_open(port) or process.poll() is not None, "the balancer listens")
         assert process.poll() is None, (tmp_path / "balancer.log").read_text()
         with Clients(port, nodes) as clients:

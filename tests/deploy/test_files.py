@@ -71,15 +71,15 @@ def takes(command, **environment):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["raft", "postgresql", "mysql"])
 def test_docker_compose_accepts_the_compose_files(name):
-    found = package("docker-compose")
-    modules = {"PYTHONPATH": str(found.path("/usr/lib/python3/dist-packages"))}
-    takes([found.program, "--file", COMPOSE / f"{name}.yml", "config", "--quiet"], **found.environment, **modules)
+    compose = package("docker-compose")
+    modules = {"PYTHONPATH": str(compose.path("/usr/lib/python3/dist-packages"))}
+    takes([compose.program, "--file", COMPOSE / f"{name}.yml", "config", "--quiet"], **compose.environment, **modules)
 
 
 @pytest.mark.slow
 def test_haproxy_accepts_the_compose_configuration():
-    found = package("haproxy")
-    takes([found.program, "-c", "-f", COMPOSE / "config/haproxy.cfg"], **found.environment)
+    haproxy = package("haproxy")
+    takes([haproxy.program, "-c", "-f", COMPOSE / "config/haproxy.cfg"], **haproxy.environment)
 
 
 def test_nodes_trust_the_proxy_protocol_from_the_balancer_address():
@@ -89,8 +89,8 @@ def test_nodes_trust_the_proxy_protocol_from_the_balancer_address():
 
 def test_helm_values_list_every_replica_as_a_join_address():
     values = read("helm/values-raft.yml")["server"]
-    found = re.findall(r'leader_api_addr\s*=\s*"https://vault-(\d)\.vault-internal:8200"', helm("raft"))
-    assert found == [str(number) for number in range(values["ha"]["replicas"])]
+    ordinals = re.findall(r'leader_api_addr\s*=\s*"https://vault-(\d)\.vault-internal:8200"', helm("raft"))
+    assert ordinals == [str(number) for number in range(values["ha"]["replicas"])]
 
 
 def test_containerfile_provides_the_required_files_and_directories():

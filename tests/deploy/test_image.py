@@ -45,8 +45,8 @@ def chart():
 
 @pytest.fixture(scope="module")
 def image(chart):
-    with built_image() as found:
-        yield found
+    with built_image() as built:
+        yield built
 
 
 @pytest.mark.slow

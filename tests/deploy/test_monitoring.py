@@ -38,16 +38,16 @@ def rules():
 
 
 def strangers(text):
-    found = set(METRIC.findall(text)) - ELSEWHERE
-    return {name for name in found if name not in KNOWN and re.sub(r"_(count|sum)$", "", name) not in KNOWN}
+    metrics = set(METRIC.findall(text)) - ELSEWHERE
+    return {name for name in metrics if name not in KNOWN and re.sub(r"_(count|sum)$", "", name) not in KNOWN}
 
 
 def test_alerts_and_panels_use_only_declared_metrics():
     dashboard = json.loads((DEPLOY / "monitoring/dashboard.json").read_text())
     panels = {target["expr"] for panel in dashboard["panels"] for target in panel["targets"]}
-    asked = [*panels, *(rule["expr"] for rule in rules().values())]
-    assert len(asked) > 30
-    assert not {name for text in asked for name in strangers(text)}
+    queries = [*panels, *(rule["expr"] for rule in rules().values())]
+    assert len(queries) > 30
+    assert not {name for text in queries for name in strangers(text)}
     assert "strongroom_backup_success_time " in (DEPLOY / "systemd/strongroom-backup.sh").read_text()
 
 
@@ -102,8 +102,8 @@ def test_on_call_policy_allows_the_runbook_commands():
         if name in for_administrators | for_anybody | {("debug",)}:
             continue
         out = io.StringIO()
-        asked = [*name, "-output-policy", *words[len(name) :]]
-        assert run(asked, {}, Streams(io.BytesIO(), out, io.StringIO())) == 0, line
+        arguments = [*name, "-output-policy", *words[len(name) :]]
+        assert run(arguments, {}, Streams(io.BytesIO(), out, io.StringIO())) == 0, line
         path, needed = re.match(r'path "(.*)" {\n  capabilities = \[(.*)\]', out.getvalue()).groups()
         wanted = set(re.findall(r"\w+", needed)) - {"create"}  # "update" suffices for an existing object
         assert wanted <= set(acl.capabilities(path)), line
@@ -114,11 +114,16 @@ def test_on_call_policy_allows_the_runbook_commands():
 
 @pytest.mark.slow
 def test_promtool_accepts_the_rules_and_each_alert_fires_on_its_cause():
-    found = package("promtool")
+    promtool = package("promtool")
     folder = DEPLOY / "monitoring"
     for words in (("check", "config", "prometheus.yml"), ("test", "rules", "rules_test.yml")):
         done = subprocess.run(
-            [found.program, *words], cwd=folder, env=found.environment, check=False, capture_output=True, text=True
+            [promtool.program, *words],
+            cwd=folder,
+            env=promtool.environment,
+            check=False,
+            capture_output=True,
+            text=True,
         )
         assert done.returncode == 0, done.stdout + done.stderr
     tried = yaml.safe_load((folder / "rules_test.yml").read_text())["tests"]

@@ -45,13 +45,13 @@ def configuration(home, binaries, port, api):
 @contextmanager
 def running_patroni():
     """Run Patroni, and yield the ports of its PostgreSQL and its API."""
-    found, server = package("patroni"), package("postgres")
+    patroni, server = package("patroni"), package("postgres")
     home, port, api = folder("patroni-"), free_port(), free_port()
     (home / "patroni.yml").write_text(yaml.safe_dump(configuration(home, server.program.parent, port, api)))
-    modules = [found.path("/usr/lib/python3/dist-packages"), Path(find_spec("pysyncobj").origin).parents[1]]
-    environment = {**found.environment, "HOME": str(home), "PYTHONPATH": ":".join(map(str, modules))}
+    modules = [patroni.path("/usr/lib/python3/dist-packages"), Path(find_spec("pysyncobj").origin).parents[1]]
+    environment = {**patroni.environment, "HOME": str(home), "PYTHONPATH": ":".join(map(str, modules))}
     with (home / "log").open("wb") as log:
-        command = [found.program, home / "patroni.yml"]
+        command = [patroni.program, home / "patroni.yml"]
         process = subprocess.Popen(command, env=environment, cwd=home, stdout=log, stderr=log, **without_root())
     try:
         yield port, api, lambda: process.poll() is None, home / "log"
@@ -62,8 +62,8 @@ def running_patroni():
 
 async def settled(port, api):
     """Return a connection and Patroni's cluster configuration. Raises an error until both exist."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{api}/config", timeout=10) as answer:
-        agreed = json.load(answer)
+    with urllib.request.urlopen(f"http://127.0.0.1:{api}/config", timeout=10) as response:
+        agreed = json.load(response)
     account = {"user": ADMIN, "password": ADMIN_PASSWORD, "database": "postgres"}
     connection = await asyncpg.connect(host="127.0.0.1", port=port, **account)
     if await connection.fetchval("SHOW synchronous_standby_names") == "*":

@@ -71,8 +71,8 @@ class Runbook:
         self._prometheus = prometheus
         policy = re.search(r"```hcl\n(.*?)```", (RUNBOOKS / "README.md").read_text(), re.DOTALL)[1]
         assert nodes.leader().request("PUT", "sys/policies/acl/on-call", {"policy": policy}).status == 204
-        made = nodes.leader().request("POST", "auth/token/create", {"policies": ["on-call"], "period": "800h"})
-        self._token = made.body["auth"]["client_token"]
+        response = nodes.leader().request("POST", "auth/token/create", {"policies": ["on-call"], "period": "800h"})
+        self._token = response.body["auth"]["client_token"]
 
     @property
     def is_needed(self):

@@ -27,9 +27,9 @@ def programs(tmp_path):
 
 def run(script, *words, programs, **environment):
     searched = f"{programs}:{os.environ['PATH']}"
-    given = {**clean_environment(programs), "PATH": searched, **environment}
+    variables = {**clean_environment(programs), "PATH": searched, **environment}
     return subprocess.run(
-        ["/bin/sh", DEPLOY / script, *words], env=given, check=False, capture_output=True, text=True, timeout=60
+        ["/bin/sh", DEPLOY / script, *words], env=variables, check=False, capture_output=True, text=True, timeout=60
     )
 
 
@@ -63,8 +63,8 @@ def test_backup_script_saves_verifies_copies_and_timestamps_a_snapshot(tmp_path)
     unit = (DEPLOY / "systemd/strongroom-backup.service").read_text()
     policy = re.search(r"with this policy: (path .*)", unit)[1]
     folder, credentials, programs = (tmp_path / name for name in ("backups", "credentials", "bin"))
-    for made in (folder, credentials, programs):
-        made.mkdir()
+    for directory in (folder, credentials, programs):
+        directory.mkdir()
     (programs / "strongroom").symlink_to(BINARY)
     old = folder / "strongroom-20200101T000000Z.snap"
     old.write_text("old")

@@ -50,12 +50,12 @@ def one_input(data: bytes) -> None:
             del content[at + len(data[3:]) :]
         segment.write_bytes(content)
         refusal = ""
-        found: list[bytes] = []
+        entries: list[bytes] = []
         try:
-            found = check(folder)
+            entries = check(folder)
         except JournalCorrupt as error:
             refusal = str(error)
-        assert found == WRITTEN[: len(found)]
+        assert entries == WRITTEN[: len(entries)]
         assert not refusal or str(folder) in refusal
 
 

@@ -72,37 +72,37 @@ def test_no_package_exceeds_the_module_limit() -> None:
 
 @pytest.mark.integration
 def test_source_uses_the_technical_terms() -> None:
-    found = [
+    violations = [
         f"{shown(path)}:{number}"
         for _, path in modules()
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if PARAPHRASES.search(line) or (line.startswith("class ") and re.split(r"\W", line)[1] in VAGUE_CLASS_NAMES)
     ]
-    assert not found
+    assert not violations
 
 
 @pytest.mark.integration
 def test_no_file_has_a_marker_for_unfinished_work() -> None:
-    found = [
+    violations = [
         f"{shown(path)}:{number}"
         for path in files("*.py", "*.mjs", "*.toml", "Makefile", ".importlinter")
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if LEFTOVERS.search(line)
     ]
-    assert not found
+    assert not violations
 
 
 @pytest.mark.integration
 def test_no_module_imports_pickle() -> None:
     """A pickle from a disk or a wire runs code; there is none, not even in tests."""
-    found = []
+    violations = []
     for path in files("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
             names += [node.module or ""] if isinstance(node, ast.ImportFrom) else []
             if any(name.split(".")[0] in {"pickle", "cPickle", "shelve", "marshal", "dill"} for name in names):
-                found.append(f"{shown(path)}:{node.lineno}")
-    assert not found
+                violations.append(f"{shown(path)}:{node.lineno}")
+    assert not violations
 
 
 def test_every_package_is_typed() -> None:
@@ -140,15 +140,15 @@ def test_test_directories_mirror_packages() -> None:
 @pytest.mark.integration
 def test_test_names_are_unique_in_a_directory_and_not_shadowed() -> None:
     """Two functions of one name in one file: the first would silently not run."""
-    found = []
+    duplicates = []
     for path in files("test_*.py", below=PROJECT / "tests"):
         names = [
             node.name
             for node in ast.parse(path.read_text()).body
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
         ]
-        found += [f"{shown(path)}: {name}" for name in set(names) if names.count(name) > 1]
-    assert not found
+        duplicates += [f"{shown(path)}: {name}" for name in set(names) if names.count(name) > 1]
+    assert not duplicates
 
 
 DOCUMENTS = sorted(path for path in files("*.md") if path.name != "KNOWN.md")

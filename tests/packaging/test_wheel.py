@@ -94,7 +94,7 @@ def test_wheel_declares_its_command(wheel: zipfile.ZipFile) -> None:
 
 def test_cli_imports_no_heavy_module() -> None:
     """Readiness probes run the command every few seconds, and imports dominate its run time."""
-    answer = subprocess.run([sys.executable, "-c", IMPORTED], capture_output=True, text=True, check=True)
-    imported = answer.stdout.split()
+    result = subprocess.run([sys.executable, "-c", IMPORTED], capture_output=True, text=True, check=True)
+    imported = result.stdout.split()
     assert not [name for name in imported if name.split(".")[0] in SERVER_SIDE]
     assert len(imported) < MODULES_MAX

@@ -151,7 +151,7 @@ def test_proxy_credentials_are_sent_to_the_proxy(monkeypatch: pytest.MonkeyPatch
         assert SyncClient(Settings(address="http://vault.invalid:8200"), "t").call("GET", "x").data() == {"a": "b"}
         with pytest.raises(ConnectionFailed, match="tunnel connection failed: 407 proxy authentication required"):
             SyncClient(Settings(address="https://vault.invalid:8200"), "t").call("GET", "x")
-    assert {asked.headers["Proxy-Authorization"] for asked in proxy.asked} == {"Basic YW5uOnBAc3M="}
+    assert {request.headers["Proxy-Authorization"] for request in proxy.asked} == {"Basic YW5uOnBAc3M="}
     assert "X-Vault-Token" not in proxy.asked[-1].headers
 
 

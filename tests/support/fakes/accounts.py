@@ -25,9 +25,9 @@ class FakeAccounts(LoopbackServer):
 
     async def _converse(self, reader, writer):
         while line := await reader.readline():
-            answer = {"error": self._answer(**msgspec.json.decode(line))}
+            response = {"error": self._answer(**msgspec.json.decode(line))}
             await self.may_answer.wait()
-            writer.write(msgspec.json.encode(answer) + b"\n")
+            writer.write(msgspec.json.encode(response) + b"\n")
 
     def _answer(self, key, do, name, password="", group=""):
         if key != KEY:

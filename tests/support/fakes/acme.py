@@ -53,8 +53,8 @@ class Client:
         """Send a signed request to a URL or a directory path, and return the response's status, body and headers."""
         url = url if "://" in url else f"{self.base}/{self.directory}/{url}"
         if not self.nonce:
-            found = await self.mounted.request("header", f"{self.directory}/new-nonce")
-            self.nonce = found.headers["Replay-Nonce"]
+            nonce_response = await self.mounted.request("header", f"{self.directory}/new-nonce")
+            self.nonce = nonce_response.headers["Replay-Nonce"]
         who = {"kid": self.kid} if self.kid else {"jwk": self.key.as_dict(private=False)}
         sent = {"alg": "ES256", "nonce": self.nonce, "url": url, **who, **header}
         sent = {name: value for name, value in sent.items() if value is not None}
@@ -146,14 +146,14 @@ class Names(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, sender) -> None:
         question = dns.message.from_wire(data)
-        answer = dns.message.make_response(question)
-        answer.flags |= dns.flags.RA
-        asked = question.question[0]
-        name, kind = asked.name.to_text(omit_final_dot=True), dns.rdatatype.to_text(asked.rdtype)
+        response = dns.message.make_response(question)
+        response.flags |= dns.flags.RA
+        record = question.question[0]
+        name, kind = record.name.to_text(omit_final_dot=True), dns.rdatatype.to_text(record.rdtype)
         value = {"A": self.addresses.get(name, "127.0.0.1"), "TXT": f'"{self.texts.get(name, "nothing")}"'}.get(kind)
         if value:
-            answer.answer.append(dns.rrset.from_text(asked.name, 60, "IN", kind, value))
-        self.transport.sendto(answer.to_wire(), sender)
+            response.answer.append(dns.rrset.from_text(record.name, 60, "IN", kind, value))
+        self.transport.sendto(response.to_wire(), sender)
 
 
 @asynccontextmanager

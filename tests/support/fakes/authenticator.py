@@ -14,12 +14,12 @@ class Authenticator:
 
     def __init__(self, url, clock):
         self.url, self.clock = urlsplit(url), clock
-        found = {name: values[0] for name, values in parse_qs(self.url.query).items()}
-        secret = found["secret"]
+        parameters = {name: values[0] for name, values in parse_qs(self.url.query).items()}
+        secret = parameters["secret"]
         key = base64.b32decode(secret + "=" * (-len(secret) % 8))
-        self.period, self.issuer = int(found["period"]), found["issuer"]
+        self.period, self.issuer = int(parameters["period"]), parameters["issuer"]
         self._totp = TOTP(
-            key, int(found["digits"]), HASHES[found["algorithm"]](), self.period, enforce_key_length=False
+            key, int(parameters["digits"]), HASHES[parameters["algorithm"]](), self.period, enforce_key_length=False
         )
 
     def passcode(self, *, steps=0):

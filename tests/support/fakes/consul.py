@@ -20,9 +20,9 @@ TTL_SECONDS = (10.0, 86_400.0)
 
 
 def seconds(text: str) -> float:
-    found = re.fullmatch(r"([0-9.]+)(ms|s|m|h)", text)
-    assert found is not None, text
-    return float(found[1]) * {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}[found[2]]
+    match = re.fullmatch(r"([0-9.]+)(ms|s|m|h)", text)
+    assert match is not None, text
+    return float(match[1]) * {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}[match[2]]
 
 
 @dataclass
@@ -63,18 +63,18 @@ class FakeConsul(FakeVault):
 
     def status(self, check: str) -> str:
         """Return the visible state of a check."""
-        found = self.checks[check]
-        return "critical" if self.now() > found.renewed + found.ttl else found.status
+        state = self.checks[check]
+        return "critical" if self.now() > state.renewed + state.ttl else state.status
 
     def respond(self, asked: Asked) -> Answer:
         path, _, query = asked.path.partition("?")
         if self.token and asked.headers.get("X-Consul-Token") != self.token:
             return Answer(403, b"Permission denied")
         with self.changed:
-            given = {name: values[0] for name, values in parse_qs(query, keep_blank_values=True).items()}
+            parameters = {name: values[0] for name, values in parse_qs(query, keep_blank_values=True).items()}
             first, _, rest = path.partition("/")
             kinds = {"agent": self._agent, "session": self._session, "kv": self._kv}
-            return kinds[first](asked, rest, given) if first in kinds else Answer(404)
+            return kinds[first](asked, rest, parameters) if first in kinds else Answer(404)
 
     def _agent(self, asked: Asked, path: str, _given: dict[str, str]) -> Answer:
         kind, _, name = path.partition("/")
@@ -140,12 +140,17 @@ class FakeConsul(FakeVault):
                 self.changed.wait_for(
                     lambda: name in self.keys and self.keys[name].index > since, seconds(given["wait"])
                 )
-            found = self.keys.get(name)
-            if found is None:
+            stored_entry = self.keys.get(name)
+            if stored_entry is None:
                 return Answer(404, b"", {"X-Consul-Index": str(self.index)})
-            entry = {"Key": name, "LockIndex": found.lock_index, "ModifyIndex": found.index, "Flags": found.flags}
-            entry |= {"Session": found.session} if found.session else {}
-            return Answer(200, json.dumps([entry]).encode(), {"X-Consul-Index": str(found.index)})
+            entry = {
+                "Key": name,
+                "LockIndex": stored_entry.lock_index,
+                "ModifyIndex": stored_entry.index,
+                "Flags": stored_entry.flags,
+            }
+            entry |= {"Session": stored_entry.session} if stored_entry.session else {}
+            return Answer(200, json.dumps([entry]).encode(), {"X-Consul-Index": str(stored_entry.index)})
         key = self.keys.setdefault(name, Key())
         wanted, released = given.get("acquire", ""), given.get("release", "")
         if wanted:

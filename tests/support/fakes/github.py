@@ -57,7 +57,7 @@ class FakeGitHub(FakeVault):
         if path == "/user":
             return _json({"login": user["login"], "id": 1, "type": "User"}, **{"X-OAuth-Scopes": SCOPES})
         return self._page(
-            path, user[path.removeprefix("/user/")], {name: int(found[0]) for name, found in parse_qs(query).items()}
+            path, user[path.removeprefix("/user/")], {name: int(values[0]) for name, values in parse_qs(query).items()}
         )
 
     def _page(self, path: str, items: list[Any], query: dict[str, int]) -> Answer:

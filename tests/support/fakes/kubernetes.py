@@ -85,8 +85,10 @@ class FakeCluster(FakeVault):
         return _json(404, {"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404})
 
     def _status(self, spec: dict[str, Any]) -> dict[str, Any]:
-        account, asked = self.accounts.get(spec["token"]), spec.get("audiences") or [AUDIENCE]
-        audiences = [] if account is None else [audience for audience in asked if audience in account["aud"]]
+        account, requested_audiences = self.accounts.get(spec["token"]), spec.get("audiences") or [AUDIENCE]
+        audiences = (
+            [] if account is None else [audience for audience in requested_audiences if audience in account["aud"]]
+        )
         if account is None or not audiences:
             return {"user": {}, "error": "invalid bearer token"}
         user = {"username": account["username"], "uid": account["uid"], "groups": ["system:serviceaccounts"]}

@@ -133,9 +133,9 @@ class FakePingID(FakeService):
             return answered(403, b"")
         assert header == {"alg": "HS256", "org_alias": self.org, "token": self.token}
         assert (request["reqHeader"]["orgAlias"], request["reqHeader"]["secretKey"]) == (self.org, self.token)
-        asked = request["reqBody"]
-        assert (asked["authType"], asked["spAlias"]) == ("CONFIRM", "web")
-        said = 200 if self.people.get(asked["userName"]) == "yes" else 10564
+        request_body = request["reqBody"]
+        assert (request_body["authType"], request_body["spAlias"]) == ("CONFIRM", "web")
+        said = 200 if self.people.get(request_body["userName"]) == "yes" else 10564
         return answered(200, self.signed({"responseBody": {"errorId": said, "errorMsg": "", "uniqueMsgId": "m"}}))
 
     def signed(self, payload):

@@ -138,8 +138,8 @@ class OpenIDProvider:
     def browse(self, url: str) -> dict[str, str]:
         """Follow an authorization URL as a browser does, and return the query of the redirect."""
         opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=self.client_tls()), _NoRedirects())
-        with opener.open(url, timeout=60) as answer:
-            back = answer.headers.get("Location", "")
+        with opener.open(url, timeout=60) as response:
+            back = response.headers.get("Location", "")
         return dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(back).query))
 
     def client_tls(self) -> ssl.SSLContext:

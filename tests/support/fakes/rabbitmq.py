@@ -46,8 +46,8 @@ class FakeRabbitMQ(FakeVault):
         how = self.fail_at.pop(len(self.changes), "")
         if how == "before":
             return Answer(500)
-        answer = self._change(asked)
-        return Answer(500) if how == "after" else answer
+        response = self._change(asked)
+        return Answer(500) if how == "after" else response
 
     def _change(self, asked: Asked) -> Answer:
         kind, vhost, name = re.fullmatch(r"/api/([a-z-]+)/(?:(.+)/)?([^/]+)", asked.path).groups()

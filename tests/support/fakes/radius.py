@@ -40,11 +40,11 @@ class FakeRADIUS(asyncio.DatagramProtocol):
         return PEOPLE.get(question[1][0].decode()) == question.PwDecrypt(question[2][0])
 
     def reply(self, question, code, secret=SECRET, *, signed=True):
-        made = question.CreateReply(message_authenticator=signed)
-        made.code, made.secret = code, secret.encode()
+        packet = question.CreateReply(message_authenticator=signed)
+        packet.code, packet.secret = code, secret.encode()
         if signed:
-            made.add_message_authenticator()
-        return made.ReplyPacket()
+            packet.add_message_authenticator()
+        return packet.ReplyPacket()
 
 
 @asynccontextmanager

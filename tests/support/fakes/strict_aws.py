@@ -59,10 +59,10 @@ class StrictAWS(FakeVault):
         if call["Action"] in self.denied:
             return Answer(403, _ERROR.format("AccessDenied", f"not authorized to perform {call['Action']}").encode())
         refusal = self._refusal(call)
-        answer = Answer(409, _ERROR.format(*refusal).encode()) if refusal else self._pass_on(asked)
-        if call["Action"].startswith("List") and answer.status == 200:
-            answer = self._paginate(answer, int(call.get("Marker", 0)))
-        return Answer(500) if how == "after" else answer
+        response = Answer(409, _ERROR.format(*refusal).encode()) if refusal else self._pass_on(asked)
+        if call["Action"].startswith("List") and response.status == 200:
+            response = self._paginate(response, int(call.get("Marker", 0)))
+        return Answer(500) if how == "after" else response
 
     def _paginate(self, answer: Answer, start: int) -> Answer:
         root, end = ET.fromstring(answer.body), start + self.page_size
@@ -103,8 +103,8 @@ class StrictAWS(FakeVault):
     def _pass_on(self, asked: Asked) -> Answer:
         request = urllib.request.Request(self.moto.address, asked.body, asked.headers)
         try:
-            with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as answer:
-                return Answer(answer.status, answer.read())
+            with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as response:
+                return Answer(response.status, response.read())
         except urllib.error.HTTPError as refused:
             return Answer(refused.code, refused.read())
 

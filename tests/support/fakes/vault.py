@@ -58,7 +58,7 @@ class FakeVault:
         return self.next_answer(asked.method, asked.path)
 
     def paths(self) -> list[str]:
-        return [f"{asked.method} {asked.path}" for asked in self.asked]
+        return [f"{request.method} {request.path}" for request in self.asked]
 
 
 def _handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
@@ -70,16 +70,16 @@ def _handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
                 return
             body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
             path = unquote(self.path).removeprefix("/v1/")
-            asked = Asked(self.command, path, dict(self.headers.items()), body)
-            vault.asked.append(asked)
-            answer = vault.respond(asked)
-            self.send_response(answer.status)
-            for name, value in answer.headers.items():
+            request = Asked(self.command, path, dict(self.headers.items()), body)
+            vault.asked.append(request)
+            response = vault.respond(request)
+            self.send_response(response.status)
+            for name, value in response.headers.items():
                 self.send_header(name, value)
-            self.send_header("Content-Length", str(len(answer.body)))
+            self.send_header("Content-Length", str(len(response.body)))
             self.end_headers()
             if self.command != "HEAD":
-                self.wfile.write(answer.body)
+                self.wfile.write(response.body)
 
         def log_message(self, *_: object) -> None:
             pass

@@ -79,9 +79,9 @@ class Reply:
     body: bytes
 
     def __getitem__(self, name):
-        found = [value for key, value in self.headers if key.lower() == name.lower()]
-        assert len(found) == 1, f"{name}: {found}"
-        return found[0]
+        values = [value for key, value in self.headers if key.lower() == name.lower()]
+        assert len(values) == 1, f"{name}: {values}"
+        return values[0]
 
     def __contains__(self, name):
         return any(key.lower() == name.lower() for key, _ in self.headers)
@@ -116,10 +116,10 @@ class Client:
             version, status, _phrase = first.split(" ", 2)
             assert version == "HTTP/1.1"
             headers = [tuple(line.split(": ", 1)) for line in lines]
-            made = Reply(int(status), headers, b"")
-            if "Content-Length" in made and not is_head:
-                made.body = await self.reader.readexactly(int(made["Content-Length"]))
-            return made
+            parsed_reply = Reply(int(status), headers, b"")
+            if "Content-Length" in parsed_reply and not is_head:
+                parsed_reply.body = await self.reader.readexactly(int(parsed_reply["Content-Length"]))
+            return parsed_reply
 
     async def request(self, data, **more):
         self.send(data)
@@ -185,11 +185,11 @@ def listener_over(core=None, **settings):
 async def edge(core=None, **settings):
     listener = listener_over(core, port=0, **settings)
     await listener.start()
-    made = Edge(listener.responder.core, listener)
+    running_listener = Edge(listener.responder.core, listener)
     try:
-        yield made
+        yield running_listener
     finally:
-        for client in made.clients:
+        for client in running_listener.clients:
             client.writer.close()
         await listener.drain(0)
 

@@ -129,7 +129,7 @@ class System:
         self.retried.append(system)
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
-        """A view of the tasks as if the transaction were committed immediately."""
+        """Update the task as if the transaction were committed immediately."""
         self.tasks.pop((kind, name), None)
         if at:
             self.tasks[kind, name] = Task(at=at, system=system)
@@ -202,11 +202,11 @@ class Mounted:
             client_certificate=certificates[0] if certificates else b"",
             client_chain=tuple(certificates[1:]),
         )
-        found = self.table.match(path, request.operation)
-        if found is None:
+        route_match = self.table.match(path, request.operation)
+        if route_match is None:
             raise UnsupportedPath
-        request.declaration, request.fields = found
-        if (named := self.names.get(id(found[0]))) is not None:
+        request.declaration, request.fields = route_match
+        if (named := self.names.get(id(route_match[0]))) is not None:
             request.fields = named.read(request.fields)
         exists = request.declaration.exists
         if request.operation is Operation.UPDATE and exists is not None and not exists(self.engine, request):

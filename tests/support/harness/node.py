@@ -59,20 +59,20 @@ class Node:
     async def expect_error(self, operation, path, token="root", body=(), /, **more):
         """Send a request that must fail, and return its error."""
         try:
-            answer = await self.request(operation, path, token, body, **more)
+            response = await self.request(operation, path, token, body, **more)
         except RequestError as error:
             return error
-        raise AssertionError(f"{operation} {path} was answered: {answer}")
+        raise AssertionError(f"{operation} {path} was answered: {response}")
 
     async def policy(self, name, text):
         await self.request("update", f"sys/policies/acl/{name}", policy=text)
 
     async def token(self, *policies, **wishes):
         """Create a token with only these policies."""
-        answer = await self.request(
+        response = await self.request(
             "update", "auth/token/create", policies=list(policies), no_default_policy=True, **wishes
         )
-        return answer.auth.client_token
+        return response.auth.client_token
 
 
 @asynccontextmanager

@@ -73,8 +73,10 @@ class Onlooker:
         await self.log.read_index()
         self.barrier.unseal(self._core.components.barrier.keys.root_key())
         with mock.patch.object(pipeline, "NodeServices", partial(NodeServices, now=self._core.now)):
-            made = pipeline.build_pipeline(self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets())
-        self.dispatcher = made.dispatcher
+            worker_pipeline = pipeline.build_pipeline(
+                self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets()
+            )
+        self.dispatcher = worker_pipeline.dispatcher
         return self
 
     async def _era(self) -> int:
@@ -95,8 +97,8 @@ class Onlooker:
 async def answer_of(dispatcher, operation, path, data, token, address):
     """Return the status and body that a client would receive."""
     request = Request(Operation(operation), path, data, "r", token, address)
-    answer = await _answer(dispatcher, request)
-    return answer.status, answer.body
+    response = await _answer(dispatcher, request)
+    return response.status, response.body
 
 
 async def _answer(dispatcher, request):

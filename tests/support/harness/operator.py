@@ -20,8 +20,8 @@ class Operator:
     def run(self, *arguments: str, status: int = 0) -> str:
         """Run a command, and return its stdout and stderr. An unexpected exit status fails the test."""
         done = self._run(*arguments)
-        told = f"{' '.join(arguments)}: {done.returncode}\n{done.stdout}{done.stderr}\n{self.server.log[-2000:]}"
-        assert done.returncode == status, told
+        message = f"{' '.join(arguments)}: {done.returncode}\n{done.stdout}{done.stderr}\n{self.server.log[-2000:]}"
+        assert done.returncode == status, message
         return done.stdout + done.stderr
 
     def table(self, *arguments: str, status: int = 0) -> dict[str, str]:
@@ -30,14 +30,14 @@ class Operator:
         return {row[0]: row[1] for row in rows if len(row) == 2}
 
     def init(self, *arguments: str) -> dict:
-        made = json.loads(self.run("operator", "init", "-format=json", *arguments))
-        self.token = made["root_token"]
-        return made
+        init_response = json.loads(self.run("operator", "init", "-format=json", *arguments))
+        self.token = init_response["root_token"]
+        return init_response
 
     def status(self) -> dict:
         """Return the seal status over HTTP, which is ten times faster than the CLI."""
-        with urllib.request.urlopen(f"{self.server.address}/v1/sys/seal-status", timeout=60) as answer:
-            return json.load(answer)
+        with urllib.request.urlopen(f"{self.server.address}/v1/sys/seal-status", timeout=60) as response:
+            return json.load(response)
 
     def wait_until_open(self) -> None:
         self.wait_until(lambda: not self.status()["sealed"])

@@ -43,11 +43,11 @@ class RaftNode:
 
     async def init(self) -> None:
         if self.core.seal_manager.has_recovery_keys:
-            made = await self.core.seal_manager.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
-            self.token = made["root_token"]
+            init_response = await self.core.seal_manager.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
+            self.token = init_response["root_token"]
             return
-        made = await self.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
-        self.token, self.share = made["root_token"], made["keys_base64"][0]
+        init_response = await self.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        self.token, self.share = init_response["root_token"], init_response["keys_base64"][0]
         await self.unseal()
 
     async def unseal(self) -> None:
@@ -64,10 +64,10 @@ class RaftNode:
 
     async def expect_error(self, operation, path, /, **more):
         try:
-            answer = await self.request(operation, path, **more)
+            response = await self.request(operation, path, **more)
         except RequestError as error:
             return error
-        raise AssertionError(f"{operation} {path} was answered: {answer}")
+        raise AssertionError(f"{operation} {path} was answered: {response}")
 
     async def put(self, name: str, value: str) -> None:
         await self.request("update", f"cubbyhole/{name}", value=value)
@@ -75,13 +75,13 @@ class RaftNode:
     async def get(self, name: str) -> str | None:
         error = None
         try:
-            found = await self.request("read", f"cubbyhole/{name}")
+            response = await self.request("read", f"cubbyhole/{name}")
         except RequestError as refused:
             error = refused
         if error is not None:
             assert not error.messages, error
             return None
-        return found.data["value"]
+        return response.data["value"]
 
 
 @asynccontextmanager

@@ -26,13 +26,13 @@ class Transit(Mounted):
 
     async def encrypt(self, plaintext: bytes, name: str = "k", **fields: Any) -> str:
         """Encrypt, and return the ciphertext."""
-        answer = await self.post(f"encrypt/{name}", plaintext=b64(plaintext), **fields)
-        return answer["ciphertext"]
+        response = await self.post(f"encrypt/{name}", plaintext=b64(plaintext), **fields)
+        return response["ciphertext"]
 
     async def decrypt(self, ciphertext: str, name: str = "k", **fields: Any) -> bytes:
         """Decrypt, and return the plaintext."""
-        answer = await self.post(f"decrypt/{name}", ciphertext=ciphertext, **fields)
-        return base64.b64decode(answer["plaintext"])
+        response = await self.post(f"decrypt/{name}", ciphertext=ciphertext, **fields)
+        return base64.b64decode(response["plaintext"])
 
     async def batch(self, path: str, items: list[Any], **fields: Any) -> tuple[Response, list[Any]]:
         """Send a batch, and return the response and its results."""
@@ -42,10 +42,10 @@ class Transit(Mounted):
     async def expect_error(self, operation: str, path: str, **fields: Any) -> str:
         """Return the error message of a rejected request."""
         try:
-            answer = await self.body(operation, path, fields)
+            response = await self.body(operation, path, fields)
         except RequestError as error:
             return "; ".join(error.messages) or type(error).__name__
-        raise AssertionError(f"{operation} {path} was answered: {answer}")
+        raise AssertionError(f"{operation} {path} was answered: {response}")
 
 
 def b64(raw: bytes) -> str:

@@ -67,8 +67,8 @@ class Authority(Issued):
         self.now = datetime.fromtimestamp(now, UTC)
         key = key or ec.generate_private_key(ec.SECP256R1())
         signer = parent or Issued(None, key)
-        made = (x509.BasicConstraints(ca=True, path_length=path_length), is_critical)
-        super().__init__(_sign(self.now, subject(name), key, signer, days, [made, *extensions]), key, parent)
+        constraints = (x509.BasicConstraints(ca=True, path_length=path_length), is_critical)
+        super().__init__(_sign(self.now, subject(name), key, signer, days, [constraints, *extensions]), key, parent)
 
     def issue(
         self, name="ann", *, units=(), organizations=(), names=(), usages=(CLIENT,), extensions=(), days=10, key=None

@@ -44,8 +44,8 @@ class Package:
     @classmethod
     def find(cls, root: Path, name: str) -> "Package | None":
         """Return the package below `root` if it has the program, in the latest of several versions."""
-        found = sorted(root.glob(PROGRAMS[name][1]))
-        return cls(root, found[-1]) if found else None
+        programs = sorted(root.glob(PROGRAMS[name][1]))
+        return cls(root, programs[-1]) if programs else None
 
     def path(self, name: str) -> Path:
         """Return a file of the package by its installed path."""
@@ -62,10 +62,10 @@ class Package:
 
 def package(name: str) -> Package:
     """Return one of `PROGRAMS`. Skip the test, with the reason, if it is unavailable."""
-    found = fetch(name)
-    if isinstance(found, str):
-        pytest.skip(f"NOT TESTED against {name}: neither installed nor to be had from apt ({found})")
-    return found
+    result = fetch(name)
+    if isinstance(result, str):
+        pytest.skip(f"NOT TESTED against {name}: neither installed nor to be had from apt ({result})")
+    return result
 
 
 @functools.cache

@@ -94,13 +94,13 @@ def running_freeradius() -> Iterator[RADIUSServer]:
         )
         assert process.stdout is not None
         try:
-            told: list[str] = []
+            log_lines: list[str] = []
             for line in process.stdout:
-                told.append(line)
+                log_lines.append(line)
                 if "Ready to process requests" in line:
                     break
             else:
-                raise AssertionError("freeradius ended:\n" + "".join(told))
+                raise AssertionError("freeradius ended:\n" + "".join(log_lines))
             yield RADIUSServer(port)
         finally:
             stop(process)

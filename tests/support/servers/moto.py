@@ -45,8 +45,8 @@ class Moto:
                 "Authorization": f"AWS4-HMAC-SHA256 Credential=AK/20260101/{REGION}/kms/aws4_request",
             },
         )
-        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as answer:
-            return json.loads(answer.read() or b"{}")
+        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as response:
+            return json.loads(response.read() or b"{}")
 
     def call(self, service: str, action: str, keys: AWSKeys | None = None, **parameters: str) -> ET.Element:
         """Call a form-encoded API, signed with `keys`. Raises if the call is rejected."""
@@ -55,8 +55,8 @@ class Moto:
         headers = sign_request(keys or self.admin, service, REGION, url, body, time.time())
         with urllib.request.urlopen(
             urllib.request.Request(self.address, body, headers), timeout=CALL_SECONDS_MAX
-        ) as answer:
-            return ET.fromstring(answer.read())
+        ) as response:
+            return ET.fromstring(response.read())
 
     def make_user(self, name: str, path: str = "/") -> AWSKeys:
         """Create a user with an access key."""
@@ -72,8 +72,8 @@ class Moto:
     def make_session(self, role: str, session: str, path: str = "/") -> AWSKeys:
         """Create a role and assume it."""
         trust = _policy("sts:AssumeRole", Principal={"AWS": "*"})
-        made = self.call("iam", "CreateRole", RoleName=role, Path=path, AssumeRolePolicyDocument=trust)
-        arn = made.findtext(".//{*}Role/{*}Arn")
+        response = self.call("iam", "CreateRole", RoleName=role, Path=path, AssumeRolePolicyDocument=trust)
+        arn = response.findtext(".//{*}Role/{*}Arn")
         return _keys(self.call("sts", "AssumeRole", RoleArn=arn, RoleSessionName=session))
 
     def demand_signatures(self) -> None:

@@ -49,8 +49,8 @@ class Manifests:
         (self.container,) = self.pod["containers"]
 
     def find(self, kind, name):
-        (found,) = (each for each in self.all if (each["kind"], each["metadata"]["name"]) == (kind, name))
-        return found
+        (manifest,) = (each for each in self.all if (each["kind"], each["metadata"]["name"]) == (kind, name))
+        return manifest
 
     def files(self, volume):
         """Return the initial files of a volume."""
@@ -61,7 +61,7 @@ class Manifests:
 
     def environment(self, fields, before):
         """Build the environment as a kubelet does: `$(NAME)` expands to an earlier variable."""
-        made = dict(before)
+        variables = dict(before)
         for each in self.container["env"]:
             source = each.get("valueFrom", {})
             if "fieldRef" in source:
@@ -69,9 +69,9 @@ class Manifests:
             elif "secretKeyRef" in source:
                 value = self.secrets[source["secretKeyRef"]["name"]][source["secretKeyRef"]["key"]]
             else:
-                value = re.sub(r"\$\((\w+)\)", lambda found: made.get(found[1], found[0]), each["value"])
-            made[each["name"]] = value
-        return made
+                value = re.sub(r"\$\((\w+)\)", lambda found: variables.get(found[1], found[0]), each["value"])
+            variables[each["name"]] = value
+        return variables
 
 
 class Pod:
@@ -162,10 +162,10 @@ class Pod:
                 env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
             )  # fmt: skip
         children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children")
-        while not (found := children.read_text().split()):
+        while not (pids := children.read_text().split()):
             assert self.process.poll() is None, self.log
             time.sleep(0.05)
-        self.first = int(found[0])
+        self.first = int(pids[0])
 
     @property
     def log(self):
@@ -181,13 +181,13 @@ class Pod:
 
     def passes(self, probe):
         """Run a probe of the container once, and return whether it passes."""
-        asked = self.container[probe]
+        probe_spec = self.container[probe]
         try:
-            if "exec" in asked:
-                return self.run(*asked["exec"]["command"], seconds=asked["timeoutSeconds"]).returncode == 0
-            get = asked["httpGet"]
+            if "exec" in probe_spec:
+                return self.run(*probe_spec["exec"]["command"], seconds=probe_spec["timeoutSeconds"]).returncode == 0
+            get = probe_spec["httpGet"]
             url = f"{get['scheme'].lower()}://{self.address}:{get['port']}{get['path']}"
-            with urllib.request.urlopen(url, timeout=asked["timeoutSeconds"], context=UNVERIFIED):
+            with urllib.request.urlopen(url, timeout=probe_spec["timeoutSeconds"], context=UNVERIFIED):
                 return True
         except (OSError, subprocess.TimeoutExpired, urllib.error.URLError):
             return False

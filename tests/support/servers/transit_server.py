@@ -82,8 +82,8 @@ class TransitServer:
             )
         self._wait_for(lambda: answers(self.address))
         if not self.token:
-            made = self.request("PUT", "sys/init", {"recovery_shares": 1, "recovery_threshold": 1})
-            self.token = made["root_token"]
+            init = self.request("PUT", "sys/init", {"recovery_shares": 1, "recovery_threshold": 1})
+            self.token = init["root_token"]
         self._wait_for(self._is_ready)
 
     def stop(self, number: int = signal.SIGTERM) -> None:
@@ -100,8 +100,8 @@ class TransitServer:
             headers={"X-Vault-Token": self.token if token is None else token},
             method=method,
         )
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.loads(answer.read() or b"{}")
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return json.loads(response.read() or b"{}")
 
     def make_key(self, name: str) -> None:
         if "transit/" not in self.request("GET", "sys/mounts")["data"]:

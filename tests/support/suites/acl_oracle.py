@@ -4,15 +4,15 @@
 def oracle_segments_match(pattern, path):
     is_prefix = pattern.endswith("*")
     wanted = (pattern[:-1] if is_prefix else pattern).split("/")
-    given = path.split("/")
+    path_segments = path.split("/")
     if is_prefix:
-        if len(given) < len(wanted):
+        if len(path_segments) < len(wanted):
             return False
         last = wanted.pop()
-        if not given[len(wanted)].startswith(last):
+        if not path_segments[len(wanted)].startswith(last):
             return False
-        given = given[: len(wanted)]
-    return len(given) == len(wanted) and all(w in ("+", g) for w, g in zip(wanted, given))
+        path_segments = path_segments[: len(wanted)]
+    return len(path_segments) == len(wanted) and all(w in ("+", g) for w, g in zip(wanted, path_segments))
 
 
 def oracle_is_segment_pattern(pattern):
@@ -41,8 +41,8 @@ def oracle_priority(pattern, is_exact):
 def oracle_closest(patterns, path):
     """Return the priority and pattern of the rule for one spelling of a path, or None."""
     exact = [p for p in patterns if p == path and not oracle_is_segment_pattern(p) and not p.endswith("*")]
-    found = exact or [p for p in patterns if oracle_matches(p, path)]
-    return max(((oracle_priority(p, bool(exact)), p) for p in found), default=None)
+    matches = exact or [p for p in patterns if oracle_matches(p, path)]
+    return max(((oracle_priority(p, bool(exact)), p) for p in matches), default=None)
 
 
 def oracle_deciding_pattern(rules, path, is_list):

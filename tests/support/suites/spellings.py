@@ -39,14 +39,14 @@ class Thing:
 
 def things(core):
     """List every path whose declaration gives its name several spellings."""
-    found = []
+    named_paths = []
     for mount in core.components.mounts.all().values():
         for named in core.components.router.get_route(mount).names.values():
             if not named.path.unauthenticated:
                 marks = dict.fromkeys(named.path.captures, "x") | {named.field: "<name>"}
                 before, after = (mount.path + named.written(marks)).split("<name>")
-                found.append(Thing(named, before, after, f"{{{named.field}}}" not in named.path.pattern))
-    return found
+                named_paths.append(Thing(named, before, after, f"{{{named.field}}}" not in named.path.pattern))
+    return named_paths
 
 
 def in_letters(chance, text):
@@ -99,7 +99,7 @@ def oracle(thing, written, value, path, operation):
         text = "/".join(parts)
         return text + "/" if thing.is_place and not text.endswith(("/", "*")) else text
 
-    asked, table = one(path), []
+    normalized_path, table = one(path), []
     for pattern, names in written:
         if TEMPLATE in pattern:
             if not value:
@@ -107,13 +107,17 @@ def oracle(thing, written, value, path, operation):
             filling = value
             if "/" in value:
                 here = pattern.split("/").index(next(part for part in pattern.split("/") if TEMPLATE in part))
-                if "deny" not in names or here >= len(asked.split("/")) or not asked.split("/")[here]:
+                if (
+                    "deny" not in names
+                    or here >= len(normalized_path.split("/"))
+                    or not normalized_path.split("/")[here]
+                ):
                     continue
-                filling = asked.split("/")[here]
+                filling = normalized_path.split("/")[here]
             table.append((one(pattern.replace(TEMPLATE, filling)), set(names)))
         else:
             table.append((one(pattern), set(names)))
-    return oracle_capabilities(table, asked, is_list=operation is Operation.LIST)
+    return oracle_capabilities(table, normalized_path, is_list=operation is Operation.LIST)
 
 
 class World:

@@ -120,13 +120,13 @@ class Node:
             is_encoded = body is None or isinstance(body, bytes) or hasattr(body, "read")
             with suppress(BrokenPipeError, ConnectionResetError):  # the node may respond before it has the whole body
                 connection.request(method, f"/v1/{path}", body if is_encoded else json.dumps(body).encode(), sent)
-            answer = connection.getresponse()
-            raw = answer.read()
+            response = connection.getresponse()
+            raw = response.read()
         except (OSError, http.client.HTTPException) as error:
             raise Unanswered(f"{self.name} {method} {path}: {error!r}") from error
         finally:
             connection.close()
-        return Reply(answer.status, dict(answer.headers.items()), raw)
+        return Reply(response.status, dict(response.headers.items()), raw)
 
 
 class Cluster:
@@ -266,15 +266,15 @@ class Cluster:
         self.wait(lambda: self.voters() == set(self.nodes), "everybody votes")
 
     def initialise(self, node: Node) -> None:
-        given = (
+        init_body = (
             {"recovery_shares": 1, "recovery_threshold": 1}
             if self.seal
             else {"secret_shares": self.plan[0], "secret_threshold": self.plan[1]}
         )
-        made = node.request("PUT", "sys/init", given)
-        assert made.status == 200, made
-        self.token = made.body["root_token"]
-        self.shares = made.body["keys_base64"]
+        init_response = node.request("PUT", "sys/init", init_body)
+        assert init_response.status == 200, init_response
+        self.token = init_response.body["root_token"]
+        self.shares = init_response.body["keys_base64"]
         self.unseal(node)
         self.wait(lambda: self.health(node) == 200, f"{node.name} is active")
 
@@ -285,17 +285,17 @@ class Cluster:
             return
         self.wait(lambda: self.health(node) != 501, f"{node.name} was invited")
         for share in self.shares[: self.plan[1]]:
-            answer = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
-            assert answer.status == 200, answer
-        assert not answer.body["sealed"], answer
+            response = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
+            assert response.status == 200, response
+        assert not response.body["sealed"], response
 
     # --- requests and status
 
     def root(self, node: Node, method: str, path: str, body: Any = None, **more: Any) -> Reply:
         """Send a request with the root token, which must succeed."""
-        answer = node.request(method, path, body, self.token, **more)
-        assert answer.status < 300, f"{node.name} {method} {path}: {answer}"
-        return answer
+        response = node.request(method, path, body, self.token, **more)
+        assert response.status < 300, f"{node.name} {method} {path}: {response}"
+        return response
 
     def health(self, node: Node) -> int | None:
         """Return the status code of `sys/health`, or None without a response."""
@@ -308,14 +308,14 @@ class Cluster:
 
     def leader(self) -> Node:
         """Wait until exactly one node is active, and return it."""
-        found: list[Node] = []
+        active_nodes: list[Node] = []
 
         def is_one() -> bool:
-            found[:] = [node for node in self.running() if self.health(node) == 200]
-            return len(found) == 1
+            active_nodes[:] = [node for node in self.running() if self.health(node) == 200]
+            return len(active_nodes) == 1
 
         self.wait(is_one, "one node is active")
-        return found[0]
+        return active_nodes[0]
 
     def activate(self, node: Node) -> None:
         """Step down other leaders until `node` is active. Any voter may win an election or receive a transfer."""
@@ -337,15 +337,15 @@ class Cluster:
         """Return the members by ID as any node reports them, or nothing if no node can."""
         for node in self.running():
             with suppress(Unanswered):
-                answer = node.request("GET", "sys/storage/raft/configuration", token=self.token, seconds=8)
-                if answer.status == 200:
-                    return {server["node_id"]: server for server in answer.data["config"]["servers"]}
+                response = node.request("GET", "sys/storage/raft/configuration", token=self.token, seconds=8)
+                if response.status == 200:
+                    return {server["node_id"]: server for server in response.data["config"]["servers"]}
         return {}
 
     def format(self) -> int:
         """Return the latest format that all members support, as the active node reports it."""
-        answer = self.leader().request("GET", "sys/storage/raft/configuration", token=self.token)
-        return answer.data["config"].get("format", 1) if answer.status == 200 else 0
+        response = self.leader().request("GET", "sys/storage/raft/configuration", token=self.token)
+        return response.data["config"].get("format", 1) if response.status == 200 else 0
 
     def voters(self) -> set[str]:
         return {name for name, server in self.servers().items() if server["voter"]}

@@ -34,7 +34,7 @@ class Prometheus:
     """
 
     def __init__(self, nodes, folder):
-        found = package("promtool")
+        prometheus_package = package("promtool")
         text = (MONITORING / "prometheus.yml").read_text()
         wanted = {
             "interval: 10s": "interval: 1s",
@@ -52,17 +52,17 @@ class Prometheus:
         self.port = free_port()
         self.process = subprocess.Popen(
             [
-                found.path("/usr/bin/prometheus"), f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
+                prometheus_package.path("/usr/bin/prometheus"), f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
                 f"--web.listen-address=127.0.0.1:{self.port}",
             ],
-            env=found.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            env=prometheus_package.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
         )  # fmt: skip
 
     def request(self, path, **query):
         with urllib.request.urlopen(
             f"http://127.0.0.1:{self.port}/api/v1/{path}?{urllib.parse.urlencode(query)}"
-        ) as answer:
-            return json.load(answer)["data"]
+        ) as response:
+            return json.load(response)["data"]
 
     @property
     def firing(self):
@@ -106,8 +106,8 @@ def make_credentials(node, server, username=ADMIN, password=ADMIN_PASSWORD):
         "config/app": connection,
         "roles/readonly": {"db_name": "app", "creation_statements": statement, "default_ttl": "1h"},
     }.items():
-        answer = node.request("POST", f"database/{path}", body)
-        assert answer.status in {200, 204}, answer
-    made = node.request("GET", "database/creds/readonly")
-    assert made.status == 200, made
-    return made.body["lease_id"]
+        response = node.request("POST", f"database/{path}", body)
+        assert response.status in {200, 204}, response
+    credentials = node.request("GET", "database/creds/readonly")
+    assert credentials.status == 200, credentials
+    return credentials.body["lease_id"]

@@ -15,18 +15,18 @@ class Pauses:
 @contextmanager
 def pauses():
     """Measure every iteration of the running loop until the block exits."""
-    loop, found, last, ends = asyncio.get_running_loop(), Pauses(), time.thread_time(), False
+    loop, measured, last, ends = asyncio.get_running_loop(), Pauses(), time.thread_time(), False
 
     def look():
         nonlocal last
         now = time.thread_time()
-        found.longest, last = max(found.longest, now - last), now
+        measured.longest, last = max(measured.longest, now - last), now
         if not ends:
             loop.call_soon(look)
 
     loop.call_soon(look)
     try:
-        yield found
+        yield measured
     finally:
         ends = True
-        found.longest = max(found.longest, time.thread_time() - last)
+        measured.longest = max(measured.longest, time.thread_time() - last)

@@ -60,12 +60,12 @@ def running_mariadb(*more_options: str) -> Iterator[MariaDB]:
     home = folder("mariadb-")
     try:
         run(["cp", "--archive", "--reflink=auto", _prepared(server), home / "data"])
-        made = MariaDB(server, home, more_options)
-        made.start()
+        instance = MariaDB(server, home, more_options)
+        instance.start()
         try:
-            yield made
+            yield instance
         finally:
-            made.stop()
+            instance.stop()
     finally:
         shutil.rmtree(home)
 

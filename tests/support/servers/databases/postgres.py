@@ -62,12 +62,12 @@ def running_postgres(version: int | None = None, /, **settings: str) -> Iterator
     home = folder("postgres-")
     try:
         run(["cp", "--archive", "--reflink=auto", _prepared(server), home / "data"])
-        made = Postgres(server, home, settings)
-        made.start()
+        instance = Postgres(server, home, settings)
+        instance.start()
         try:
-            yield made
+            yield instance
         finally:
-            made.stop()
+            instance.stop()
     finally:
         shutil.rmtree(home)
 
