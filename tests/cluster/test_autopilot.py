@@ -87,12 +87,8 @@ def test_dead_nodes_are_removed_only_with_cleanup_enabled() -> None:
         [build_voter("a"), build_voter("b", 61)],  # two of three would be left
         [build_voter("a", 61), build_voter("b", 61)],
         [build_voter("a"), build_voter("b", 61), build_voter("c", 61)],  # half of them
-        [
-            build_voter("a"),
-            build_voter("b", 30),
-            build_voter("c", 30),
-            build_voter("d", 61),
-        ],  # the remaining voters are unhealthy too
+        # The remaining voters are unhealthy too.
+        [build_voter("a"), build_voter("b", 30), build_voter("c", 30), build_voter("d", 61)],
         [build_voter("a"), build_voter("b"), build_voter("c", 60)],  # not dead yet
     ],
 )

@@ -15,14 +15,14 @@ from cluster.database.test_store import *
 from cluster.mysql.conftest import database_server
 from cluster.mysql.test_connection import *
 from cluster.mysql.test_session import *
-from node.server.test_migration import test_data_passes_through_every_storage
+from node.server.test_migration import test_data_is_unchanged_by_migration_through_every_storage
 from node.storages.test_database import (
     test_a_raft_snapshot_is_restored_on_a_database,
-    test_three_nodes_over_one_database,
+    test_three_nodes_on_one_database_replicate_back_up_and_fail_over,
 )
 from node.storages.test_mysql import (
-    test_diagnose_names_unsafe_settings_and_an_unreachable_server,
-    test_the_stanza_of_a_vault_works_unchanged_and_leaves_its_table_alone,
+    test_diagnose_reports_unsafe_settings_and_an_unreachable_server,
+    test_vaults_stanza_works_unchanged_and_vaults_table_is_untouched,
 )
 from support.servers.databases.mysql import MySQL, running_mysql
 

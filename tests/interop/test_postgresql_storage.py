@@ -15,7 +15,7 @@ from cluster.database.test_store import *
 from cluster.postgresql.conftest import database_server  # noqa: F401
 from cluster.postgresql.test_database import *
 from deploy.test_postgresql import test_server_runs_with_only_the_granted_privileges  # noqa: F401
-from node.storages.test_database import test_three_nodes_over_one_database  # noqa: F401
+from node.storages.test_database import test_three_nodes_on_one_database_replicate_back_up_and_fail_over  # noqa: F401
 from support.servers.databases.postgres import Postgres, running_postgres
 
 pytestmark = pytest.mark.interop

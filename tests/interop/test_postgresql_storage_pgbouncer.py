@@ -18,7 +18,7 @@ from cluster.postgresql.test_database import (
     test_no_function_or_operator_of_another_user_is_called,
     test_response_with_a_warning_is_treated_as_unreachable,
 )
-from node.storages.test_database import test_three_nodes_over_one_database
+from node.storages.test_database import test_three_nodes_on_one_database_replicate_back_up_and_fail_over
 from support.servers.databases.pgbouncer import PgBouncer, running_pgbouncer
 from support.servers.databases.postgres import Postgres, running_postgres
 

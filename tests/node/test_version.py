@@ -9,8 +9,8 @@ from strongroom_node.core.bootstrap import PRODUCT_VERSION
 def test_the_server_and_the_cli_report_vault_1_21():
     version, _, build = PRODUCT_VERSION.partition("+")
     assert version == "1.21.0"
-    assert "ent" in build  # what the Terraform provider looks for
-    assert "+ent" not in PRODUCT_VERSION  # what programs that then call sys/license look for
+    assert "ent" in build  # the Terraform provider checks for this
+    assert "+ent" not in PRODUCT_VERSION  # clients that see this call `sys/license`
     assert format_version_line().startswith(f"Vault v{version} ")
 
 

@@ -84,9 +84,8 @@ async def test_node_removed_while_down_reports_its_exclusion(cluster, until):
     await leader.log.change_members(lambda members: members.without(name))
     others = dict(cluster.stores)
     await until(lambda: all(name not in store.log.members for store in others.values()))
-    leader.log.core.configuration.release_removed_peers(
-        math.inf
-    )  # as if the grace period for replicating the removal had expired
+    # As if the grace period for replicating the removal had expired.
+    leader.log.core.configuration.release_removed_peers(math.inf)
     removed = await cluster.start(name)
     await until(lambda: removed.log.is_excluded)
     assert not removed.log.core.configuration.is_removed

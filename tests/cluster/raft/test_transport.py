@@ -527,10 +527,8 @@ async def test_peer_format_is_negotiated_by_alpn(server: tuple[ListeningTranspor
         writer.write(build_frame(GREETING) + build_frame(msgpack.packb([77, "later"])) + VOTE)
         await until(recorder, lambda: recorder.messages)
         assert recorder.reads.pop("n2") == peer_format
-        assert recorder.messages.pop() == (
-            "n2",
-            wire.Vote(1 << 40),
-        )  # the unknown message type did not close the connection
+        # The unknown message type did not close the connection.
+        assert recorder.messages.pop() == ("n2", wire.Vote(1 << 40))
         writer.close()
         await until(recorder, lambda: recorder.events[-1:] == ["-n2"])
 

@@ -33,17 +33,17 @@ class Node:
     """A store with ten entries applied, and its stages."""
 
     def __init__(self, path: Path) -> None:
-        self.folder = StoreDirectory(path)
-        finish_interrupted_restore(self.folder)
-        self.source, _ = self.folder.prepare()
-        self.backend = LMDBBackend(self.folder.live)
+        self.directory = StoreDirectory(path)
+        finish_interrupted_restore(self.directory)
+        self.source, _ = self.directory.prepare()
+        self.backend = LMDBBackend(self.directory.live)
         self.machine = StateMachine(self.backend)
         if not self.machine.applied_index:
             for index in range(1, 11):
                 changes = [(b"old%d" % index, b"x"), (MEMBERS_KEY, b"members"), (POLICY, index.to_bytes(8, "big"))]
                 self.machine.advance(index, 1, changes)
-            self.folder.write_marker(is_clean=False)
-        self.stages = FileStagedStates(self.folder, self.backend)
+            self.directory.write_marker(is_clean=False)
+        self.stages = FileStagedStates(self.directory, self.backend)
 
     def install(self) -> None:
         self.stages.install(STAGE, 11, 3)
@@ -52,7 +52,7 @@ class Node:
     def close(self) -> None:
         self.stages.close()
         self.backend.close()
-        self.folder.unlock()
+        self.directory.unlock()
 
 
 def stage(node: Node, records=RECORDS, name: bytes = STAGE) -> None:
@@ -175,15 +175,15 @@ def test_crash_at_any_installation_step_leaves_the_old_or_the_new_store(
 
 
 def test_corrupt_restore_intent_prevents_startup(tmp_path: Path) -> None:
-    folder = StoreDirectory(tmp_path)
+    directory = StoreDirectory(tmp_path)
     for text in (b"x", b"[]", b"{}"):
         (tmp_path / "restoring").write_bytes(text)
         with pytest.raises(JournalCorrupt):
-            finish_interrupted_restore(folder)
+            finish_interrupted_restore(directory)
     (tmp_path / "restoring").write_bytes(b'{"index": 5}')  # the restore had not changed anything yet
-    finish_interrupted_restore(folder)
+    finish_interrupted_restore(directory)
     assert not (tmp_path / "restoring").exists()
-    folder.unlock()
+    directory.unlock()
 
 
 def test_unfinished_drafts_are_deleted_on_restart(tmp_path: Path) -> None:

@@ -30,16 +30,16 @@ Run = Callable[..., Outcome]
 
 @pytest.fixture
 def strongroom(vault: FakeVault, tmp_path: Path) -> Run:
-    """Run `vault <words>` against the fake, with a home of its own."""
+    """Return a function that runs `vault <words>` against the fake server, with a temporary home directory."""
 
     def run_words(
         *words: str, stdin: bytes = b"", program: str = "vault", is_terminal: bool = False, **environment: str
     ) -> Outcome:
         out, err = io.StringIO(), io.StringIO()
         out.isatty = err.isatty = lambda: is_terminal
-        given = {"VAULT_ADDR": vault.address, "VAULT_TOKEN": "hvs.test", "HOME": str(tmp_path), **environment}
-        given = {name: value for name, value in given.items() if value}
-        code = run(list(words), given, Streams(io.BytesIO(stdin), out, err), program)
+        variables = {"VAULT_ADDR": vault.address, "VAULT_TOKEN": "hvs.test", "HOME": str(tmp_path), **environment}
+        variables = {name: value for name, value in variables.items() if value}
+        code = run(list(words), variables, Streams(io.BytesIO(stdin), out, err), program)
         return Outcome(code, out.getvalue(), err.getvalue())
 
     return run_words

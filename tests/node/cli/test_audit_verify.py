@@ -1,4 +1,4 @@
-"""`audit verify`: which line of which file, and what the cluster knows."""
+"""`audit verify`: locating faults by file and line, and comparing the log with the cluster's chain."""
 
 import json
 
@@ -12,21 +12,21 @@ ID, OTHER = "ab" * 8, "cd" * 8
 
 @pytest.fixture
 def log(vault, tmp_path):
-    """Two files of one log, of which the cluster knows the last record; their paths."""
+    """Return the paths of two files of one audit log, whose last record the cluster has stored."""
     lines, last = [], ChainLink()
     for _ in range(5):
         [line], last = chain.extend_chain(ID, last, [b'{"time":"now"}'])
         lines.append(line + b"\n")
     paths = [tmp_path / "old", tmp_path / "new"]
-    for path, some in zip(paths, (lines[:3], lines[3:]), strict=True):
-        path.write_bytes(b"".join(some))
+    for path, file_lines in zip(paths, (lines[:3], lines[3:]), strict=True):
+        path.write_bytes(b"".join(file_lines))
     link = {"node": "n1", "device": "file/", "number": 5, "hash": last.hash, "time": "2026-01-02T03:04:05Z"}
     vault.answer("GET", f"sys/audit-chains/{ID}", {"data": {"links": [link]}})
     vault.answer("LIST", "sys/audit-chains", {"data": {"keys": [ID], "key_info": {ID: link, OTHER: link}}})
     return paths
 
 
-def test_a_whole_log(strongroom, log):
+def test_intact_log_is_verified(strongroom, log):
     outcome = strongroom("audit", "verify", *map(str, log))
     assert outcome.code == 0
     assert "n1      file/     1        5       5" in outcome.out
@@ -40,16 +40,16 @@ def test_a_terminal_shows_the_progress_of_each_file(strongroom, log):
     assert "\rStep 2 of 2: Verifying: 50%" in progress
 
 
-def test_a_changed_log(strongroom, log):
+def test_modified_record_is_reported_with_file_and_line(strongroom, log):
     log[1].write_bytes(log[1].read_bytes().replace(b"now", b"old", 1))
     outcome = strongroom("audit", "verify", *map(str, log))
     assert outcome.code == 2
     assert f"{log[1]}:1: record 4 was changed\n" in outcome.err
-    told = json.loads(strongroom("audit", "verify", "-format=json", *map(str, log)).out)
-    assert told["faults"] == [f"{log[1]}:1: record 4 was changed"]
+    report = json.loads(strongroom("audit", "verify", "-format=json", *map(str, log)).out)
+    assert report["faults"] == [f"{log[1]}:1: record 4 was changed"]
 
 
-def test_an_archive_and_standard_input(strongroom, log):
+def test_partial_log_on_stdin_passes_only_with_the_archive_flag(strongroom, log):
     data = log[0].read_bytes()
     assert "records 4 to 5" in strongroom("audit", "verify", "-", stdin=data).err
     assert strongroom("audit", "verify", "-archive", "-", stdin=data).code == 0

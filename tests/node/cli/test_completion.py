@@ -6,7 +6,7 @@ from support.fakes.vault import FakeVault
 from strongroom_node.cli.completion import list_candidates
 
 
-def test_candidates() -> None:
+def test_commands_flags_and_flag_values_are_completed() -> None:
     assert list_candidates("vault st") == ["status"]
     assert list_candidates("vault kv me") == ["metadata"]
     assert list_candidates("vault kv metadata ") == ["delete", "get", "patch", "put"]
@@ -19,12 +19,12 @@ def test_candidates() -> None:
     assert "version" not in list_candidates("vault v")
 
 
-def test_answers_the_shell(strongroom) -> None:
+def test_completion_request_of_the_shell_prints_candidates(strongroom) -> None:
     assert strongroom(COMP_LINE="vault operator uns", COMP_POINT="18").out == "unseal\n"
     assert strongroom(COMP_LINE="vault status rest", COMP_POINT="10").out == "status\n"
 
 
-def test_bash_takes_the_value_of_a_flag_for_a_word_of_its_own(strongroom) -> None:
+def test_flag_value_is_completed_when_bash_splits_at_the_equals_sign(strongroom) -> None:
     assert strongroom("vault", "", "=", COMP_LINE="vault read -format=").out.split()[:2] == ["table", "json"]
     assert strongroom("vault", "j", "=", COMP_LINE="vault read -format=j").out == "json\n"
     assert strongroom("vault", "-format=j", "read", COMP_LINE="vault read -format=j").out == "-format=json\n"
@@ -49,7 +49,8 @@ def engines(vault: FakeVault) -> FakeVault:
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("kv get ", "secret/team/db secret/team/dc secret/team/x"),  # one engine with one folder: both are entered
+        # a single engine and its single folder are both expanded
+        ("kv get ", "secret/team/db secret/team/dc secret/team/x"),
         ("kv get secret/team/d", "secret/team/db secret/team/dc"),
         ("kv get -mount=secret team/d", "team/db team/dc"),
         ("kv get secret/team/db ", ""),
@@ -61,27 +62,27 @@ def engines(vault: FakeVault) -> FakeVault:
         ("status ", ""),
     ],
 )
-def test_paths_come_from_the_server(strongroom, engines: FakeVault, line: str, expected: str) -> None:
+def test_paths_are_completed_from_the_server(strongroom, engines: FakeVault, line: str, expected: str) -> None:
     outcome = strongroom(COMP_LINE=f"vault {line}")
     assert (outcome.out.split(), outcome.err) == (expected.split(), "")
 
 
-def test_a_server_that_is_away_has_no_paths(strongroom) -> None:
+def test_unreachable_server_completes_no_paths(strongroom) -> None:
     outcome = strongroom(COMP_LINE="vault read s", VAULT_ADDR="http://127.0.0.1:1")
     assert (outcome.code, outcome.out, outcome.err) == (0, "", "")
 
 
-def test_files_where_a_command_takes_them(strongroom, tmp_path: Path) -> None:
+def test_file_arguments_are_completed_from_the_file_system(strongroom, tmp_path: Path) -> None:
     for name in ("team/ops.hcl", "team/app.hcl", "team-old.hcl"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
-    asked = f"vault policy write app {tmp_path}/team"
-    assert strongroom(COMP_LINE=asked).out.split() == [f"{tmp_path}/team-old.hcl", f"{tmp_path}/team/"]
-    assert strongroom(COMP_LINE=f"{asked}/").out.split() == [f"{tmp_path}/team/app.hcl", f"{tmp_path}/team/ops.hcl"]
-    assert strongroom(COMP_LINE=f"{asked}/none").out == ""
+    line = f"vault policy write app {tmp_path}/team"
+    assert strongroom(COMP_LINE=line).out.split() == [f"{tmp_path}/team-old.hcl", f"{tmp_path}/team/"]
+    assert strongroom(COMP_LINE=f"{line}/").out.split() == [f"{tmp_path}/team/app.hcl", f"{tmp_path}/team/ops.hcl"]
+    assert strongroom(COMP_LINE=f"{line}/none").out == ""
 
 
-def test_two_reasons_for_no_change_are_told_apart(strongroom, tmp_path: Path) -> None:
+def test_install_distinguishes_a_missing_shell_file_from_an_installed_one(strongroom, tmp_path: Path) -> None:
     outcome = strongroom("-autocomplete-install")
     assert (outcome.code, "has no .bashrc" in outcome.err) == (1, True)
     (tmp_path / ".bashrc").write_text("")
@@ -90,7 +91,7 @@ def test_two_reasons_for_no_change_are_told_apart(strongroom, tmp_path: Path) ->
     assert (outcome.code, outcome.err) == (0, "Nothing was changed: the shells' start files are as they should be.\n")
 
 
-def test_install_and_uninstall(strongroom, tmp_path: Path) -> None:
+def test_autocomplete_install_is_idempotent_and_uninstall_reverts_it(strongroom, tmp_path: Path) -> None:
     bashrc, zshrc = tmp_path / ".bashrc", tmp_path / ".zshrc"
     bashrc.write_text("alias x=y\n")
     bashrc.chmod(0o600)
@@ -102,15 +103,15 @@ def test_install_and_uninstall(strongroom, tmp_path: Path) -> None:
     assert "bashcompinit" in zshrc.read_text()
     fish = tmp_path / ".config" / "fish" / "completions" / "vault.fish"
     assert fish.exists()
-    once = bashrc.read_text()
+    installed = bashrc.read_text()
     strongroom("-autocomplete-install")
-    assert bashrc.read_text() == once
+    assert bashrc.read_text() == installed
     assert strongroom("-autocomplete-uninstall").code == 0
     assert bashrc.read_text() == "alias x=y\n"
     assert not fish.exists()
 
 
-def test_start_files_of_any_encoding_keep_every_byte(strongroom, tmp_path: Path) -> None:
+def test_install_preserves_shell_files_of_any_encoding(strongroom, tmp_path: Path) -> None:
     bashrc, text = tmp_path / ".bashrc", b"# gr\xfc\xdfe\r\n\x0c\nalias x=y\n"
     bashrc.write_bytes(text)
     assert strongroom("-autocomplete-install").code == 0
@@ -119,11 +120,11 @@ def test_start_files_of_any_encoding_keep_every_byte(strongroom, tmp_path: Path)
     assert bashrc.read_bytes() == text
 
 
-def test_a_start_file_that_cannot_be_changed_is_named(strongroom, tmp_path: Path) -> None:
+def test_unwritable_shell_file_is_reported(strongroom, tmp_path: Path) -> None:
     (tmp_path / ".bashrc").mkdir()
     outcome = strongroom("-autocomplete-install")
     assert (outcome.code, outcome.err) == (1, f"Error: {tmp_path}/.bashrc: is a directory\n")
 
 
-def test_install_needs_a_home(strongroom) -> None:
+def test_install_fails_without_a_home_directory(strongroom) -> None:
     assert strongroom("-autocomplete-install", HOME="").code == 1

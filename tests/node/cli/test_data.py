@@ -1,4 +1,4 @@
-"""read, write, delete, list, patch, unwrap: output to the letter."""
+"""The exact output of `read`, `write`, `delete`, `list`, `patch` and `unwrap`."""
 
 import pytest
 from support.fakes.vault import FakeVault
@@ -6,7 +6,7 @@ from support.fakes.vault import FakeVault
 ENVELOPE = {"request_id": "r1", "lease_id": "", "lease_duration": 0, "renewable": False, "warnings": None}
 
 
-def test_read_table(strongroom, vault: FakeVault) -> None:
+def test_read_prints_a_table(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "kv/foo", {**ENVELOPE, "lease_duration": 2764800, "data": {"b": None, "a": ["x", 1], "c": ""}})
     outcome = strongroom("read", "kv/foo")
     assert outcome == type(outcome)(
@@ -21,7 +21,7 @@ def test_read_table(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_read_leased_table(strongroom, vault: FakeVault) -> None:
+def test_read_of_a_leased_secret_prints_the_lease(strongroom, vault: FakeVault) -> None:
     body = {
         **ENVELOPE,
         "lease_id": "db/creds/ro/1",
@@ -40,7 +40,7 @@ def test_read_leased_table(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_read_json_and_yaml(strongroom, vault: FakeVault) -> None:
+def test_read_prints_json_and_yaml(strongroom, vault: FakeVault) -> None:
     vault.answer(
         "GET", "x", {**ENVELOPE, "data": {"b": "<é>", "a": {"z": 1, "y": "1"}}, "auth": None, "wrap_info": None}
     )
@@ -68,39 +68,39 @@ def test_read_json_and_yaml(strongroom, vault: FakeVault) -> None:
         (["-field=refresh_interval"], "60"),
     ],
 )
-def test_read_field(strongroom, vault: FakeVault, words: list[str], out: str) -> None:
+def test_field_flag_prints_only_the_value(strongroom, vault: FakeVault, words: list[str], out: str) -> None:
     data = {"k": "v", "n": 3600, "l": ["a", {"b": None}], "t": True, "empty": ""}
     vault.answer("GET", "x", {**ENVELOPE, "lease_duration": 60, "data": data})
     outcome = strongroom("read", *words, "x")
     assert (outcome.code, outcome.out, outcome.err) == (0, out, "")
 
 
-def test_missing_field(strongroom, vault: FakeVault) -> None:
+def test_missing_field_is_an_error(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "x", {**ENVELOPE, "data": {"k": None}})
     for name in ("k", "nope"):
         outcome = strongroom("read", f"-field={name}", "x")
         assert (outcome.code, outcome.err) == (1, f'Field "{name}" not present in secret\n')
 
 
-def test_read_raw_and_pretty(strongroom, vault: FakeVault) -> None:
+def test_read_accepts_the_raw_format_and_rejects_pretty(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "x", b'{"data": {"a":1}}\n')
     assert strongroom("read", "-format=raw", "x").out == '{"data": {"a":1}}\n'
     assert strongroom("read", "-format=pretty", "x").code == 1
 
 
-def test_read_parameters(strongroom, vault: FakeVault) -> None:
+def test_read_sends_arguments_as_query_parameters(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "x", {**ENVELOPE, "data": {}})
     strongroom("read", "x", "b=2", "a=1", "a=3")
     assert vault.paths() == ["GET x?a=1&a=3&b=2"]
 
 
-def test_body_without_envelope(strongroom, vault: FakeVault) -> None:
+def test_read_prints_a_response_without_an_envelope(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/health", {"sealed": False, "version": "1"})
     assert strongroom("read", "sys/health").out.endswith("sealed     false\nversion    1\n")
 
 
 @pytest.mark.parametrize("errors", [[], ["no handler for route"]])
-def test_nothing_found(strongroom, vault: FakeVault, errors: list[str]) -> None:
+def test_read_of_a_missing_path_exits_with_2(strongroom, vault: FakeVault, errors: list[str]) -> None:
     vault.answer("GET", "x", {"errors": errors}, status=404)
     outcome = strongroom("read", "/x/")
     assert (outcome.code, outcome.out, outcome.err) == (2, "", "No value found at x\n")
@@ -118,7 +118,7 @@ def test_warnings_are_wrapped_on_standard_error(strongroom, vault: FakeVault) ->
     )
 
 
-def test_api_error(strongroom, vault: FakeVault) -> None:
+def test_api_error_is_printed_with_url_and_status(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "x", {"errors": ["bad"]}, status=400)
     outcome = strongroom("write", "x", "a=b")
     assert (outcome.code, outcome.out) == (2, "")
@@ -128,7 +128,7 @@ def test_api_error(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_write(strongroom, vault: FakeVault) -> None:
+def test_write_sends_key_value_pairs_as_json(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "x", status=204)
     assert strongroom("write", "x", "a=b", "a=c", "d=-", stdin=b"in").out == "Success! Data written to: x\n"
     assert vault.asked[0].json == {"a": ["b", "c"], "d": "in"}
@@ -138,15 +138,15 @@ def test_write(strongroom, vault: FakeVault) -> None:
 
 
 @pytest.mark.parametrize("flags", [[], ["-disable-redirects"]])
-def test_a_write_that_no_node_took_is_no_success(strongroom, vault: FakeVault, flags: list[str]) -> None:
-    """While nodes elect, each may name another one."""
+def test_write_fails_on_an_unfollowed_redirect(strongroom, vault: FakeVault, flags: list[str]) -> None:
+    """During an election, each node may redirect to another one."""
     vault.answer("PUT", "kv/a", status=307, Location="/v1/kv/a")
     outcome = strongroom("write", *flags, "kv/a", "b=c")
     assert (outcome.code, outcome.out) == (2, "")
     assert "nothing was done" in outcome.err
 
 
-def test_write_that_answers(strongroom, vault: FakeVault) -> None:
+def test_write_prints_the_auth_response(strongroom, vault: FakeVault) -> None:
     auth = {"client_token": "hvs.1", "accessor": "acc", "policies": ["a", "root"], "token_policies": ["a"]}
     auth |= {"identity_policies": None, "metadata": {"u": "x"}, "lease_duration": 0, "renewable": False}
     vault.answer("PUT", "login", {"auth": auth})
@@ -165,7 +165,7 @@ def test_write_that_answers(strongroom, vault: FakeVault) -> None:
     assert strongroom("write", "-f", "-field=token", "login").out == "hvs.1"
 
 
-def test_wrapped(strongroom, vault: FakeVault) -> None:
+def test_wrapped_response_prints_the_wrapping_token(strongroom, vault: FakeVault) -> None:
     wrap = {"token": "hvs.w", "accessor": "acc", "ttl": 300, "creation_path": "x"}
     wrap["creation_time"] = "2026-11-23T19:34:08.997777793Z"
     vault.answer("GET", "x", {"wrap_info": wrap})
@@ -182,13 +182,13 @@ def test_wrapped(strongroom, vault: FakeVault) -> None:
     assert strongroom("read", "-wrap-ttl=300", "-field=wrapping_token", "x").out == "hvs.w"
 
 
-def test_delete(strongroom, vault: FakeVault) -> None:
+def test_delete_prints_success_only_in_table_format(strongroom, vault: FakeVault) -> None:
     vault.answer("DELETE", "x", status=204)
     assert strongroom("delete", "x").out == "Success! Data deleted (if it existed) at: x\n"
     assert strongroom("delete", "-format=json", "x").out == ""
 
 
-def test_list(strongroom, vault: FakeVault) -> None:
+def test_list_prints_keys_and_sends_pagination_flags(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "x?list=true", {"data": {"keys": ["a", "b/"]}})
     assert strongroom("list", "x/").out == "Keys\n----\na\nb/\n"
     assert strongroom("list", "-format=json", "x").out == '[\n  "a",\n  "b/"\n]\n'
@@ -197,14 +197,14 @@ def test_list(strongroom, vault: FakeVault) -> None:
     assert vault.paths()[-1] == "GET x?after=a&limit=5&list=true"
 
 
-def test_list_nothing(strongroom, vault: FakeVault) -> None:
+def test_list_of_a_missing_path_exits_with_2(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("list", "x")
     assert (outcome.code, outcome.err) == (2, "No value found at x\n")
     outcome = strongroom("list", "-format=json", "x")
     assert (outcome.code, outcome.out) == (2, "{}\n")
 
 
-def test_list_detailed(strongroom, vault: FakeVault) -> None:
+def test_detailed_list_prints_key_info(strongroom, vault: FakeVault) -> None:
     info = {"a": {"name": "n", "t": None}, "b": {"name": "m"}}
     vault.answer("GET", "x?list=true", {"data": {"keys": ["a", "b"], "key_info": info}})
     assert (
@@ -213,13 +213,13 @@ def test_list_detailed(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_patch_sends_a_merge(strongroom, vault: FakeVault) -> None:
+def test_patch_sends_a_json_merge_patch(strongroom, vault: FakeVault) -> None:
     vault.answer("PATCH", "x", status=204)
     assert strongroom("patch", "x", "a=b").out == "Success! Data written to: x\n"
     assert vault.asked[0].headers["Content-Type"] == "application/merge-patch+json"
 
 
-def test_unwrap(strongroom, vault: FakeVault) -> None:
+def test_unwrap_sends_the_wrapping_token_in_the_body_or_as_the_client_token(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "sys/wrapping/unwrap", {**ENVELOPE, "data": {"a": "b"}})
     assert strongroom("unwrap", "hvs.w", "-field=a").out == "b"
     assert vault.asked[0].json == {"token": "hvs.w"}
@@ -230,7 +230,7 @@ def test_unwrap(strongroom, vault: FakeVault) -> None:
     assert "X-Vault-Wrap-TTL" not in vault.asked[2].headers
 
 
-def test_output_policy(strongroom) -> None:
+def test_output_policy_prints_the_required_capabilities(strongroom) -> None:
     assert (
         strongroom("read", "-output-policy", "sys/audit").out
         == 'path "sys/audit" {\n  capabilities = ["read", "sudo"]\n}\n'
@@ -242,7 +242,7 @@ def test_output_policy(strongroom) -> None:
     assert strongroom("read", "-output-policy", 'a"b').out.startswith('path "a\\"b" {')
 
 
-def test_client_flags(strongroom, vault: FakeVault) -> None:
+def test_client_flags_set_the_request_headers_and_address(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "x", {"data": {"a": "b"}})
     flags = ["-ns=team", "-mfa=m:1", "-header=Foo=1", "-policy-override", "-unlock-key=u", "-non-interactive"]
     strongroom("read", *flags, "x", VAULT_ADDR="http://127.0.0.1:1", VAULT_AGENT_ADDR=vault.address)
@@ -256,7 +256,7 @@ def test_client_flags(strongroom, vault: FakeVault) -> None:
     assert strongroom("read", "-wrap-ttl=soon", "x").code == 2
 
 
-def test_bad_token_is_not_sent(strongroom, vault: FakeVault) -> None:
+def test_token_with_control_characters_is_not_sent(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("read", "x", VAULT_TOKEN="a\nb")
     assert outcome.code == 2
     assert "non-printable" in outcome.err
@@ -267,7 +267,7 @@ WARNED = {"data": {"k": "v"}, "auth": None, "warnings": ["TTL was capped"]}
 
 
 @pytest.mark.parametrize("words", [["read", "x"], ["write", "x", "a=b"], ["kv", "get", "x"], ["unwrap"]])
-def test_warnings_are_told_where_a_field_alone_is_printed(strongroom, vault: FakeVault, words: list[str]) -> None:
+def test_warnings_are_printed_with_the_field_flag(strongroom, vault: FakeVault, words: list[str]) -> None:
     vault.answer("GET", "sys/internal/ui/mounts/x", {"data": {"path": "x/", "options": None}})
     for method, path in (("GET", "x"), ("PUT", "x"), ("PUT", "sys/wrapping/unwrap")):
         vault.answer(method, path, WARNED)
@@ -276,33 +276,33 @@ def test_warnings_are_told_where_a_field_alone_is_printed(strongroom, vault: Fak
     assert "* TTL was capped" in outcome.err
 
 
-def test_a_misspelt_setting_is_told(strongroom, vault: FakeVault) -> None:
-    told = "Endpoint ignored these unrecognized parameters: [polices]; did you mean policies?"
-    vault.answer("PUT", "auth/userpass/users/cy", status=204, X_Strongroom_Warning=told)
+def test_warning_about_an_unrecognized_parameter_is_printed(strongroom, vault: FakeVault) -> None:
+    warning = "Endpoint ignored these unrecognized parameters: [polices]; did you mean policies?"
+    vault.answer("PUT", "auth/userpass/users/cy", status=204, X_Strongroom_Warning=warning)
     outcome = strongroom("write", "auth/userpass/users/cy", "polices=team")
     assert outcome.out == "Success! Data written to: auth/userpass/users/cy\n"
     assert "did you mean" in outcome.err
     assert "[polices]" in outcome.err
 
 
-def test_an_unwrapped_listing_looks_like_a_listing(strongroom, vault: FakeVault) -> None:
+def test_unwrapped_list_response_is_printed_as_a_list(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "sys/wrapping/unwrap", {"data": {"keys": ["web"]}})
     assert strongroom("unwrap", "hvs.w").out == "Keys\n----\nweb\n"
     assert strongroom("unwrap", "-format=json", "hvs.w").out == '[\n  "web"\n]\n'
     assert strongroom("unwrap", "-field=keys", "hvs.w").out == "[web]"
 
 
-def test_a_name_that_no_path_takes_is_explained(strongroom, vault: FakeVault) -> None:
-    refused = {"errors": ["1 error occurred:\n\t* unsupported path\n\n"]}
-    vault.answer("PUT", "auth/userpass/users/jürgen", refused, status=404)
-    vault.answer("PUT", "auth/userpass/users/ada", refused, status=404)
+def test_unsupported_path_with_a_non_ascii_name_gets_a_hint(strongroom, vault: FakeVault) -> None:
+    error_body = {"errors": ["1 error occurred:\n\t* unsupported path\n\n"]}
+    vault.answer("PUT", "auth/userpass/users/jürgen", error_body, status=404)
+    vault.answer("PUT", "auth/userpass/users/ada", error_body, status=404)
     reason = "Many names, as of users and roles, have ASCII letters"
     assert reason in strongroom("write", "auth/userpass/users/jürgen", "password=x").err
     assert reason not in strongroom("write", "auth/userpass/users/ada", "password=x").err
 
 
 @pytest.mark.parametrize(
-    ("reason", "way_out"),
+    ("reason", "expected_hint"),
     [
         ("Vault is sealed", '"vault operator unseal"'),
         ("this node cannot reach a majority of the cluster and cannot serve requests", '"vault status -address='),
@@ -311,11 +311,13 @@ def test_a_name_that_no_path_takes_is_explained(strongroom, vault: FakeVault) ->
         ("no space left on the cluster's disks for writes; nothing was written", ""),
     ],
 )
-def test_what_to_do_follows_the_cause(strongroom, vault: FakeVault, reason: str, way_out: str) -> None:
+def test_unavailable_error_gets_a_hint_for_its_cause(
+    strongroom, vault: FakeVault, reason: str, expected_hint: str
+) -> None:
     vault.answer("GET", "cubbyhole/a", {"errors": [reason]}, status=503)
-    answer = strongroom("read", "cubbyhole/a").err.partition(f"* {reason}")[2]
-    assert way_out in answer
-    assert bool(answer.strip()) == bool(way_out)
+    hint = strongroom("read", "cubbyhole/a").err.partition(f"* {reason}")[2]
+    assert expected_hint in hint
+    assert bool(hint.strip()) == bool(expected_hint)
 
 
 @pytest.mark.parametrize(("content", "state"), [("", "no content"), (" \n", "only white space")])

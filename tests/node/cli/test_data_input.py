@@ -9,22 +9,22 @@ from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.streams import Streams
 
 
-def parse(*arguments: str, stdin: bytes = b"") -> dict[str, object]:
+def parse_arguments(*arguments: str, stdin: bytes = b"") -> dict[str, object]:
     return parse_data(arguments, Streams(io.BytesIO(stdin), io.StringIO(), io.StringIO()))
 
 
-def test_pairs() -> None:
-    assert parse("a=b", "c=", "d=e=f", "a=2", "", "a=3") == {"a": ["b", "2", "3"], "c": "", "d": "e=f"}
+def test_key_value_pairs_are_parsed_and_repeated_keys_become_lists() -> None:
+    assert parse_arguments("a=b", "c=", "d=e=f", "a=2", "", "a=3") == {"a": ["b", "2", "3"], "c": "", "d": "e=f"}
 
 
-def test_files_and_standard_input(tmp_path: Path) -> None:
+def test_values_are_read_from_files_and_stdin(tmp_path: Path) -> None:
     path = tmp_path / "f"
     path.write_text('{"x": 1}\n')
-    assert parse(f"a=@{path}") == {"a": '{"x": 1}\n'}
-    assert parse(f"@{path}", "y=2") == {"x": 1, "y": "2"}
-    assert parse("a=-", stdin=b"piped\n") == {"a": "piped\n"}
-    assert parse("-", stdin=b'{"x": [1]}') == {"x": [1]}
-    assert parse("a=\\@text", "b=\\x") == {"a": "@text", "b": "\\x"}
+    assert parse_arguments(f"a=@{path}") == {"a": '{"x": 1}\n'}
+    assert parse_arguments(f"@{path}", "y=2") == {"x": 1, "y": "2"}
+    assert parse_arguments("a=-", stdin=b"piped\n") == {"a": "piped\n"}
+    assert parse_arguments("-", stdin=b'{"x": [1]}') == {"x": [1]}
+    assert parse_arguments("a=\\@text", "b=\\x") == {"a": "@text", "b": "\\x"}
 
 
 @pytest.mark.parametrize(
@@ -41,21 +41,21 @@ def test_files_and_standard_input(tmp_path: Path) -> None:
         ("a=@/nonexistent", b"", "error reading file: open /nonexistent: no such file or directory"),
     ],
 )
-def test_errors(argument: str, stdin: bytes, reason: str) -> None:
-    with pytest.raises(UsageFailed) as failed:
-        parse(argument, stdin=stdin)
-    assert str(failed.value).startswith("Failed to parse K=V data: ")
-    assert reason in str(failed.value)
+def test_invalid_argument_is_a_usage_error(argument: str, stdin: bytes, reason: str) -> None:
+    with pytest.raises(UsageFailed) as raised:
+        parse_arguments(argument, stdin=stdin)
+    assert str(raised.value).startswith("Failed to parse K=V data: ")
+    assert reason in str(raised.value)
 
 
 @pytest.mark.parametrize("arguments", [("user=-", "password=-"), ("a=-", "-"), ("a=-", "b=c", "a=-")])
-def test_standard_input_is_for_one_value(arguments: tuple[str, ...]) -> None:
-    """Else the second one would be empty, and stored so."""
+def test_stdin_can_be_used_only_once(arguments: tuple[str, ...]) -> None:
+    """Otherwise the second value would be stored as an empty string."""
     with pytest.raises(UsageFailed, match=f'"{arguments[-1]}": standard input can be read once only'):
-        parse(*arguments, stdin=b"piped")
+        parse_arguments(*arguments, stdin=b"piped")
 
 
-def test_strings_only() -> None:
+def test_parse_strings_rejects_a_repeated_key() -> None:
     streams = Streams(io.BytesIO(), io.StringIO(), io.StringIO())
     assert parse_strings(["a=b"], streams) == {"a": "b"}
     with pytest.raises(UsageFailed):
@@ -67,45 +67,45 @@ UMLAUT = "Grüße".encode("cp1252")
 
 @pytest.mark.parametrize("content", [UMLAUT, "Grüße".encode("utf-16"), b"\xfe\xed\xfe\xed\x00\x00keystore"])
 @pytest.mark.parametrize("words", [["write", "x"], ["patch", "x"], ["kv", "put", "x/a"], ["kv", "patch", "x/a"]])
-def test_bytes_that_are_no_text_are_refused_before_anything_is_sent(
+def test_non_utf8_input_is_rejected_before_any_request(
     strongroom, vault: FakeVault, tmp_path: Path, words: list[str], content: bytes
 ) -> None:
     path = tmp_path / "value"
     path.write_bytes(content)
-    for given, stdin in ((f"k=@{path}", b""), ("k=-", content), ("-", b'{"k": "' + content + b'"}')):
-        outcome = strongroom(*words, given, stdin=stdin)
+    for argument, stdin in ((f"k=@{path}", b""), ("k=-", content), ("-", b'{"k": "' + content + b'"}')):
+        outcome = strongroom(*words, argument, stdin=stdin)
         assert (outcome.code, outcome.out) == (1, "")
-        assert f'"{given}"' in outcome.err
+        assert f'"{argument}"' in outcome.err
         assert "not UTF-" in outcome.err
-        assert ("base64 -w0" in outcome.err) == (given != "-")
+        assert ("base64 -w0" in outcome.err) == (argument != "-")
     assert vault.asked == []
 
 
-def test_an_argument_of_another_encoding_is_refused(strongroom, vault: FakeVault) -> None:
+def test_non_utf8_argument_is_rejected(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/internal/ui/mounts/x/a", {"data": {"path": "x/", "options": {"version": "2"}}})
-    typed = UMLAUT.decode("utf-8", "surrogateescape")  # as Python hands over what a Latin-1 terminal sent
+    value = UMLAUT.decode("utf-8", "surrogateescape")  # how Python decodes the input of a Latin-1 terminal
     for words in (
-        ["write", "x", f"k={typed}"],
-        ["kv", "put", "x/a", f"k={typed}"],
-        ["kv", "patch", "x/a", f"k={typed}"],
+        ["write", "x", f"k={value}"],
+        ["kv", "put", "x/a", f"k={value}"],
+        ["kv", "patch", "x/a", f"k={value}"],
     ):
         outcome = strongroom(*words)
         assert (outcome.code, outcome.out) == (1, "")
         assert outcome.err.startswith('The value of "k" is not UTF-8 and would be changed, so nothing was sent.')
-    assert {asked.method for asked in vault.asked} == {"GET"}
+    assert {request.method for request in vault.asked} == {"GET"}
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_json_may_say_how_it_is_encoded(tmp_path: Path, encoding: str) -> None:
+def test_json_file_with_a_byte_order_mark_is_decoded(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "d.json"
     path.write_bytes('{"a": "Grüße", "n": 1.10}\r\n'.encode(encoding))
-    data = parse(f"@{path}")
+    data = parse_arguments(f"@{path}")
     assert data["a"] == "Grüße"
     assert str(data["n"]) == "1.10"
 
 
 @pytest.mark.parametrize(
-    ("content", "told"),
+    ("content", "warning"),
     [
         (b"s3cret", ""),
         (b"s3cret\n", "ends with a newline"),
@@ -117,11 +117,13 @@ def test_json_may_say_how_it_is_encoded(tmp_path: Path, encoding: str) -> None:
         (b"ssh-secret\n", "ends with a newline"),
     ],
 )
-def test_what_nobody_sees_in_a_value_is_kept_and_told(tmp_path: Path, content: bytes, told: str) -> None:
+def test_invisible_characters_in_a_value_are_preserved_with_a_warning(
+    tmp_path: Path, content: bytes, warning: str
+) -> None:
     path = tmp_path / "value"
     path.write_bytes(content)
-    for given, stdin in ((f"k=@{path}", b""), ("k=-", content)):
+    for argument, stdin in ((f"k=@{path}", b""), ("k=-", content)):
         streams = Streams(io.BytesIO(stdin), io.StringIO(), io.StringIO())
-        assert parse_data([given], streams) == {"k": content.decode()}
-        note = streams.stderr.getvalue()  # type: ignore[attr-defined]  # it is a StringIO
-        assert (f'WARNING! The value of "k" {told}' in note) if told else note == ""
+        assert parse_data([argument], streams) == {"k": content.decode()}
+        stderr = streams.stderr.getvalue()  # type: ignore[attr-defined]  # it is a StringIO
+        assert (f'WARNING! The value of "k" {warning}' in stderr) if warning else stderr == ""

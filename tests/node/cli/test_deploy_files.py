@@ -23,7 +23,7 @@ def test_a_directory_with_files_is_left_unchanged(strongroom, tmp_path):
     assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [("README.md", "edited")]
 
 
-def test_a_file_in_place_of_the_directory_is_named(strongroom, tmp_path):
+def test_file_in_place_of_the_directory_is_reported(strongroom, tmp_path):
     (tmp_path / "file").touch()
     outcome = strongroom("deploy-files", str(tmp_path / "file"))
     assert (outcome.code, "Not a directory" in outcome.err) == (1, True)

@@ -33,21 +33,25 @@ class FakeCluster(FakeVault):
         self.answer("DELETE", "sys/drill", status=204)
         self.answer("GET", "sys/seal-status", {"sealed": False, "cluster_id": "c1"})
 
-    def respond(self, asked: Asked) -> Answer:
-        if (asked.method, asked.path) == ("GET", "sys/drill"):
+    def respond(self, request: Asked) -> Answer:
+        if (request.method, request.path) == ("GET", "sys/drill"):
             latest = STARTED | self.outcome if len(self.values) > 2 else None
             status = {"ready": not self.reason, "reason": self.reason, "active_node": "n0", "mount": MOUNT}
-            return reply({"data": status | {"api_addresses": self.api_addresses, "latest": latest}})
-        if not asked.path.startswith(MOUNT):
-            return super().respond(asked)
-        if asked.method == "GET":
-            return reply({"data": self.values[asked.path]}) if asked.path in self.values else reply({"errors": []}, 404)
-        if self.write_status == 204 and asked.path != MOUNT + self.lost_key:
-            self.values[asked.path] = asked.json
+            return build_response({"data": status | {"api_addresses": self.api_addresses, "latest": latest}})
+        if not request.path.startswith(MOUNT):
+            return super().respond(request)
+        if request.method == "GET":
+            return (
+                build_response({"data": self.values[request.path]})
+                if request.path in self.values
+                else build_response({"errors": []}, 404)
+            )
+        if self.write_status == 204 and request.path != MOUNT + self.lost_key:
+            self.values[request.path] = request.json
         return Answer(self.write_status)
 
 
-def reply(body, status=200):
+def build_response(body, status=200):
     return Answer(status, json.dumps(body).encode())
 
 
@@ -132,13 +136,13 @@ def test_bad_arguments_send_nothing(strongroom, vault, words):
     assert vault.asked == []
 
 
-def test_a_silence_is_not_measured_through_the_silent_node(strongroom, vault):
+def test_silence_drill_is_not_measured_through_the_silent_node(strongroom, vault):
     with running_fake(vault=FakeCluster()) as standby:
         vault.api_addresses = {"n0": vault.address, "n1": standby.address}
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence").out
         assert f"through {vault.address}\n" in strongroom("operator", "drill", "step-down").out
-        assert not any("X-Vault-Token" in asked.headers for asked in standby.asked)
-        standby.answers["GET", "sys/seal-status"] = [reply({"sealed": False, "cluster_id": "other"})]
+        assert not any("X-Vault-Token" in request.headers for request in standby.asked)
+        standby.answers["GET", "sys/seal-status"] = [build_response({"sealed": False, "cluster_id": "other"})]
         assert "with -via" in strongroom("operator", "drill", "silence").err
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence", "-via", standby.address).out
 

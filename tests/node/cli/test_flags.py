@@ -1,4 +1,4 @@
-"""Flags as Go's flag package has them."""
+"""Flag parsing with the syntax of Go's `flag` package."""
 
 import contextlib
 
@@ -28,21 +28,21 @@ def parse(*words: str, **environment: str):
 
 
 @pytest.mark.parametrize("words", [["-field=x"], ["--field=x"], ["-field", "x"], ["--field", "x"]])
-def test_spellings(words: list[str]) -> None:
+def test_flag_accepts_one_or_two_dashes_and_a_separate_value(words: list[str]) -> None:
     parsed = parse(*words, "path")
     assert parsed.flags.get_string("field") == "x"
     assert parsed.arguments == ["path"]
 
 
 @pytest.mark.parametrize(("word", "value"), [("-f", True), ("-force", True), ("-f=false", False), ("--force=0", False)])
-def test_booleans_take_no_word(word: str, value: bool) -> None:
+def test_boolean_flag_does_not_consume_the_next_argument(word: str, value: bool) -> None:
     parsed = parse(word, "path")
     assert parsed.flags.get_bool("force") is value
     assert parsed.flags.is_provided("force")
     assert parsed.arguments == ["path"]
 
 
-def test_flags_after_arguments() -> None:
+def test_flags_are_parsed_after_positional_arguments() -> None:
     parsed = parse("path", "-field", "x", "a=b", "-f")
     assert parsed.flags.get_string("field") == "x"
     assert parsed.flags.get_bool("force")
@@ -56,7 +56,7 @@ def test_unknown_flags_after_arguments_are_arguments() -> None:
     assert parsed.unparsed == ["-x=1"]
 
 
-def test_two_dashes_end_flags() -> None:
+def test_double_dash_ends_flag_parsing() -> None:
     assert parse("-f", "--", "-field=x", "--").arguments == ["-field=x", "--"]
 
 
@@ -71,14 +71,14 @@ def test_values_may_look_like_flags() -> None:
     assert not parsed.flags.get_bool("force")
 
 
-def test_repeated_flags() -> None:
+def test_repeated_flags_accumulate_or_override() -> None:
     flags = parse("-policy=a", "-policy", "b,c", "-metadata=a=b=c", "-metadata=d=", "-field=1", "-field=2").flags
     assert flags.get_list("policy") == ["a", "b,c"]
     assert flags.get_pairs("metadata") == {"a": "b=c", "d": ""}
     assert flags.get_string("field") == "2"
 
 
-def test_defaults_and_environment() -> None:
+def test_flag_overrides_the_environment_which_overrides_the_default() -> None:
     assert parse().flags.get_int("limit") == -1
     assert parse().flags.get_string("format") == "table"
     assert parse(VAULT_FORMAT="json").flags.get_string("format") == "json"
@@ -87,13 +87,13 @@ def test_defaults_and_environment() -> None:
     assert not parse(VAULT_FORMAT="json").flags.is_provided("format")
 
 
-def test_durations() -> None:
+def test_duration_flag_accepts_units_and_seconds() -> None:
     assert parse("-ttl=1h").flags.get_int("ttl") == HOUR
     assert parse("-ttl=3600").flags.get_int("ttl") == HOUR
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("words", "message"),
     [
         (["-nope"], "flag provided but not defined: -nope"),
         (["--nope=1"], "flag provided but not defined: -nope"),
@@ -109,11 +109,11 @@ def test_durations() -> None:
         (["-metadata=a"], 'invalid value "a" for flag -metadata: missing = in KV pair: a'),
     ],
 )
-def test_errors(words: list[str], text: str) -> None:
-    with pytest.raises(UsageFailed) as failed:
+def test_invalid_flag_is_rejected_with_gos_message(words: list[str], message: str) -> None:
+    with pytest.raises(UsageFailed) as raised:
         parse(*words)
-    assert text in str(failed.value)
-    assert failed.value.code == 1
+    assert message in str(raised.value)
+    assert raised.value.code == 1
 
 
 def test_repr_hides_values() -> None:
@@ -128,6 +128,6 @@ def test_words_without_dashes_are_arguments(words: list[str]) -> None:
 
 @pytest.mark.integration
 @given(st.lists(st.text()))
-def test_only_usage_errors(words: list[str]) -> None:
+def test_arbitrary_arguments_raise_only_usage_errors(words: list[str]) -> None:
     with contextlib.suppress(UsageFailed):
         parse(*words)

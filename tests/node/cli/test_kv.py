@@ -37,7 +37,7 @@ def v1(vault: FakeVault) -> FakeVault:
     return vault
 
 
-def test_get(strongroom, v2: FakeVault) -> None:
+def test_kv_get_prints_path_metadata_and_data(strongroom, v2: FakeVault) -> None:
     v2.answer("GET", "secret/data/shared/app", {"data": {"data": {"k": "v2"}, "metadata": METADATA}})
     expected = (
         "===== Secret Path =====\nsecret/data/shared/app\n\n"
@@ -58,12 +58,12 @@ def test_get_deleted_version_shows_metadata(strongroom, v2: FakeVault) -> None:
     assert (outcome.code, outcome.out) == (0, "== Secret Path ==\nsecret/data/b\n\n" + METADATA_TABLE + "\n")
 
 
-def test_get_nothing(strongroom, v2: FakeVault) -> None:
+def test_kv_get_of_a_missing_secret_exits_with_2(strongroom, v2: FakeVault) -> None:
     outcome = strongroom("kv", "get", "secret/b")
     assert (outcome.code, outcome.err) == (2, "No value found at secret/data/b\n")
 
 
-def test_version_one(strongroom, v1: FakeVault) -> None:
+def test_kv_v1_supports_basic_commands_and_rejects_versioned_ones(strongroom, v1: FakeVault) -> None:
     v1.answer("GET", "kv/a", {"data": {"b": "c"}})
     v1.answer("PUT", "kv/a", status=204)
     v1.answer("DELETE", "kv/a", status=204)
@@ -80,7 +80,7 @@ def test_version_one(strongroom, v1: FakeVault) -> None:
     assert strongroom("kv", "metadata", "get", "kv/a").code == 1
 
 
-def test_put(strongroom, v2: FakeVault) -> None:
+def test_kv_put_sends_data_and_cas(strongroom, v2: FakeVault) -> None:
     v2.answer("PUT", "secret/data/b", {"data": METADATA})
     assert strongroom("kv", "put", "secret/b", "x=1").out == "== Secret Path ==\nsecret/data/b\n\n" + METADATA_TABLE
     assert v2.asked[-1].json == {"data": {"x": "1"}, "options": {}}
@@ -90,7 +90,7 @@ def test_put(strongroom, v2: FakeVault) -> None:
     assert strongroom("kv", "put", "secret/b").err == "Must supply data\n"
 
 
-def test_preflight_is_neither_wrapped_nor_dry(strongroom, v2: FakeVault) -> None:
+def test_preflight_ignores_wrapping_and_output_curl_string(strongroom, v2: FakeVault) -> None:
     outcome = strongroom("kv", "put", "-output-curl-string", "-wrap-ttl=1m", "secret/b", "x=1")
     assert v2.paths() == [f"GET {PREFLIGHT}secret/b"]
     assert "X-Vault-Wrap-TTL" not in v2.asked[0].headers
@@ -98,26 +98,28 @@ def test_preflight_is_neither_wrapped_nor_dry(strongroom, v2: FakeVault) -> None
     assert "/v1/secret/data/b" in outcome.out
 
 
-def test_preflight_refused(strongroom, vault: FakeVault) -> None:
+def test_denied_preflight_fails_the_command(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", PREFLIGHT + "x/y", {"errors": ["preflight capability check returned 403"]}, status=403)
     outcome = strongroom("kv", "get", "x/y")
     assert outcome.code == 2
     assert outcome.err.startswith("Error making API request.\n\nURL: GET ")
 
 
-def test_server_without_preflight_has_version_one(strongroom, vault: FakeVault) -> None:
+def test_server_without_preflight_is_treated_as_kv_v1(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "old/a", {"data": {"b": "c"}})
     assert strongroom("kv", "get", "-field=b", "old/a").out == "c"
 
 
-def test_patch(strongroom, v2: FakeVault) -> None:
+def test_kv_patch_sends_changes_removals_and_cas(strongroom, v2: FakeVault) -> None:
     v2.answer("PATCH", "secret/data/b", {"data": METADATA})
     assert strongroom("kv", "patch", "-cas=2", "-remove-data=y", "secret/b", "x=1").code == 0
     assert v2.asked[-1].json == {"data": {"x": "1", "y": None}, "options": {"cas": 2}}
 
 
 @pytest.mark.parametrize("body", [{"errors": []}, {"request_id": "r", "data": METADATA, "warnings": None}])
-def test_patch_of_nothing_and_of_a_deleted_version(strongroom, v2: FakeVault, body: dict[str, object]) -> None:
+def test_kv_patch_of_a_missing_or_deleted_secret_exits_with_2(
+    strongroom, v2: FakeVault, body: dict[str, object]
+) -> None:
     for path, words in (("data", ["patch", "x=1"]), ("metadata", ["metadata", "patch", "-max-versions=3"])):
         v2.answer("PATCH", f"secret/{path}/b", body, status=404)
         outcome = strongroom("kv", *words[:-1], "secret/b", words[-1])
@@ -136,7 +138,7 @@ def test_patch_falls_back_to_reading_and_writing(strongroom, v2: FakeVault) -> N
     assert strongroom("kv", "patch", "-method=other", "secret/b", "x=1").code == 2
 
 
-def test_versions(strongroom, v2: FakeVault) -> None:
+def test_kv_delete_undelete_and_destroy_send_the_versions(strongroom, v2: FakeVault) -> None:
     for verb in ("delete", "undelete", "destroy"):
         v2.answer("PUT", f"secret/{verb}/b", status=204)
         outcome = strongroom("kv", verb, "-versions=1,2", "-versions", "3", "secret/b")
@@ -147,7 +149,7 @@ def test_versions(strongroom, v2: FakeVault) -> None:
     assert strongroom("kv", "delete", "secret/b").out == "Success! Data deleted (if it existed) at: secret/data/b\n"
 
 
-def test_rollback(strongroom, v2: FakeVault) -> None:
+def test_kv_rollback_writes_the_old_data_with_cas(strongroom, v2: FakeVault) -> None:
     v2.answer("GET", "secret/data/b?version=1", {"data": {"data": {"a": "1"}, "metadata": {"version": 1}}})
     v2.answer("GET", "secret/data/b", {"data": {"data": None, "metadata": METADATA}}, status=404)
     v2.answer("PUT", "secret/data/b", {"data": {"version": 3}})
@@ -158,7 +160,7 @@ def test_rollback(strongroom, v2: FakeVault) -> None:
 
 
 @pytest.mark.parametrize(("key", "word"), [("destroyed", "destroyed"), ("deletion_time", "deleted")])
-def test_rollback_to_what_is_gone(strongroom, v2: FakeVault, key: str, word: str) -> None:
+def test_kv_rollback_to_a_deleted_or_destroyed_version_fails(strongroom, v2: FakeVault, key: str, word: str) -> None:
     v2.answer(
         "GET", "secret/data/b?version=1", {"data": {"data": None, "metadata": {"version": 1, key: "x"}}}, status=404
     )
@@ -167,7 +169,7 @@ def test_rollback_to_what_is_gone(strongroom, v2: FakeVault, key: str, word: str
     assert (outcome.code, outcome.err) == (2, f"Cannot roll back to a version that has been {word}\n")
 
 
-def test_metadata(strongroom, v2: FakeVault) -> None:
+def test_kv_metadata_get_put_patch_and_delete(strongroom, v2: FakeVault) -> None:
     versions = {str(number): {"created_time": "t", "deletion_time": "", "destroyed": False} for number in (10, 9)}
     v2.answer(
         "GET", "secret/metadata/b", {"data": {"max_versions": 0, "current_metadata_version": 0, "versions": versions}}
@@ -196,14 +198,14 @@ def test_metadata(strongroom, v2: FakeVault) -> None:
     assert strongroom("kv", "metadata", "delete", "secret/b").code == 0
 
 
-def test_list(strongroom, v2: FakeVault) -> None:
+def test_kv_list_accepts_every_spelling_of_the_mount(strongroom, v2: FakeVault) -> None:
     v2.answer("GET", "secret/metadata?list=true", {"data": {"keys": ["a"]}})
     for words in (["secret"], ["secret/"], ["-mount=secret"], ["-mount=secret", ""]):
         assert strongroom("kv", "list", *words).out == "Keys\n----\na\n"
     assert strongroom("kv", "list").code == 1
 
 
-def test_enable_versioning(strongroom, vault: FakeVault) -> None:
+def test_enable_versioning_tunes_the_mount_to_version_2(strongroom, vault: FakeVault) -> None:
     vault.answer("POST", "sys/mounts/kv/tune", status=204)
     assert strongroom("kv", "enable-versioning", "kv").out == "Success! Tuned the secrets engine at: kv/\n"
     assert vault.asked[0].json == {"options": {"version": "2"}}
@@ -212,21 +214,21 @@ def test_enable_versioning(strongroom, vault: FakeVault) -> None:
 @pytest.mark.parametrize(
     "words", [["delete", "-versions=1", "kv/a"], ["get", "-version=7", "kv/a"], ["put", "-cas=0", "kv/a", "b=c"]]
 )
-def test_a_flag_about_versions_does_nothing_where_there_are_none(strongroom, v1: FakeVault, words: list[str]) -> None:
+def test_version_flags_are_rejected_on_kv_v1(strongroom, v1: FakeVault, words: list[str]) -> None:
     outcome = strongroom("kv", *words)
     assert (outcome.code, outcome.out) == (1, "")
     assert outcome.err.startswith("kv/ is a K/V engine of version 1, which is unversioned: ")
     assert v1.paths() == ["GET " + PREFLIGHT + "kv/a"]
 
 
-def test_spaces_belong_to_a_name(strongroom, vault: FakeVault) -> None:
+def test_spaces_in_paths_are_preserved(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", PREFLIGHT + "secret/sp ", {"data": {"path": "secret/", "options": {"version": "2"}}})
     vault.answer("GET", PREFLIGHT + "secret/1 ", {"data": {"path": "secret/", "options": {"version": "2"}}})
     strongroom("kv", "metadata", "delete", "secret/sp ")
     assert vault.paths()[-1] == "DELETE secret/metadata/sp "
     strongroom("kv", "list", "secret/1 /")
     assert vault.paths()[-1] == "GET secret/metadata/1 ?list=true"
-    for words, asked in (
+    for words, expected_request in (
         (["read", "x/ a "], "GET x/ a "),
         (["write", "x/a ", "b=c"], "PUT x/a "),
         (["delete", "/x/a "], "DELETE x/a "),
@@ -235,10 +237,10 @@ def test_spaces_belong_to_a_name(strongroom, vault: FakeVault) -> None:
         (["policy", "delete", "x "], "DELETE sys/policies/acl/x "),
     ):
         strongroom(*words)
-        assert vault.paths()[-1] == asked
+        assert vault.paths()[-1] == expected_request
 
 
-def test_the_field_data_is_the_whole_secret(strongroom, v2: FakeVault) -> None:
+def test_field_data_prints_the_whole_secret(strongroom, v2: FakeVault) -> None:
     v2.answer("GET", "secret/data/b", {"data": {"data": {"k": "v"}, "metadata": METADATA}, "warnings": ["old"]})
     outcome = strongroom("kv", "get", "-field=data", "-format=json", "secret/b")
     assert outcome.out == '{\n  "k": "v"\n}'
@@ -250,7 +252,7 @@ def test_the_field_data_is_the_whole_secret(strongroom, v2: FakeVault) -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "engines", "told"),
+    ("path", "engines", "hint"),
     [
         ("team/db", {"secret/": "kv", "cubbyhole/": "cubbyhole"}, "at team/. Did you mean secret/team/db?"),
         ("secrets/db", {"secret/": "kv", "kv/": "kv"}, "at secrets/. Did you mean secret/db?"),
@@ -258,7 +260,9 @@ def test_the_field_data_is_the_whole_secret(strongroom, v2: FakeVault) -> None:
         ("secret/db", {"secret/": "kv"}, ""),
     ],
 )
-def test_a_forgotten_mount_is_named(strongroom, vault: FakeVault, path: str, engines: dict, told: str) -> None:
+def test_path_without_a_mount_suggests_the_kv_mounts(
+    strongroom, vault: FakeVault, path: str, engines: dict, hint: str
+) -> None:
     vault.answer("GET", PREFLIGHT + path, {"errors": ["preflight capability check returned 403"]}, status=403)
     mounts = {mount: {"type": kind} for mount, kind in engines.items()}
     vault.answer("GET", "sys/internal/ui/mounts", {"data": {"secret": mounts}})
@@ -266,20 +270,20 @@ def test_a_forgotten_mount_is_named(strongroom, vault: FakeVault, path: str, eng
     assert outcome.code == 2
     assert "* preflight capability check returned 403" in outcome.err
     assert (
-        (f"No engine that this token may use is mounted {told}" in outcome.err)
-        if told
+        (f"No engine that this token may use is mounted {hint}" in outcome.err)
+        if hint
         else "mounted" not in outcome.err
     )
-    assert ("-output-policy" in outcome.err) == (not told)
+    assert ("-output-policy" in outcome.err) == (not hint)
 
 
-def test_a_secondarys_rejection_says_how_to_find_the_primary(strongroom, vault: FakeVault) -> None:
+def test_rejection_by_a_dr_secondary_suggests_replication_status(strongroom, vault: FakeVault) -> None:
     rejection = {"errors": ["path disabled in replication DR secondary mode"]}
     vault.answer("GET", "sys/internal/ui/mounts/secret/a", rejection, status=400)
     assert strongroom("kv", "get", "secret/a").err.endswith('"vault replication status"\n')
 
 
-def test_what_a_refused_command_needs(strongroom, vault: FakeVault) -> None:
+def test_permission_denied_prints_diagnostic_hints(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "auth/userpass/users/cy", {"errors": ["permission denied"]}, status=403)
     outcome = strongroom("write", "auth/userpass/users/cy", "password=p4ss")
     assert 'To print the required policy: "vault write -output-policy auth/userpass/users/cy ..."' in outcome.err
@@ -290,7 +294,7 @@ def test_what_a_refused_command_needs(strongroom, vault: FakeVault) -> None:
     assert outcome.err.endswith('\nNo token was sent. To have one: "vault login"\n')
 
 
-def test_which_version_is_not_there_and_which_is(strongroom, v2: FakeVault) -> None:
+def test_missing_version_and_cas_mismatch_get_version_hints(strongroom, v2: FakeVault) -> None:
     outcome = strongroom("kv", "get", "-version=99", "secret/b")
     assert outcome.code == 2
     assert outcome.err == (
@@ -299,9 +303,9 @@ def test_which_version_is_not_there_and_which_is(strongroom, v2: FakeVault) -> N
     v2.answer("GET", "secret/data/b?version=99", {"errors": []}, status=404)
     v2.answer("GET", "secret/data/b", {"data": {"data": {}, "metadata": METADATA}})
     assert strongroom("kv", "rollback", "-version=99", "secret/b").err == outcome.err
-    refusal = {"errors": ["check-and-set parameter did not match the current version"]}
-    v2.answer("PUT", "secret/data/b", refusal, status=400)
-    v2.answer("PATCH", "secret/data/b", refusal, status=400)
+    error_body = {"errors": ["check-and-set parameter did not match the current version"]}
+    v2.answer("PUT", "secret/data/b", error_body, status=400)
+    v2.answer("PATCH", "secret/data/b", error_body, status=400)
     for words in (["put", "-cas=1"], ["patch", "-cas=1"]):
         assert "The current version" not in strongroom("kv", *words, "secret/b", "a=b").err
     v2.answer("GET", "secret/metadata/b", {"data": {"current_version": 3}})
@@ -311,13 +315,13 @@ def test_which_version_is_not_there_and_which_is(strongroom, v2: FakeVault) -> N
         assert outcome.err.endswith("did not match the current version\n\nThe current version is 3.\n")
 
 
-def test_what_is_read_and_written_back_is_not_changed(strongroom, v2: FakeVault) -> None:
-    """Numbers keep their digits, and a field without a value stays."""
+def test_rollback_and_patch_preserve_untouched_values(strongroom, v2: FakeVault) -> None:
+    """Numbers keep their exact digits, and null fields are preserved."""
     data = b'{"big":12345678901234567890.10,"empty":null,"gone":1,"rate":1E5}'
     v2.answer("GET", "secret/data/b", b'{"data":{"data":' + data + b',"metadata":{"version":2}}}')
     v2.answer("PUT", "secret/data/b", {"data": METADATA})
     strongroom("kv", "rollback", "-version=1", "secret/b")
     assert v2.asked[-1].body == b'{"data":' + data + b',"options":{"cas":2}}'
     strongroom("kv", "patch", "-method=rw", "-remove-data=gone", "secret/b", "new=x")
-    kept = data.replace(b'"gone":1,', b"").replace(b"}", b',"new":"x"}')
-    assert v2.asked[-1].body == b'{"data":' + kept + b',"options":{"cas":2}}'
+    patched = data.replace(b'"gone":1,', b"").replace(b"}", b',"new":"x"}')
+    assert v2.asked[-1].body == b'{"data":' + patched + b',"options":{"cas":2}}'

@@ -1,4 +1,4 @@
-"""login: what is sent, shown and kept."""
+"""`login`: the requests that it sends, its output, and the token that it stores."""
 
 import io
 import json
@@ -54,7 +54,7 @@ def userpass(vault: FakeVault) -> FakeVault:
 LOGIN = ("login", "-method=userpass", "username=ann", "password=pw")
 
 
-def test_userpass(strongroom, userpass: FakeVault, tmp_path: Path) -> None:
+def test_userpass_login_prints_and_stores_the_token(strongroom, userpass: FakeVault, tmp_path: Path) -> None:
     outcome = strongroom(*LOGIN, VAULT_TOKEN="")
     assert (outcome.code, outcome.out, outcome.err) == (0, TEXT, "")
     assert userpass.asked[0].json == {"password": "pw"}
@@ -63,12 +63,14 @@ def test_userpass(strongroom, userpass: FakeVault, tmp_path: Path) -> None:
     assert strongroom("print", "token", VAULT_TOKEN="").out == "hvs.new\n"
 
 
-def test_a_set_variable_is_warned_of(strongroom, userpass: FakeVault) -> None:
+def test_login_warns_if_vault_token_is_set(strongroom, userpass: FakeVault) -> None:
     assert strongroom(*LOGIN).err.startswith("WARNING! The VAULT_TOKEN environment variable is set!")
 
 
 @pytest.mark.parametrize("flag", ["-no-store", "-token-only"])
-def test_not_stored(strongroom, userpass: FakeVault, tmp_path: Path, flag: str) -> None:
+def test_token_is_not_stored_with_no_store_or_token_only(
+    strongroom, userpass: FakeVault, tmp_path: Path, flag: str
+) -> None:
     outcome = strongroom(*LOGIN, flag)
     assert not (tmp_path / ".vault-token").exists()
     assert "hvs.new" in outcome.out
@@ -76,12 +78,12 @@ def test_not_stored(strongroom, userpass: FakeVault, tmp_path: Path, flag: str) 
         assert (outcome.out, outcome.err) == ("hvs.new", "")
 
 
-def test_field_and_no_print(strongroom, userpass: FakeVault) -> None:
+def test_field_and_no_print_flags_limit_the_output(strongroom, userpass: FakeVault) -> None:
     assert strongroom(*LOGIN, "-field=token").out == "hvs.new"
     assert strongroom(*LOGIN, "-no-print").out == ""
 
 
-def test_wrapped_login_is_opened_unless_it_is_not_kept(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_wrapped_login_is_unwrapped_only_if_the_token_is_stored(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     wrap = {"token": "hvs.wrap", "accessor": "a", "ttl": 60, "creation_time": "t", "creation_path": "p"}
     vault.answer("PUT", "auth/userpass/login/ann", {"wrap_info": wrap})
     vault.answer("PUT", "sys/wrapping/unwrap", {"auth": AUTH})
@@ -96,7 +98,9 @@ def test_wrapped_login_is_opened_unless_it_is_not_kept(strongroom, vault: FakeVa
 @pytest.mark.parametrize(
     ("words", "stdin"), [(["hvs.t"], b""), (["token=hvs.t"], b""), (["-"], b"hvs.t\n"), (["token=-"], b"hvs.t\n")]
 )
-def test_token(strongroom, vault: FakeVault, tmp_path: Path, words: list[str], stdin: bytes) -> None:
+def test_token_login_looks_up_and_stores_the_token(
+    strongroom, vault: FakeVault, tmp_path: Path, words: list[str], stdin: bytes
+) -> None:
     data = {"id": "hvs.t", "accessor": "acc", "policies": ["root"], "ttl": 0, "renewable": False}
     vault.answer("GET", "auth/token/lookup-self", {"data": data})
     outcome = strongroom("login", *words, stdin=stdin, VAULT_TOKEN="")
@@ -106,7 +110,7 @@ def test_token(strongroom, vault: FakeVault, tmp_path: Path, words: list[str], s
     assert (tmp_path / ".vault-token").read_text() == "hvs.t"
 
 
-def test_refused_token_is_not_kept(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_rejected_token_is_not_stored(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     vault.answer("GET", "auth/token/lookup-self", {"errors": ["permission denied"]}, status=403)
     outcome = strongroom("login", "hvs.t", VAULT_TOKEN="")
     assert outcome.code == 2
@@ -115,14 +119,14 @@ def test_refused_token_is_not_kept(strongroom, vault: FakeVault, tmp_path: Path)
     assert not (tmp_path / ".vault-token").exists()
 
 
-def test_without_lookup(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_token_is_stored_without_a_request_if_lookup_is_false(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     strongroom("login", "token=hvs.t", "lookup=false")
     assert vault.asked == []
     assert (tmp_path / ".vault-token").read_text() == "hvs.t"
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "text"),
+    ("words", "code", "message"),
     [
         (["-method=nope"], 1, 'Unknown auth method: nope. Use "vault auth list"'),
         (["-method=userpass", "password=x"], 2, "Error authenticating: 'username' must be specified\n"),
@@ -133,10 +137,12 @@ def test_without_lookup(strongroom, vault: FakeVault, tmp_path: Path) -> None:
         (["a", "b"], 1, 'Error parsing configuration: invalid key/value pair "b": format must be key=value\n'),
     ],
 )
-def test_mistakes(strongroom, vault: FakeVault, words: list[str], code: int, text: str) -> None:
+def test_invalid_login_arguments_send_no_request(
+    strongroom, vault: FakeVault, words: list[str], code: int, message: str
+) -> None:
     outcome = strongroom("login", *words)
     assert outcome.code == code
-    assert text in outcome.err
+    assert message in outcome.err
     assert vault.asked == []
 
 
@@ -152,28 +158,30 @@ def test_mistakes(strongroom, vault: FakeVault, words: list[str], code: int, tex
         (["-method=github", "token=g"], "auth/github/login", {"token": "g"}),
     ],
 )
-def test_methods(strongroom, vault: FakeVault, words: list[str], path: str, body: dict[str, str]) -> None:
+def test_each_method_sends_its_login_request(
+    strongroom, vault: FakeVault, words: list[str], path: str, body: dict[str, str]
+) -> None:
     vault.answer("PUT", path, {"auth": AUTH})
     words = [*words, "password=pw"] if "password" in body else words
     assert strongroom("login", *words).code == 0
     assert vault.asked[0].json == body
 
 
-def test_aws_signs_and_keeps_its_keys(strongroom, vault: FakeVault) -> None:
+def test_aws_login_signs_a_request_without_sending_the_secret_key(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "auth/aws/login", {"auth": AUTH})
     words = ["login", "-method=aws", "role=dev", "header_value=vault.test", "region=eu-west-1"]
     keys = {"AWS_ACCESS_KEY_ID": "AK", "AWS_SECRET_ACCESS_KEY": "s3cret"}
     assert strongroom(*words, **keys).code == 0
     assert strongroom(*words, "aws_access_key_id=BK", "aws_secret_access_key=s3cret", **keys).code == 0
-    for asked, key in zip(vault.asked, ("AK", "BK"), strict=True):
-        request = parse_signed_request(asked.json, ClientConfig(iam_server_id_header_value="vault.test"))
+    for login_request, key in zip(vault.asked, ("AK", "BK"), strict=True):
+        request = parse_signed_request(login_request.json, ClientConfig(iam_server_id_header_value="vault.test"))
         assert f"Credential={key}/" in request.headers["authorization"]
         assert request.headers["host"] == "sts.eu-west-1.amazonaws.com"
-        assert "s3cret" not in str(asked.json)
+        assert "s3cret" not in str(login_request.json)
 
 
-def test_password_is_asked_for_without_echo(vault: FakeVault, tmp_path: Path) -> None:
-    """A real terminal: what is typed must not come back from it."""
+def test_password_prompt_does_not_echo(vault: FakeVault, tmp_path: Path) -> None:
+    """Uses a real pseudo-terminal, which must not echo the typed password."""
     vault.answer("PUT", "auth/userpass/login/ann", {"auth": AUTH})
     master, slave = pty.openpty()
     out, err = io.StringIO(), io.StringIO()
@@ -208,7 +216,7 @@ def _wait_for_no_echo(descriptor: int, thread: threading.Thread) -> None:
         assert thread.is_alive()
 
 
-def test_auth_help(strongroom, vault: FakeVault) -> None:
+def test_auth_help_accepts_a_method_type_or_a_mount_path(strongroom, vault: FakeVault) -> None:
     assert strongroom("auth", "help", "userpass").out.startswith("Usage: vault login -method=userpass [CONFIG K=V...]")
     vault.answer("GET", "sys/auth", {"data": {"corp/": {"type": "ldap"}}})
     assert "-method=ldap" in strongroom("auth", "help", "corp").out
@@ -216,7 +224,7 @@ def test_auth_help(strongroom, vault: FakeVault) -> None:
     assert (outcome.code, outcome.err) == (1, 'No auth method available on the server at "nope/"\n')
 
 
-def test_a_token_that_cannot_be_kept_is_shown(strongroom, userpass: FakeVault) -> None:
+def test_token_is_printed_if_it_cannot_be_stored(strongroom, userpass: FakeVault) -> None:
     home = {"HOME": "/no/such/folder"}
     outcome = strongroom(*LOGIN, **home)
     assert outcome.code == 2

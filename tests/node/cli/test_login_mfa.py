@@ -1,4 +1,4 @@
-"""login, where the server wants a second factor."""
+"""`login` when the server requires MFA."""
 
 import io
 from pathlib import Path
@@ -14,29 +14,37 @@ PUSH = {"type": "duo", "id": "m-2"}
 TOKEN = {"client_token": "hvs.new", "accessor": "acc", "lease_duration": 60, "renewable": True}
 
 
-class Typing(Streams):
-    """Somebody at a terminal who types the same passcode each time."""
+class PasscodeTerminal(Streams):
+    """A terminal that enters the same passcode at every prompt."""
 
-    def prompt_hidden(self, question: str) -> str:
-        self.stderr.write(question)
+    def prompt_hidden(self, prompt: str) -> str:
+        self.stderr.write(prompt)
         return "123456"
 
 
-def demand(vault: FakeVault, **constraints: list[dict[str, object]]) -> None:
-    needed = {"mfa_request_id": "r-1", "mfa_constraints": {name: {"any": one} for name, one in constraints.items()}}
-    vault.answer("PUT", "auth/userpass/login/ann", {"auth": {"client_token": "", "mfa_requirement": needed}})
+def require_mfa(vault: FakeVault, **constraints: list[dict[str, object]]) -> None:
+    requirement = {
+        "mfa_request_id": "r-1",
+        "mfa_constraints": {name: {"any": methods} for name, methods in constraints.items()},
+    }
+    vault.answer("PUT", "auth/userpass/login/ann", {"auth": {"client_token": "", "mfa_requirement": requirement}})
     vault.answer("PUT", "sys/mfa/validate", {"auth": TOKEN})
 
 
-def typed(vault: FakeVault, home: Path, *words: str) -> tuple[int, str, str]:
+def run_interactive_login(vault: FakeVault, home: Path, *words: str) -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
-    code = run([*LOGIN, *words], {"VAULT_ADDR": vault.address, "HOME": str(home)}, Typing(io.BytesIO(), out, err), "v")
+    code = run(
+        [*LOGIN, *words],
+        {"VAULT_ADDR": vault.address, "HOME": str(home)},
+        PasscodeTerminal(io.BytesIO(), out, err),
+        "v",
+    )
     return code, out.getvalue(), err.getvalue()
 
 
-def test_passcodes_are_asked_for(vault: FakeVault, tmp_path: Path) -> None:
-    demand(vault, one=[PHONE], two=[PUSH], three=[PHONE])
-    code, out, err = typed(vault, tmp_path)
+def test_interactive_login_prompts_once_for_each_passcode_method(vault: FakeVault, tmp_path: Path) -> None:
+    require_mfa(vault, one=[PHONE], two=[PUSH], three=[PHONE])
+    code, out, err = run_interactive_login(vault, tmp_path)
     assert code == 0
     assert vault.asked[1].json == {"mfa_request_id": "r-1", "mfa_payload": {"m-1": ["123456"], "m-2": []}}
     assert (tmp_path / ".vault-token").read_text() == "hvs.new"
@@ -45,9 +53,9 @@ def test_passcodes_are_asked_for(vault: FakeVault, tmp_path: Path) -> None:
     assert "hvs.new" in out
 
 
-def test_nobody_to_ask(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    """A script goes on with what is printed."""
-    demand(vault, one=[PHONE])
+def test_non_interactive_login_prints_the_mfa_request_id(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+    """A script can complete the login with the printed request ID."""
+    require_mfa(vault, one=[PHONE])
     for outcome in (strongroom(*LOGIN), strongroom(*LOGIN, "-non-interactive")):
         assert outcome.code == 0
         assert "mfa_request_id" in outcome.out
@@ -57,7 +65,7 @@ def test_nobody_to_ask(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     assert not (tmp_path / ".vault-token").exists()
 
 
-def test_a_choice_is_left_to_the_caller(vault: FakeVault, tmp_path: Path) -> None:
-    demand(vault, one=[PHONE, PUSH])
-    assert "mfa_constraint_one_duo_id" in typed(vault, tmp_path)[1]
+def test_constraint_with_several_methods_is_printed_instead_of_prompted(vault: FakeVault, tmp_path: Path) -> None:
+    require_mfa(vault, one=[PHONE, PUSH])
+    assert "mfa_constraint_one_duo_id" in run_interactive_login(vault, tmp_path)[1]
     assert len(vault.asked) == 1

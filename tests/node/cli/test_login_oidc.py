@@ -1,4 +1,4 @@
-"""`login -method=oidc` from end to end: a real server, a real provider, and a browser that asks nobody."""
+"""`login -method=oidc` end to end, with a real server, a real provider and a scripted browser."""
 
 import os
 import sys
@@ -27,13 +27,13 @@ open({page!r}, "w").write(page)
 
 @pytest.fixture
 def browser(dev_server: Server, tmp_path: Path):
-    """What the user sees; the role `people` sends them to the provider."""
-    page, authority, program = (tmp_path / name for name in ("page.html", "ca.pem", "xdg-open"))
-    os.mkfifo(page)  # whoever reads it waits for the browser
+    """Yield the FIFO that receives the browser's final page. The role `people` redirects to the provider."""
+    page, ca_file, program = (tmp_path / name for name in ("page.html", "ca.pem", "xdg-open"))
+    os.mkfifo(page)  # reading it blocks until the browser has finished
     with running_provider() as provider:
         root = hvac.Client(dev_server.address, dev_server.token)
         root.sys.enable_auth_method("oidc", path="people")
-        given = {
+        config = {
             "oidc_discovery_url": provider.address,
             "oidc_discovery_ca_pem": provider.certificate,
             "oidc_client_id": CLIENT_ID,
@@ -41,18 +41,18 @@ def browser(dev_server: Server, tmp_path: Path):
             "jwt_supported_algs": ["ES256"],
             "default_role": "people",
         }
-        root.auth.oidc.configure(**given, path="people")
-        back = f"http://localhost:{login_oidc.PORT}{login_oidc.CALLBACK}"
-        root.auth.oidc.create_role("people", user_claim="email", allowed_redirect_uris=[back], path="people")
-        authority.write_text(provider.certificate)
-        program.write_text(BROWSER.format(python=sys.executable, authority=str(authority), page=str(page)))
+        root.auth.oidc.configure(**config, path="people")
+        redirect_uri = f"http://localhost:{login_oidc.PORT}{login_oidc.CALLBACK}"
+        root.auth.oidc.create_role("people", user_claim="email", allowed_redirect_uris=[redirect_uri], path="people")
+        ca_file.write_text(provider.certificate)
+        program.write_text(BROWSER.format(python=sys.executable, authority=str(ca_file), page=str(page)))
         program.chmod(0o755)
         yield page
         root.sys.disable_auth_method("people")
         root.adapter.close()
 
 
-def test_a_login(strongroom, dev_server: Server, browser: Path, tmp_path: Path) -> None:
+def test_oidc_login_stores_the_token(strongroom, dev_server: Server, browser: Path, tmp_path: Path) -> None:
     words = ("login", "-method=oidc", "-path=people", "port=0")
     outcome = strongroom(*words, VAULT_ADDR=dev_server.address, VAULT_TOKEN="", PATH=str(tmp_path))
     assert outcome.code == 0, outcome.err
@@ -63,7 +63,7 @@ def test_a_login(strongroom, dev_server: Server, browser: Path, tmp_path: Path) 
 
 
 @pytest.mark.parametrize(
-    ("words", "answer", "told"),
+    ("words", "auth_url", "message"),
     [
         (["port=none"], None, "cannot listen for the browser"),
         (["port=99999"], None, "cannot listen for the browser"),
@@ -71,21 +71,21 @@ def test_a_login(strongroom, dev_server: Server, browser: Path, tmp_path: Path) 
         (["port=0"], "file:///etc/passwd", "the role allows no login"),
     ],
 )
-def test_what_ends_it_at_once(strongroom, vault, words, answer, told) -> None:
-    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": answer}})
+def test_invalid_port_or_auth_url_fails_immediately(strongroom, vault, words, auth_url, message) -> None:
+    vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": auth_url}})
     outcome = strongroom("login", "-method=oidc", *words)
     assert outcome.code == 2
-    assert told in outcome.err
+    assert message in outcome.err
 
 
 @pytest.mark.integration
-def test_a_provider_that_posts(strongroom, vault, tmp_path: Path) -> None:
-    """The server is given the token first, then asked for the login, as Vault's own command does."""
+def test_form_post_callback_is_forwarded_to_the_server(strongroom, vault, tmp_path: Path) -> None:
+    """The ID token is posted to the server before the login is requested, as Vault's CLI does."""
     port = free_port()
-    back = f"http://localhost:{port}{login_oidc.CALLBACK}"
+    redirect_uri = f"http://localhost:{port}{login_oidc.CALLBACK}"
     program = tmp_path / "xdg-open"
     program.write_text(
-        f"#!{sys.executable}\nimport urllib.request\nurllib.request.urlopen({back!r}, b'state=s&id_token=t').read()\n"
+        f"#!{sys.executable}\nimport urllib.request\nurllib.request.urlopen({redirect_uri!r}, b'state=s&id_token=t').read()\n"
     )
     program.chmod(0o755)
     vault.answer("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": "https://id.example/authorize?state=s"}})
@@ -93,8 +93,13 @@ def test_a_provider_that_posts(strongroom, vault, tmp_path: Path) -> None:
     vault.answer("GET", "auth/oidc/oidc/callback", {"auth": {"client_token": "hvs.new"}})
     outcome = strongroom("login", "-method=oidc", f"port={port}", PATH=str(tmp_path))
     assert outcome.code == 0, outcome.err
-    begun, posted, finished = vault.asked
-    assert begun.json["redirect_uri"] == back
-    assert posted.json == {"state": "s", "code": "", "id_token": "t", "client_nonce": begun.json["client_nonce"]}
-    assert "id_token" not in finished.path
-    assert begun.json["client_nonce"] in finished.path
+    auth_url_request, post_request, login_request = vault.asked
+    assert auth_url_request.json["redirect_uri"] == redirect_uri
+    assert post_request.json == {
+        "state": "s",
+        "code": "",
+        "id_token": "t",
+        "client_nonce": auth_url_request.json["client_nonce"],
+    }
+    assert "id_token" not in login_request.path
+    assert auth_url_request.json["client_nonce"] in login_request.path

@@ -2,7 +2,7 @@ from strongroom_node.cli.lookup import find_command, find_similar_names
 from strongroom_node.cli.tree import COMMANDS
 
 
-def test_walk() -> None:
+def test_find_command_resolves_subcommands_and_legacy_names() -> None:
     assert find_command(["kv", "metadata", "get", "-mount=x", "a"])[1:3] == ("kv metadata get", ["-mount=x", "a"])
     assert find_command(["kv", "nope"])[1:3] == ("kv", ["nope"])
     assert find_command(["nope"]).node is None
@@ -12,6 +12,6 @@ def test_walk() -> None:
     assert find_command(["auth", "-path=x"]).name == "auth"
 
 
-def test_similar() -> None:
+def test_similar_command_names_are_suggested() -> None:
     assert "status" in find_similar_names("staus", COMMANDS)
     assert find_similar_names("zzzzzz", COMMANDS) == []

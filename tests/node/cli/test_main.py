@@ -1,4 +1,4 @@
-"""The program as a whole: finding commands, help, exit codes, what it imports."""
+"""The CLI's entry point: command lookup, help, exit codes and startup imports."""
 
 import re
 import subprocess
@@ -16,16 +16,16 @@ HEAVY = {"aiohttp", "cryptography", "pysyncobj", "yaml", "msgspec", "structlog",
 HEAVY |= {"asyncio", "pathlib", "subprocess", "urllib.request", "inspect", "dataclasses", "tempfile", "difflib"}
 
 
-def leaves(nodes: dict[str, CommandNode], prefix: str = "") -> list[tuple[str, CommandEntry]]:
-    found: list[tuple[str, CommandEntry]] = []
+def list_leaf_commands(nodes: dict[str, CommandNode], prefix: str = "") -> list[tuple[str, CommandEntry]]:
+    commands: list[tuple[str, CommandEntry]] = []
     for name, node in nodes.items():
-        found += leaves(node.children, f"{prefix}{name} ")
+        commands += list_leaf_commands(node.children, f"{prefix}{name} ")
         if not isinstance(node, CommandGroup):
-            found.append((prefix + name, node))
-    return found
+            commands.append((prefix + name, node))
+    return commands
 
 
-LEAVES = leaves(COMMANDS)
+LEAVES = list_leaf_commands(COMMANDS)
 
 
 @pytest.mark.parametrize(("name", "entry"), LEAVES, ids=[name for name, _ in LEAVES])
@@ -44,14 +44,14 @@ def test_every_command_loads_and_has_help(name: str, entry: CommandEntry) -> Non
         assert not flag.choices or not flag.default or flag.default in flag.choices
 
 
-def test_old_names_lead_to_commands() -> None:
+def test_legacy_names_resolve_to_commands() -> None:
     for old, new in LEGACY.items():
-        found = find_command([old])
-        assert isinstance(found.node, CommandEntry)
-        assert (found.name, found.legacy) == (new, old)
+        match = find_command([old])
+        assert isinstance(match.node, CommandEntry)
+        assert (match.name, match.legacy) == (new, old)
 
 
-def test_old_names_warn_and_work(strongroom, vault: FakeVault) -> None:
+def test_legacy_name_runs_with_a_deprecation_warning(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "sys/seal", status=204)
     outcome = strongroom("seal")
     assert outcome.out == "Success! Vault is sealed.\n"
@@ -67,13 +67,13 @@ def test_auth_with_a_token_is_login(strongroom, vault: FakeVault) -> None:
 
 
 @pytest.mark.parametrize("words", [["auth"], ["auth", "-h"], ["auth", "list", "-h"], ["auth", "a", "b"]])
-def test_auth_otherwise_is_the_group(strongroom, vault: FakeVault, words: list[str]) -> None:
+def test_auth_without_a_token_is_the_command_group(strongroom, vault: FakeVault, words: list[str]) -> None:
     strongroom(*words)
     assert vault.asked == []
 
 
 @pytest.mark.parametrize("word", ["-h", "-help", "--help"])
-def test_help_is_no_failure(strongroom, word: str) -> None:
+def test_help_flag_prints_the_usage_and_succeeds(strongroom, word: str) -> None:
     assert strongroom(word).out.startswith("Usage: vault <command> [args]")
     assert strongroom("kv", word).out.startswith("Usage: vault kv <subcommand>")
     assert strongroom("kv", "get", word).out.startswith("Usage: vault kv get [options] KEY")
@@ -85,7 +85,7 @@ def test_help_can_be_data_after_two_dashes(strongroom, vault: FakeVault) -> None
     assert strongroom("read", "-field=a", "--", "-h").out == "b"
 
 
-def test_unknown_commands(strongroom) -> None:
+def test_unknown_command_suggests_similar_ones(strongroom) -> None:
     outcome = strongroom("staus")
     assert (outcome.code, outcome.out) == (127, "")
     assert outcome.err.startswith('Unknown command "staus". Did you mean status?\n\nUsage: vault <command>')
@@ -98,7 +98,7 @@ def test_unknown_commands(strongroom) -> None:
 
 
 @pytest.mark.parametrize("word", ["-v", "-version", "--version", "version"])
-def test_version(strongroom, word: str) -> None:
+def test_version_prints_one_line(strongroom, word: str) -> None:
     outcome = strongroom(word)
     assert outcome.code == 0
     assert outcome.out.startswith("Vault v1.21.0 (strongroom ")
@@ -117,12 +117,12 @@ def test_help_never_runs_the_command(strongroom, names: list[str], flag: str) ->
     assert (outcome.code, outcome.out) == (0, strongroom(*names, "-h").out)
 
 
-def test_flags_before_the_command(strongroom) -> None:
+def test_flags_before_the_command_are_rejected(strongroom) -> None:
     assert strongroom("-address=x", "status").code == 1
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("words", "message"),
     [
         (["read"], "Not enough arguments (expected 1, got 0)\nUsage: vault read [options] PATH [K=V...]"),
         (["operator", "drill"], "Not enough arguments (expected 1, got 0)\nUsage: vault operator drill [options] KIND"),
@@ -138,13 +138,15 @@ def test_flags_before_the_command(strongroom) -> None:
         (["secrets", "disable", "-format=json", "x"], "flag provided but not defined: -format"),
     ],
 )
-def test_usage_errors(strongroom, vault: FakeVault, words: list[str], text: str) -> None:
+def test_usage_error_exits_with_1_and_sends_no_request(
+    strongroom, vault: FakeVault, words: list[str], message: str
+) -> None:
     outcome = strongroom(*words)
-    assert (outcome.code, outcome.out, outcome.err) == (1, "", text + "\n")
+    assert (outcome.code, outcome.out, outcome.err) == (1, "", message + "\n")
     assert vault.asked == []
 
 
-def test_unparsed_flags_are_told(strongroom, vault: FakeVault) -> None:
+def test_unparsed_flag_after_arguments_gets_a_warning(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "x", status=204)
     outcome = strongroom("write", "x", "a=b", "-c=d")
     assert outcome.err.startswith(
@@ -161,30 +163,30 @@ def test_the_token_is_never_shown(strongroom, vault: FakeVault) -> None:
         assert "verysecret" not in outcome.out + outcome.err
 
 
-def imported_by(code: str) -> set[str]:
+def list_imported_modules(code: str) -> set[str]:
     program = f"import sys\n{code}\nprint(chr(10).join(sys.modules))"
-    done = subprocess.run([sys.executable, "-I", "-c", program], capture_output=True, text=True, check=True)
-    return set(done.stdout.split())
+    process = subprocess.run([sys.executable, "-I", "-c", program], capture_output=True, text=True, check=True)
+    return set(process.stdout.split())
 
 
 @pytest.mark.integration
-def test_starting_imports_nothing_heavy() -> None:
-    """A start must stay under 100 ms; what is imported is the cause, and does not vary with the machine as time does."""
-    names = imported_by(
+def test_startup_imports_no_heavy_modules() -> None:
+    """Startup must take under 100 ms. Imports determine that time and, unlike it, do not depend on the machine."""
+    names = list_imported_modules(
         "from strongroom_node.cli.lookup import find_command, load_command\n"
         "import strongroom_node.cli.main\n"
         "load_command(find_command(['status']).node)",
     )
     assert not names & HEAVY
-    own = {name for name in names if name.startswith("strongroom")}
-    assert not {name for name in own if not name.startswith(("strongroom_node.cli", "strongroom_client"))} - {
+    own_modules = {name for name in names if name.startswith("strongroom")}
+    assert not {name for name in own_modules if not name.startswith(("strongroom_node.cli", "strongroom_client"))} - {
         "strongroom_node"
     }
-    assert len(own) < 35
-    assert len(names - imported_by("import http.client, json")) < 60
+    assert len(own_modules) < 35
+    assert len(names - list_imported_modules("import http.client, json")) < 60
 
 
-def test_a_word_may_stand_for_a_command_inside_another(strongroom) -> None:
+def test_unknown_command_suggests_subcommands_of_that_name(strongroom) -> None:
     assert 'Unknown command "get". Did you mean kv get?' in strongroom("get").err
     assert "Did you mean audit enable or auth enable or secrets enable?" in strongroom("enable").err
     assert re.search("agent +Start an agent", strongroom("-h").out)
@@ -201,7 +203,7 @@ def test_a_word_may_stand_for_a_command_inside_another(strongroom) -> None:
         (">/dev/full", 1, "", "Error writing the output: no space left on device\n"),
     ],
 )
-def test_closed_and_full_streams_end_in_no_trace(redirections: str, code: int, out: str, err: str) -> None:
+def test_closed_or_full_streams_cause_no_traceback(redirections: str, code: int, out: str, err: str) -> None:
     command = ["sh", "-c", f'"$0" -m strongroom_node version {redirections}', sys.executable]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout[:7], done.stderr) == (code, out, err)
+    process = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (process.returncode, process.stdout[:7], process.stderr) == (code, out, err)

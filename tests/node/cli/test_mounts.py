@@ -21,7 +21,7 @@ MOUNTS = {
 }
 
 
-def test_secrets_list(strongroom, vault: FakeVault) -> None:
+def test_secrets_list_prints_table_detailed_and_json(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/mounts", {**MOUNTS, "request_id": "r", "data": MOUNTS})
     assert strongroom("secrets", "list").out == (
         "Path       Type      Accessor    Description\n"
@@ -51,7 +51,7 @@ def test_secrets_list(strongroom, vault: FakeVault) -> None:
         ("auth", "sys/auth/", "Success! Enabled kv auth method at: x/", "auth method", "the auth method"),
     ],
 )
-def test_mount_commands(
+def test_enable_tune_and_disable_send_the_mount_settings(
     strongroom, vault: FakeVault, group: str, prefix: str, enabled: str, tuned: str, disabled: str
 ) -> None:
     vault.answer("POST", f"{prefix}x", status=204)
@@ -81,7 +81,7 @@ def test_mount_commands(
     assert strongroom(group, "disable", "/x").out == f"Success! Disabled {disabled} (if it existed) at: x/\n"
 
 
-def test_auth_tune_lockout(strongroom, vault: FakeVault) -> None:
+def test_auth_tune_sends_the_user_lockout_settings(strongroom, vault: FakeVault) -> None:
     vault.answer("POST", "sys/mounts/auth/userpass/tune", status=204)
     flags = [
         "-user-lockout-threshold=3",
@@ -99,7 +99,7 @@ def test_auth_tune_lockout(strongroom, vault: FakeVault) -> None:
     assert body["token_type"] == "batch"
 
 
-def test_auth_list(strongroom, vault: FakeVault) -> None:
+def test_auth_list_prints_a_table(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/auth", {"token/": {"type": "token", "accessor": "a", "description": "d", "config": {}}})
     assert strongroom("auth", "list").out == (
         "Path      Type     Accessor    Description    Version\n"
@@ -108,7 +108,9 @@ def test_auth_list(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_move(strongroom, vault: FakeVault, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_move_polls_the_migration_until_it_finishes(
+    strongroom, vault: FakeVault, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("time.sleep", lambda _: None)
     vault.answer("POST", "sys/remount", {"migration_id": "m"})
     vault.answer("GET", "sys/remount/status/m", {"data": {"migration_info": {"status": "in-progress"}}})
@@ -126,7 +128,7 @@ def test_move(strongroom, vault: FakeVault, monkeypatch: pytest.MonkeyPatch) -> 
     assert vault.asked[-2].json == {"from": "auth/a/", "to": "auth/b/"}
 
 
-def test_audit(strongroom, vault: FakeVault) -> None:
+def test_audit_list_enable_and_disable(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/audit", {"data": {}})
     outcome = strongroom("audit", "list")
     assert (outcome.code, outcome.out) == (2, "No audit devices are enabled.\n")
@@ -147,7 +149,7 @@ def test_audit(strongroom, vault: FakeVault) -> None:
     assert "audit type missing" in strongroom("audit", "enable").err
 
 
-def test_policies(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_policy_write_read_list_and_delete(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     path = tmp_path / "p.hcl"
     path.write_text('path "x" {}')
     vault.answer("PUT", "sys/policies/acl/app", status=204)
@@ -170,13 +172,13 @@ def test_policies(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     assert strongroom("policy", "delete", "app").out == "Success! Deleted policy: app\n"
 
 
-def test_path_help(strongroom, vault: FakeVault) -> None:
+def test_path_help_prints_text_or_openapi(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "secret?help=1", {"help": "## DESCRIPTION\n\ntext\n", "openapi": {"b": 1, "a": 2}})
     assert strongroom("path-help", "secret/").out == "## DESCRIPTION\n\ntext\n"
     assert strongroom("path-help", "-format=json", "secret").out == '{"a":2,"b":1}\n'
 
 
-def test_plugins(strongroom, vault: FakeVault) -> None:
+def test_plugin_list_info_and_reload(strongroom, vault: FakeVault) -> None:
     detailed = [
         {"type": "secret", "name": "kv", "version": "v1"},
         {"type": "auth", "name": "userpass", "version": "v1"},
@@ -193,7 +195,7 @@ def test_plugins(strongroom, vault: FakeVault) -> None:
     assert strongroom("plugin", "reload", "-plugin=x").out == "Success! Reloaded plugin: x\n"
 
 
-def test_namespaces(strongroom, vault: FakeVault) -> None:
+def test_namespace_list_lookup_and_create(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("namespace", "list")
     assert (outcome.code, outcome.err) == (2, "No namespaces found\n")
     assert strongroom("namespace", "lookup", "a").err == "Namespace not found\n"
@@ -201,7 +203,7 @@ def test_namespaces(strongroom, vault: FakeVault) -> None:
     assert "path    a/" in strongroom("namespace", "create", "a").out
 
 
-def test_version_history(strongroom, vault: FakeVault) -> None:
+def test_version_history_prints_a_table(strongroom, vault: FakeVault) -> None:
     info = {"1.15.2": {"timestamp_installed": "t", "build_date": "b"}}
     vault.answer("GET", "sys/version-history?list=true", {"data": {"keys": ["1.15.2"], "key_info": info}})
     outcome = strongroom("version-history")
@@ -212,7 +214,7 @@ def test_version_history(strongroom, vault: FakeVault) -> None:
     assert "requires a server running Vault 1.10.0" in outcome.err
 
 
-def test_monitor(strongroom, vault: FakeVault) -> None:
+def test_monitor_streams_the_log_at_a_valid_level(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/monitor?log_format=standard&log_level=debug", b"one\ntwo\n")
     assert strongroom("monitor", "-log-level=debug").out == "one\ntwo\n"
     assert strongroom("monitor", "-log-level=loud").code == 1
@@ -227,7 +229,7 @@ def test_monitor(strongroom, vault: FakeVault) -> None:
         (("operator", "raft", "list-peers"), "sys/storage/raft/configuration"),
     ],
 )
-def test_a_wrapped_answer_is_not_taken_for_an_empty_one(strongroom, vault: FakeVault, words, path: str) -> None:
+def test_wrapped_response_is_not_treated_as_empty(strongroom, vault: FakeVault, words, path: str) -> None:
     vault.answer("GET", path, {"request_id": "", "data": None, "wrap_info": {"token": "hvs.w", "ttl": 300}})
     outcome = strongroom(*words, VAULT_WRAP_TTL="5m")
     assert (outcome.code, outcome.out) == (2, "")
@@ -235,16 +237,16 @@ def test_a_wrapped_answer_is_not_taken_for_an_empty_one(strongroom, vault: FakeV
 
 
 @pytest.mark.integration
-def test_a_log_that_breaks_off(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_interrupted_log_stream_is_reported_by_monitor_and_debug(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     vault.answer("GET", "sys/health", {"sealed": False})
     vault.answer("GET", "sys/monitor", b"4\r\none\n\r\n9\r\ntw", Transfer_Encoding="chunked")
     outcome = strongroom("monitor")
     assert (outcome.code, outcome.out) == (2, "one\n")
     assert outcome.err == "The log stream was interrupted: the server's response is truncated\n"
-    folder = tmp_path / "bundle"
+    directory = tmp_path / "bundle"
     targets = ("-target=log", "-target=server-status")
-    assert strongroom("debug", "-duration=1s", "-compress=false", f"-output={folder}", *targets).err == ""
-    assert (folder / "vault.log").read_text() == "one\nthe server's response is truncated\n"
+    assert strongroom("debug", "-duration=1s", "-compress=false", f"-output={directory}", *targets).err == ""
+    assert (directory / "vault.log").read_text() == "one\nthe server's response is truncated\n"
 
 
 def test_debug_shows_its_progress_on_a_terminal(strongroom, vault: FakeVault, tmp_path: Path) -> None:
@@ -253,12 +255,12 @@ def test_debug_shows_its_progress_on_a_terminal(strongroom, vault: FakeVault, tm
     assert "\rCollecting: " in strongroom("debug", *flags, is_terminal=True).err
 
 
-def test_debug(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_debug_writes_a_directory_or_a_private_archive(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     vault.answer("GET", "sys/health", {"sealed": False})
-    folder = tmp_path / "bundle"
-    flags = ["-duration=0", "-compress=false", f"-output={folder}", "-target=server-status"]
-    assert strongroom("debug", *flags).out == f"Success! Bundle written to: {folder}\n"
-    assert json.loads((folder / "server_status.json").read_text())[0]["answer"] == {"sealed": False}
+    directory = tmp_path / "bundle"
+    flags = ["-duration=0", "-compress=false", f"-output={directory}", "-target=server-status"]
+    assert strongroom("debug", *flags).out == f"Success! Bundle written to: {directory}\n"
+    assert json.loads((directory / "server_status.json").read_text())[0]["answer"] == {"sealed": False}
     assert strongroom("debug", *flags).code == 1
     packed = tmp_path / "packed"
     assert strongroom("debug", "-duration=0", f"-output={packed}", "-target=server-status").code == 0
@@ -266,11 +268,11 @@ def test_debug(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     assert not packed.exists()
 
 
-def test_a_bundle_that_lacks_something_says_so(strongroom, vault: FakeVault, tmp_path: Path) -> None:
-    refusal = {"errors": ["1 error occurred:\n\t* permission denied\n\n"]}
+def test_incomplete_debug_bundle_gets_a_warning(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+    error_body = {"errors": ["1 error occurred:\n\t* permission denied\n\n"]}
     vault.answer("GET", "sys/health", {"sealed": False})
     for path in ("sys/metrics", "sys/host-info", "sys/pprof/goroutine", "sys/pprof/heap", "sys/pprof/profile"):
-        vault.answer("GET", path, refusal, status=403)
+        vault.answer("GET", path, error_body, status=403)
     targets = [f"-target={name}" for name in ("server-status", "metrics", "host", "pprof")]
     outcome = strongroom("debug", "-duration=0", f"-output={tmp_path}/bundle", *targets)
     assert outcome.code == 0
@@ -279,43 +281,46 @@ def test_a_bundle_that_lacks_something_says_so(strongroom, vault: FakeVault, tmp
     )
 
 
-@pytest.mark.parametrize("end", [KeyboardInterrupt, None])
-def test_a_bundle_keeps_what_came_before_the_end(
-    strongroom, vault: FakeVault, tmp_path: Path, monkeypatch, end: type[BaseException] | None
+@pytest.mark.parametrize("interruption", [KeyboardInterrupt, None])
+def test_debug_bundle_keeps_data_collected_before_an_interruption(
+    strongroom, vault: FakeVault, tmp_path: Path, monkeypatch, interruption: type[BaseException] | None
 ) -> None:
-    """An interrupt, or the end of the server, which is what somebody may be looking for."""
+    """The interruption is Ctrl-C, or a server crash, which may be the very thing under investigation."""
     vault.answer("GET", "sys/health", {"sealed": False})
 
     def sleep(_seconds: float) -> None:
-        if end is not None:
-            raise end
+        if interruption is not None:
+            raise interruption
         vault.answers.clear()
-        vault.answer("GET", "sys/health", b"", Transfer_Encoding="chunked")  # as of a server that dies
+        # a truncated response, as from a crashing server
+        vault.answer("GET", "sys/health", b"", Transfer_Encoding="chunked")
 
     monkeypatch.setattr(time, "sleep", sleep)
-    folder = tmp_path / "bundle"
-    flags = ["-duration=50ms", "-compress=false", f"-output={folder}", "-target=server-status"]
+    directory = tmp_path / "bundle"
+    flags = ["-duration=50ms", "-compress=false", f"-output={directory}", "-target=server-status"]
     assert strongroom("debug", *flags).code == 0
-    first, *rest = json.loads((folder / "server_status.json").read_text())
+    first, *rest = json.loads((directory / "server_status.json").read_text())
     assert first["answer"] == {"sealed": False}
-    assert {answer["errors"][0] for answer in rest} == (set() if end else {"the server's response is truncated"})
+    assert {sample["errors"][0] for sample in rest} == (
+        set() if interruption else {"the server's response is truncated"}
+    )
 
 
 @pytest.mark.integration
-def test_a_bundle_has_no_holes(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_default_debug_bundle_contains_every_target(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     for path in ("config/state/sanitized", "host-info", "metrics", "ha-status", "in-flight-req", "health"):
         vault.answer("GET", f"sys/{path}", {"path": path})
     vault.answer("GET", "sys/monitor", b"one\ntwo\n")
     for name in ("goroutine", "heap", "profile"):
         vault.answer("GET", f"sys/pprof/{name}", name.encode())
-    folder = tmp_path / "bundle"
-    outcome = strongroom("debug", "-duration=1s", "-compress=false", f"-output={folder}")
+    directory = tmp_path / "bundle"
+    outcome = strongroom("debug", "-duration=1s", "-compress=false", f"-output={directory}")
     assert (outcome.code, outcome.err) == (0, "")
-    found = {file.name: file.read_bytes() for file in folder.iterdir()}
-    assert found.pop("vault.log") == b"one\ntwo\n"
-    assert {name: found.pop(f"{name}.prof") for name in ("goroutine", "heap", "profile")} == {
+    files = {file.name: file.read_bytes() for file in directory.iterdir()}
+    assert files.pop("vault.log") == b"one\ntwo\n"
+    assert {name: files.pop(f"{name}.prof") for name in ("goroutine", "heap", "profile")} == {
         "goroutine": b"goroutine", "heap": b"heap", "profile": b"profile",
     }  # fmt: skip
-    assert len(found) == 6
-    assert all("answer" in entry for content in found.values() for entry in json.loads(content))
+    assert len(files) == 6
+    assert all("answer" in entry for content in files.values() for entry in json.loads(content))
     assert any("standbycode=200" in path for path in vault.paths())

@@ -52,7 +52,7 @@ def test_an_invalid_limit_changes_nothing(command, flag):
     command("read sys/quotas/namespace/a", 2)
 
 
-def test_a_deletion_reports_what_happened(command):
+def test_deletion_reports_missing_namespace_children_or_success(command):
     assert "does not exist" in command("namespace delete absent")
     assert "child namespaces" in command("namespace delete a", 2)
     command.environment["VAULT_NAMESPACE"] += "/a"
@@ -81,7 +81,7 @@ def test_every_command_accepts_the_paths_that_a_scan_prints(command):
     assert " a/c/d/" in command("namespace delete a/c/d/")
 
 
-def test_a_mount_is_not_taken_for_a_parent_namespace(command):
+def test_mount_is_not_mistaken_for_a_parent_namespace(command):
     command("secrets enable kv")
     for words in ("create kv/x", "limit -rate=1 kv/x", "delete kv/x", "usage kv"):
         assert "namespace not found" in command(f"namespace {words}", 2)

@@ -33,7 +33,7 @@ existing unseal keys shares. See "vault operator rekey" for more information.
 """
 
 
-def test_init(strongroom, vault: FakeVault) -> None:
+def test_init_prints_the_unseal_keys_and_root_token(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {"recovery_seal": False})
     vault.answer("PUT", "sys/init", INIT)
     outcome = strongroom("operator", "init", "-key-shares=2", "-t", "2", VAULT_TOKEN="")
@@ -61,29 +61,29 @@ def test_init(strongroom, vault: FakeVault) -> None:
     }
 
 
-class Screen(io.StringIO):
+class Terminal(io.StringIO):
     def isatty(self) -> bool:
         return True
 
 
-class Full(io.StringIO):
+class FullDiskStream(io.StringIO):
     def flush(self) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
 
-@pytest.mark.parametrize(("stderr", "shown"), [(Screen, INIT_TEXT), (io.StringIO, "")])
-def test_keys_that_a_full_disk_does_not_take_are_shown_at_a_terminal(
-    vault: FakeVault, stderr: type[io.StringIO], shown: str
+@pytest.mark.parametrize(("stderr", "expected"), [(Terminal, INIT_TEXT), (io.StringIO, "")])
+def test_keys_are_printed_to_the_terminal_if_stdout_is_a_full_disk(
+    vault: FakeVault, stderr: type[io.StringIO], expected: str
 ) -> None:
     vault.answer("GET", "sys/seal-status", {"recovery_seal": False})
     vault.answer("PUT", "sys/init", INIT)
-    streams = Streams(io.BytesIO(), Full(), stderr())
+    streams = Streams(io.BytesIO(), FullDiskStream(), stderr())
     with pytest.raises(OutputFailed, match="no space left on device"):
         run(["operator", "init", "-n=2", "-t=2"], {"VAULT_ADDR": vault.address}, streams, "vault")
-    assert streams.stderr.getvalue().partition("\n\n")[2] == shown
+    assert streams.stderr.getvalue().partition("\n\n")[2] == expected
 
 
-def test_init_with_an_automatic_seal(strongroom, vault: FakeVault) -> None:
+def test_init_with_auto_unseal_requests_recovery_keys(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {"recovery_seal": True, "type": "static"})
     vault.answer("PUT", "sys/init", {"recovery_keys_base64": ["qg=="], "root_token": "hvs.root", "keys": []})
     out = strongroom("operator", "init").out
@@ -110,7 +110,7 @@ def test_init_without_a_root_token_prints_the_keys_and_fails(strongroom, vault: 
     assert "generate-root" in result.err
 
 
-def test_init_status(strongroom, vault: FakeVault) -> None:
+def test_init_status_sets_the_exit_code(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/init", {"initialized": False})
     vault.answer("GET", "sys/init", {"initialized": True})
     assert strongroom("operator", "init", "-status").code == 2
@@ -119,7 +119,7 @@ def test_init_status(strongroom, vault: FakeVault) -> None:
     assert strongroom("operator", "init", "-status", "-format=json").out == '{\n  "Initialized": true\n}\n'
 
 
-def test_init_pgp_keys(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_init_reads_binary_base64_and_armored_pgp_keys(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     vault.answer("GET", "sys/seal-status", {"recovery_seal": False})
     vault.answer("PUT", "sys/init", INIT)
     raw = bytes([0x99, 1, 2, 3])
@@ -139,7 +139,7 @@ def test_init_pgp_keys(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     )
 
 
-def test_key_status_and_rotate(strongroom, vault: FakeVault) -> None:
+def test_key_status_and_rotate_print_the_key_term(strongroom, vault: FakeVault) -> None:
     status = {"term": 2, "install_time": "2026-11-23T19:34:03.093147384Z", "encryptions": 1}
     vault.answer("GET", "sys/key-status", {"data": status})
     vault.answer("PUT", "sys/rotate", status=204)
@@ -149,7 +149,7 @@ def test_key_status_and_rotate(strongroom, vault: FakeVault) -> None:
     assert json.loads(strongroom("operator", "rotate", "-format=json").out) == status
 
 
-def test_rekey(strongroom, vault: FakeVault) -> None:
+def test_rekey_prints_its_progress_and_the_new_keys(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "t": 2, "n": 3, "progress": 0, "required": 2}
     status |= {"pgp_fingerprints": None, "backup": False, "verification_required": False}
     vault.answer("PUT", "sys/rekey/init", status)
@@ -183,32 +183,32 @@ def test_rekey_prints_the_servers_warnings(strongroom, vault: FakeVault) -> None
     assert "* Links keep their keys." in strongroom("operator", "rekey", "-init").err
 
 
-def test_rekey_of_a_seal_without_unseal_keys(strongroom, vault: FakeVault) -> None:
+def test_rekey_with_auto_unseal_explains_that_no_unseal_keys_are_generated(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "t": 1, "n": 1, "progress": 0, "required": 1}
     vault.answer("PUT", "sys/rekey/init", status)
     vault.answer("GET", "sys/rekey/init", status)
     vault.answer("PUT", "sys/rekey/update", {"complete": True, "nonce": "n1", "keys": [], "keys_base64": []})
-    warned = strongroom("operator", "rekey", "-init", "-key-shares=5", "-key-threshold=3").err
-    assert "so no unseal keys are generated" in " ".join(warned.split())
-    assert "-target=recovery" in warned
-    done = strongroom("operator", "rekey", "-nonce=n1", "a2V5").out
-    assert "The root key was replaced" in done
-    assert "printed above" not in done
+    stderr = strongroom("operator", "rekey", "-init", "-key-shares=5", "-key-threshold=3").err
+    assert "so no unseal keys are generated" in " ".join(stderr.split())
+    assert "-target=recovery" in stderr
+    stdout = strongroom("operator", "rekey", "-nonce=n1", "a2V5").out
+    assert "The root key was replaced" in stdout
+    assert "printed above" not in stdout
 
 
-def test_recovery_keys_are_not_said_to_unseal(strongroom, vault: FakeVault) -> None:
+def test_recovery_rekey_does_not_describe_the_keys_as_unseal_keys(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/rekey-recovery-key/init", {"nonce": "n1", "started": True, "t": 2, "n": 3})
-    made = {"complete": True, "nonce": "n1", "keys_base64": ["qg=="], "verification_required": True}
-    for answer in (made, {**made, "verification_required": False}):
-        vault.answer("PUT", "sys/rekey-recovery-key/update", answer)
+    completed = {"complete": True, "nonce": "n1", "keys_base64": ["qg=="], "verification_required": True}
+    for body in (completed, {**completed, "verification_required": False}):
+        vault.answer("PUT", "sys/rekey-recovery-key/update", body)
     for _ in range(2):
         out = strongroom("operator", "rekey", "-target=recovery", "-nonce=n1", "a2V5").out
         assert "key shares printed above." in " ".join(out.split())
         assert "to unseal it" not in " ".join(out.split())
 
 
-def test_rekey_paths(strongroom, vault: FakeVault) -> None:
-    for words, asked in (
+def test_rekey_flags_select_the_api_path(strongroom, vault: FakeVault) -> None:
+    for words, expected_request in (
         (["-cancel"], "DELETE sys/rekey/init"),
         (["-cancel", "-verify"], "DELETE sys/rekey/verify"),
         (["-cancel", "-target=recovery"], "DELETE sys/rekey-recovery-key/init"),
@@ -219,14 +219,14 @@ def test_rekey_paths(strongroom, vault: FakeVault) -> None:
         (["-status", "-verify"], "GET sys/rekey/verify"),
     ):
         strongroom("operator", "rekey", *words)
-        assert vault.paths()[-1] == asked
+        assert vault.paths()[-1] == expected_request
     assert strongroom("operator", "rekey", "-init", "-target=foo").err == "Unknown target: foo\n"
     vault.answer("GET", "sys/rekey/init", {"started": False})
     outcome = strongroom("operator", "rekey", "-nonce=x", "a2V5")
     assert (outcome.code, outcome.err.startswith("No rekey is in progress.")) == (1, True)
 
 
-def test_generate_root(strongroom, vault: FakeVault) -> None:
+def test_generate_root_prints_the_otp_and_the_encoded_token(strongroom, vault: FakeVault) -> None:
     status = {"nonce": "n1", "started": True, "progress": 0, "required": 3, "complete": False, "otp_length": 28}
     vault.answer("PUT", "sys/generate-root/attempt", {**status, "otp": "O" * 28})
     vault.answer("GET", "sys/generate-root/attempt", status)
@@ -236,8 +236,8 @@ def test_generate_root(strongroom, vault: FakeVault) -> None:
         "Nonce         n1\nStarted       true\nProgress      0/3\nComplete      false\n"
         f"OTP           {'O' * 28}\nOTP Length    28\n"
     )
-    done = {**status, "progress": 3, "complete": True, "encoded_token": "abc", "encoded_root_token": "abc"}
-    vault.answer("PUT", "sys/generate-root/update", done)
+    completed = {**status, "progress": 3, "complete": True, "encoded_token": "abc", "encoded_root_token": "abc"}
+    vault.answer("PUT", "sys/generate-root/update", completed)
     out = strongroom("operator", "generate-root", "-nonce=n1", "a2V5").out
     assert "Progress         3/3\nComplete         true\nEncoded Token    abc\n" in out
     assert "Root Token" not in out
@@ -246,7 +246,7 @@ def test_generate_root(strongroom, vault: FakeVault) -> None:
     assert strongroom("operator", "generate-root", "-cancel").code == 0
 
 
-def test_generate_root_not_started(strongroom, vault: FakeVault) -> None:
+def test_generate_root_without_an_attempt_suggests_init(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/generate-root/attempt", {"started": False, "otp_length": 28})
     outcome = strongroom("operator", "generate-root", "a2V5")
     assert outcome.code == 1
@@ -254,16 +254,16 @@ def test_generate_root_not_started(strongroom, vault: FakeVault) -> None:
     assert "28 characters" in outcome.err
 
 
-def test_decode() -> None:
+def test_decode_token_xors_with_the_otp_and_rejects_invalid_input() -> None:
     token, otp = "hvs.abcdefghijklmnopqrstuvwx", "0123456789ABCDEFGHIJKLMNOPQR"
-    hidden = base64.b64encode(bytes(a ^ b for a, b in zip(token.encode(), otp.encode(), strict=True))).decode()
-    assert decode_token(hidden.rstrip("="), otp) == token
+    masked = base64.b64encode(bytes(a ^ b for a, b in zip(token.encode(), otp.encode(), strict=True))).decode()
+    assert decode_token(masked.rstrip("="), otp) == token
     for encoded, key in (("abc", "abc"), ("!!!", "abc"), ("", "a")):
         with pytest.raises(ValueError, match="error"):
             decode_token(encoded, key)
 
 
-def test_decode_command(strongroom) -> None:
+def test_generate_root_decode_validates_its_arguments(strongroom) -> None:
     outcome = strongroom("operator", "generate-root", "-decode=xx", "-otp=yy")
     assert (
         outcome.err
@@ -273,7 +273,7 @@ def test_decode_command(strongroom) -> None:
     assert strongroom("operator", "generate-root", "-decode=-", "-otp=a", stdin=b"AA\n").out == "a\n"
 
 
-def test_members(strongroom, vault: FakeVault) -> None:
+def test_members_prints_vaults_table(strongroom, vault: FakeVault) -> None:
     node = {"hostname": "vm", "api_address": "http://a", "cluster_address": "https://a", "active_node": True}
     vault.answer("GET", "sys/ha-status", {"nodes": [{**node, "version": "1.15.2", "last_echo": None}]})
     assert strongroom("operator", "members").out == (
@@ -298,7 +298,7 @@ def test_members_fit_a_terminal(strongroom, vault: FakeVault) -> None:
     ]
 
 
-def test_raft(strongroom, vault: FakeVault) -> None:
+def test_raft_list_peers_remove_promote_demote_and_join(strongroom, vault: FakeVault) -> None:
     server = {"node_id": "n1", "address": "127.0.0.1:8201", "leader": True, "voter": True}
     vault.answer("GET", "sys/storage/raft/configuration", {"data": {"config": {"servers": [server]}}})
     assert strongroom("operator", "raft", "list-peers").out == (
@@ -323,13 +323,13 @@ def test_raft(strongroom, vault: FakeVault) -> None:
     assert vault.asked[-1].json["auto_join"] == "provider=aws tag=x"
 
 
-def test_no_raft(strongroom, vault: FakeVault) -> None:
+def test_list_peers_fails_without_raft_storage(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("operator", "raft", "list-peers")
     assert (outcome.code, outcome.err) == (2, "No raft cluster configuration found\n")
     assert strongroom("operator", "raft", "autopilot", "state").code == 0
 
 
-def test_autopilot(strongroom, vault: FakeVault) -> None:
+def test_autopilot_state_and_set_config(strongroom, vault: FakeVault) -> None:
     server = {"id": "n1", "name": "n1", "address": "a:1", "status": "leader", "node_status": "alive", "healthy": True}
     state = {"healthy": True, "failure_tolerance": 0, "leader": "n1", "voters": ["n1"], "servers": {"n1": server}}
     vault.answer("GET", "sys/storage/raft/autopilot/state", {"data": state})
@@ -354,7 +354,7 @@ def test_diagnose_needs_a_configuration(strongroom) -> None:
 SEAL = {"type": "shamir", "initialized": True, "sealed": True, "t": 2, "n": 3, "nonce": "x", "version": "1"}
 
 
-def test_a_share_that_was_given_already_is_told(strongroom, vault: FakeVault) -> None:
+def test_duplicate_unseal_share_gets_a_warning(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 0})
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1})
     vault.answer("PUT", "sys/unseal", {**SEAL, "progress": 1})
@@ -365,7 +365,7 @@ def test_a_share_that_was_given_already_is_told(strongroom, vault: FakeVault) ->
     assert "PUT -H" not in strongroom("operator", "unseal", "-output-curl-string", "a").out.split("sys/unseal")[1]
 
 
-def test_a_share_from_standard_input_that_lets_the_node_join(strongroom, vault: FakeVault) -> None:
+def test_last_share_from_stdin_reports_that_the_node_is_joining(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1})
     vault.answer("PUT", "sys/unseal", {**SEAL, "progress": 0})
     outcome = strongroom("operator", "unseal", "-", stdin=b"share\n")
@@ -373,7 +373,7 @@ def test_a_share_from_standard_input_that_lets_the_node_join(strongroom, vault: 
     assert "this node is joining its cluster" in outcome.err
 
 
-def test_a_share_for_a_node_that_no_cluster_has_invited_yet(strongroom, vault: FakeVault) -> None:
+def test_unseal_of_an_uninitialized_node_advises_against_init(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEAL, "initialized": False, "progress": 0})
     vault.answer("PUT", "sys/unseal", {"errors": ["Vault is not initialized"]}, status=400)
     outcome = strongroom("operator", "unseal", "a")
@@ -381,7 +381,7 @@ def test_a_share_for_a_node_that_no_cluster_has_invited_yet(strongroom, vault: F
     assert "do not initialize it" in outcome.err
 
 
-def test_shares_that_do_not_belong_together(strongroom, vault: FakeVault) -> None:
+def test_mismatched_unseal_shares_get_a_hint(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1})
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 0})
     vault.answer("PUT", "sys/unseal", {"errors": ["all parts must be the same length"]}, status=400)
@@ -392,24 +392,24 @@ def test_shares_that_do_not_belong_together(strongroom, vault: FakeVault) -> Non
 
 
 @pytest.mark.parametrize(
-    ("address", "flags", "refusal", "told"),
+    ("address", "flags", "tls_error", "hint"),
     [
         ("https://a:8200", [], "unable to get local issuer certificate", "-leader-ca-cert=@ca.pem"),
         ("https://a:8201", [], "self-signed certificate in certificate chain", "the leader's API address"),
         ("https://a:1", ["-leader-ca-cert=-----BEGIN"], "self-signed certificate", "the leader's API address"),
     ],
 )
-def test_a_join_that_trusts_nobody(
-    strongroom, vault: FakeVault, address: str, flags: list[str], refusal: str, told: str
+def test_join_certificate_error_gets_a_hint(
+    strongroom, vault: FakeVault, address: str, flags: list[str], tls_error: str, hint: str
 ) -> None:
-    reason = f"failed to join raft cluster: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {refusal}"
+    reason = f"failed to join raft cluster: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {tls_error}"
     vault.answer("POST", "sys/storage/raft/join", {"errors": [reason]}, status=400)
     outcome = strongroom("operator", "raft", "join", *flags, address)
     assert outcome.code == 2
-    assert told in " ".join(outcome.err.split())
+    assert hint in " ".join(outcome.err.split())
 
 
-def test_a_path_in_place_of_pem_is_told(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_join_rejects_a_path_in_place_of_pem(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     for flag in ("leader-ca-cert", "leader-client-cert", "leader-client-key"):
         outcome = strongroom("operator", "raft", "join", f"-{flag}=ca.pem", "https://a")
         assert (outcome.code, outcome.out) == (1, "")
@@ -418,4 +418,4 @@ def test_a_path_in_place_of_pem_is_told(strongroom, vault: FakeVault, tmp_path: 
     path.write_bytes("-----BEGIN CERTIFICATE-----\n".encode("utf-16"))
     vault.answer("POST", "sys/storage/raft/join", {"joined": True})
     strongroom("operator", "raft", "join", f"-leader-ca-cert=@{path}", "https://a")
-    assert [asked.json["leader_ca_cert"] for asked in vault.asked] == ["-----BEGIN CERTIFICATE-----\n"]
+    assert [request.json["leader_ca_cert"] for request in vault.asked] == ["-----BEGIN CERTIFICATE-----\n"]

@@ -1,4 +1,4 @@
-"""`pki` commands against a real server: what they make is in its mounts."""
+"""The `pki` commands against a real server."""
 
 import io
 import json
@@ -14,7 +14,7 @@ from strongroom_node.cli.streams import Streams
 
 @pytest.fixture(scope="module")
 def vault(dev_server, tmp_path_factory):
-    """Run a command line; its code, its output and what it noted."""
+    """Return a function that runs a command and returns its exit code, stdout and stderr."""
     environment = {
         "VAULT_ADDR": dev_server.address,
         "VAULT_TOKEN": dev_server.token,
@@ -28,8 +28,8 @@ def vault(dev_server, tmp_path_factory):
 
     for mount in ("cli-root", "cli-pki"):
         assert run_words("secrets", "enable", f"-path={mount}", "pki")[0] == 0
-    made = run_words("write", "cli-root/root/generate/internal", "common_name=R", "key_type=ec", "ttl=700h")
-    assert made[0] == 0, made
+    result = run_words("write", "cli-root/root/generate/internal", "common_name=R", "key_type=ec", "ttl=700h")
+    assert result[0] == 0, result
     return run_words
 
 
@@ -50,28 +50,30 @@ def test_reissue_keeps_the_constraints_of_its_template(vault):
     )
 
 
-def test_issuers_of_two_mounts(vault):
-    root, one = "cli-root/issuer/default", "cli-pki/issuer/one"
+def test_issue_verify_sign_reissue_and_list_intermediates_across_two_mounts(vault):
+    root, intermediate = "cli-root/issuer/default", "cli-pki/issuer/one"
     code, out, err = vault(
         "pki", "issue", "-issuer_name=one", root, "cli-pki", "common_name=One", "key_type=ec", "ttl=300h", "ou=Web"
     )
     assert (code, "one" in out) == (0, True), err
-    code, out, _ = vault("pki", "verify-sign", "-format=json", root, one)
+    code, out, _ = vault("pki", "verify-sign", "-format=json", root, intermediate)
     assert (code, set(json.loads(out).values())) == (0, {True})
-    code, out, _ = vault("pki", "verify-sign", "-format=json", one, root)
+    code, out, _ = vault("pki", "verify-sign", "-format=json", intermediate, root)
     assert (code, set(json.loads(out).values())) == (0, {False})
 
-    code, out, err = vault("pki", "reissue", "-format=json", "-issuer_name=two", root, one, "cli-pki", "ttl=200h")
+    code, out, err = vault(
+        "pki", "reissue", "-format=json", "-issuer_name=two", root, intermediate, "cli-pki", "ttl=200h"
+    )
     assert code == 0, err
     assert json.loads(out)["data"]["issuer_name"] == "two"
     code, out, _ = vault("pki", "verify-sign", root, "cli-pki/issuer/two")
     assert "signature_match    true" in out
     code, out, _ = vault("pki", "list-intermediates", "-format=json", root, "cli-pki")
-    assert list(json.loads(out).values()) == [True] * 3  # the root came along with its first intermediate
+    assert list(json.loads(out).values()) == [True] * 3  # the root was imported with its first intermediate
 
 
-def test_wrong_words(vault):
-    for words, told in (
+def test_invalid_arguments_are_reported(vault):
+    for words, message in (
         (("verify-sign", "cli-root", "cli-pki"), "is no issuer"),
         (("verify-sign", "cli-root/issuer/none", "cli-root/issuer/default"), "unable to find PKI issuer"),
         (("issue", "cli-root/issuer/default", "cli-pki"), "arguments"),
@@ -79,15 +81,15 @@ def test_wrong_words(vault):
     ):
         code, _, err = vault("pki", *words)
         assert code in {1, 2}
-        assert told in err
+        assert message in err
 
 
-def test_what_needs_care(vault):
+def test_health_check_reports_an_expiring_root_and_a_permissive_role(vault):
     code, out, _ = vault("pki", "health-check", "-format=json", "cli-root")
-    found = json.loads(out)
+    results = json.loads(out)
     assert code == 4, "the root ends within a month"
-    assert found["ca_validity_period"][0]["status"] == "critical"
-    assert found["crl_validity_period"][0]["status"] == "ok"
+    assert results["ca_validity_period"][0]["status"] == "critical"
+    assert results["crl_validity_period"][0]["status"] == "ok"
     assert vault("write", "cli-root/roles/any", "allow_any_name=true")[0] == 0
     code, out, _ = vault("pki", "health-check", "cli-root")
     assert "allow_any_name" in out
@@ -95,7 +97,7 @@ def test_what_needs_care(vault):
     assert (code, out.splitlines()[0]) == (0, "ca_validity_period")
 
 
-def test_an_issuer_with_an_existing_key_and_the_criteria_of_a_match(vault):
+def test_issue_uses_an_existing_key_and_list_intermediates_applies_match_flags(vault):
     root = "cli-root/issuer/default"
     assert vault("secrets", "enable", "-path=cli-keys", "pki")[0] == 0
     key_id = vault("write", "-field=key_id", "cli-keys/keys/generate/internal", "key_type=ec", "key_name=k")[1]
@@ -107,10 +109,10 @@ def test_an_issuer_with_an_existing_key_and_the_criteria_of_a_match(vault):
     assert vault("pki", "issue", "-type=exported", root, "cli-keys", "common_name=x")[0] == 1
 
     def list_matches(parent, *flags):
-        found = json.loads(
+        matches = json.loads(
             vault("pki", "list-intermediates", "-format=json", "-use_names", *flags, parent, "cli-keys")[1]
         )
-        return found["cli-keys/issuer/first"], found["cli-keys/issuer/second"]
+        return matches["cli-keys/issuer/first"], matches["cli-keys/issuer/second"]
 
     assert list_matches(root, "-path_match") == (True, True)
     assert list_matches("cli-keys/issuer/first") == (False, False)

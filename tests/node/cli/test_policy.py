@@ -1,4 +1,4 @@
-"""Policies from files as people save them."""
+"""`policy write`: file encodings, and hints about common mistakes."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ RULES = 'path "secret/data/Grüße" {\n  capabilities = ["read"]\n}\n'
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_policy_is_uploaded_in_the_encoding_it_names(
+def test_policy_file_is_decoded_by_its_byte_order_mark(
     strongroom, vault: FakeVault, tmp_path: Path, encoding: str
 ) -> None:
     vault.answer("PUT", "sys/policies/acl/app", status=204)
@@ -20,12 +20,10 @@ def test_a_policy_is_uploaded_in_the_encoding_it_names(
     path.write_bytes(RULES.encode(encoding))
     assert strongroom("policy", "write", "app", str(path)).code == 0
     assert strongroom("policy", "write", "app", "-", stdin=path.read_bytes()).code == 0
-    assert [asked.json for asked in vault.asked if asked.method == "PUT"] == [{"policy": RULES}] * 2
+    assert [request.json for request in vault.asked if request.method == "PUT"] == [{"policy": RULES}] * 2
 
 
-def test_a_policy_that_is_no_text_is_refused_from_file_and_input_alike(
-    strongroom, vault: FakeVault, tmp_path: Path
-) -> None:
+def test_non_utf8_policy_is_rejected_from_file_and_stdin(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     path = tmp_path / "p.hcl"
     path.write_bytes(b"# a\n" + RULES.encode("latin-1"))
     from_file = strongroom("policy", "write", "app", str(path))
@@ -54,7 +52,7 @@ def test_a_policy_that_is_no_text_is_refused_from_file_and_input_alike(
         ("*", False),
     ],
 )
-def test_a_path_that_misses_the_parts_of_version_2_is_told(
+def test_policy_path_without_a_kv_v2_prefix_gets_a_warning(
     strongroom, vault: FakeVault, path: str, is_misplaced: bool
 ) -> None:
     engines = {"secret/": {"type": "kv", "options": {"version": "2"}}, "old/": {"type": "kv", "options": None}}
@@ -63,19 +61,19 @@ def test_a_path_that_misses_the_parts_of_version_2_is_told(
     rules = f'path "{path}" {{\n  capabilities = ["read"]\n}}\n'
     outcome = strongroom("policy", "write", "app", "-", stdin=rules.encode())
     assert (outcome.code, outcome.out) == (0, "Success! Uploaded policy: app\n")
-    told = f'path "{path}" matches nothing: secret/ is a K/V engine of version 2'
-    assert (told in " ".join(outcome.err.split())) == is_misplaced
+    warning = f'path "{path}" matches nothing: secret/ is a K/V engine of version 2'
+    assert (warning in " ".join(outcome.err.split())) == is_misplaced
 
 
-def test_a_policy_is_written_where_engines_are_not_told(strongroom, vault: FakeVault) -> None:
+def test_policy_is_written_if_mounts_cannot_be_listed(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/internal/ui/mounts", {"errors": ["permission denied"]}, status=403)
     vault.answer("PUT", "sys/policies/acl/app", status=204)
     assert strongroom("policy", "write", "app", "-", stdin=b"{{").err == ""
 
 
-def test_an_unknown_capability_is_answered_with_those_there_are(strongroom, vault: FakeVault) -> None:
-    refusal = 'failed to parse policy: path "x": invalid capability "reed"'
-    vault.answer("PUT", "sys/policies/acl/app", {"errors": [refusal]}, status=400)
+def test_unknown_capability_error_lists_the_valid_ones(strongroom, vault: FakeVault) -> None:
+    message = 'failed to parse policy: path "x": invalid capability "reed"'
+    vault.answer("PUT", "sys/policies/acl/app", {"errors": [message]}, status=400)
     outcome = strongroom("policy", "write", "app", "-", stdin=b'path "x" { capabilities = ["reed"] }')
     assert outcome.code == 2
     assert outcome.err.endswith(f'invalid capability "reed"\n\nCapabilities are: {CAPABILITIES}.\n')

@@ -93,7 +93,7 @@ def test_a_terminal_drops_frequent_updates_but_never_a_new_phase(tmp_path):
     ]
 
 
-def test_a_cleared_line_stays_away_during_a_prompt():
+def test_cleared_line_is_not_redrawn_during_a_prompt():
     terminal, clock = Terminal(), Clock()
     progress = ProgressLine(terminal, clock)
     progress.show_wait("Reading")

@@ -1,4 +1,4 @@
-"""`ssh` starts the program that it is told to, with credentials for one session."""
+"""`ssh` starts the configured program with credentials for one session."""
 
 import json
 import os
@@ -9,7 +9,7 @@ from support.fakes.vault import FakeVault
 
 pytestmark = pytest.mark.integration
 
-WITNESS = """#!/usr/bin/env python3
+RECORDER_SCRIPT = """#!/usr/bin/env python3
 import json, os, sys
 words = sys.argv[1:]
 password = os.read(int(words[0][2:]), 100).decode() if words[0].startswith("-d") else ""
@@ -20,14 +20,14 @@ sys.exit(7)
 
 
 @pytest.fixture
-def seen(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """What the program was started with, whose name is `ssh` or `sshpass`."""
-    folder = tmp_path / "bin"
-    folder.mkdir()
+def read_invocation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """Install fake `ssh` and `sshpass` programs, and return a function that reads their last invocation."""
+    directory = tmp_path / "bin"
+    directory.mkdir()
     for name in ("ssh", "sshpass"):
-        (folder / name).write_text(WITNESS)
-        (folder / name).chmod(0o755)
-    monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
+        (directory / name).write_text(RECORDER_SCRIPT)
+        (directory / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{directory}:{os.environ['PATH']}")
     monkeypatch.setenv("SEEN", str(tmp_path / "seen"))
     return lambda: json.loads((tmp_path / "seen").read_text())
 
@@ -39,44 +39,46 @@ def home(tmp_path: Path) -> Path:
     return tmp_path / ".ssh"
 
 
-def test_a_signed_key(strongroom, vault: FakeVault, seen, home) -> None:
+def test_ca_mode_runs_ssh_with_a_temporary_signed_key(strongroom, vault: FakeVault, read_invocation, home) -> None:
     vault.answer("PUT", "ssh/sign/ops", {"data": {"signed_key": "signed\n"}})
     outcome = strongroom("ssh", "-mode=ca", "-role=ops", "ubuntu@web-1", "-p", "2222", "show", "-format=json")
     assert (outcome.code, outcome.out, outcome.err) == (7, "", ""), "the exit code is that of ssh"
-    sent = vault.asked[-1].json
-    assert (sent["public_key"], sent["valid_principals"]) == ("ssh-ed25519 AAAA ada@home\n", "ubuntu")
-    assert sent["extensions"]["permit-pty"] == ""
-    words = seen()["words"]
+    body = vault.asked[-1].json
+    assert (body["public_key"], body["valid_principals"]) == ("ssh-ed25519 AAAA ada@home\n", "ubuntu")
+    assert body["extensions"]["permit-pty"] == ""
+    words = read_invocation()["words"]
     assert words[:3] == ["-i", str(home / "id_ed25519"), "-o"]
     assert words[4:] == ["ubuntu@web-1", "-p", "2222", "show", "-format=json"]
-    assert seen()["files"] == {words[3]: "signed\n"}
+    assert read_invocation()["files"] == {words[3]: "signed\n"}
     assert not Path(words[3].partition("=")[2]).exists()
 
 
-def test_only_hosts_of_an_authority_are_trusted(strongroom, vault: FakeVault, seen, home) -> None:
+def test_host_key_mount_point_trusts_only_hosts_signed_by_its_ca(
+    strongroom, vault: FakeVault, read_invocation, home
+) -> None:
     vault.answer("PUT", "team/ssh/sign/ops", {"data": {"signed_key": "signed"}})
     vault.answer("GET", "hosts/config/ca", {"data": {"public_key": "ssh-rsa BBBB\n"}})
     options = ("-mount-point=team/ssh", "-host-key-mount-point=hosts/", "-host-key-hostnames=*.example.com")
     strongroom("ssh", "-mode=ca", "-role=ops", *options, "ubuntu@web-1.example.com")
-    assert "@cert-authority *.example.com ssh-rsa BBBB\n" in seen()["files"].values()
-    assert "StrictHostKeyChecking=yes" in seen()["words"]
+    assert "@cert-authority *.example.com ssh-rsa BBBB\n" in read_invocation()["files"].values()
+    assert "StrictHostKeyChecking=yes" in read_invocation()["words"]
 
 
-def test_a_password_is_typed_and_in_no_process_list(strongroom, vault: FakeVault, seen) -> None:
+def test_otp_is_passed_to_sshpass_outside_the_process_list(strongroom, vault: FakeVault, read_invocation) -> None:
     vault.answer("PUT", "ssh/lookup", {"data": {"roles": ["otp"]}})
     vault.answer("PUT", "ssh/creds/otp", {"data": {"key": "s3cret"}})
     path = os.environ["PATH"]
     assert strongroom("ssh", "-mode=otp", "ubuntu@127.0.0.1", PATH=path).code == 7
     assert vault.asked[-1].json == {"username": "ubuntu", "ip": "127.0.0.1"}
-    assert seen()["password"] == "s3cret\n"
-    assert seen()["words"][1:] == ["ssh", "ubuntu@127.0.0.1"]
+    assert read_invocation()["password"] == "s3cret\n"
+    assert read_invocation()["words"][1:] == ["ssh", "ubuntu@127.0.0.1"]
     outcome = strongroom("ssh", "-mode=otp", "-role=otp", "ubuntu@127.0.0.1", PATH="/nowhere")
     assert "Enter this password" in outcome.err
     assert "s3cret" in outcome.err
-    assert seen()["words"] == ["ubuntu@127.0.0.1"]
+    assert read_invocation()["words"] == ["ubuntu@127.0.0.1"]
 
 
-def test_credentials_alone(strongroom, vault: FakeVault) -> None:
+def test_no_exec_prints_only_the_credentials(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "ssh/creds/otp", {"data": {"key": "s3cret"}})
     outcome = strongroom("ssh", "-mode=otp", "-role=otp", "-no-exec", "-field=key", "ubuntu@127.0.0.1")
     assert (outcome.code, outcome.out) == (0, "s3cret")
@@ -94,7 +96,7 @@ def test_credentials_alone(strongroom, vault: FakeVault) -> None:
         (("-mode=otp", "-role=r", "-ssh-executable=/nowhere/ssh", "a@127.0.0.1"), "/nowhere/ssh cannot be started"),
     ],
 )
-def test_refused(strongroom, vault: FakeVault, words, reason) -> None:
+def test_invalid_ssh_invocation_is_rejected(strongroom, vault: FakeVault, words, reason) -> None:
     vault.answer("PUT", "ssh/lookup", {"data": {"roles": []}})
     vault.answer("PUT", "ssh/creds/r", {"data": {"key": "s3cret"}})
     outcome = strongroom("ssh", *words)

@@ -1,4 +1,4 @@
-"""status and operator unseal: the two tables of the seal."""
+"""The seal status tables of `status` and `operator unseal`."""
 
 import pytest
 from support.fakes.vault import FakeVault
@@ -68,21 +68,21 @@ Raft Applied Index      29
 """
 
 
-def test_sealed(strongroom, vault: FakeVault) -> None:
+def test_sealed_status_prints_the_unseal_progress_and_exits_with_2(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", SEALED)
     vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("status")
     assert (outcome.code, outcome.out, outcome.err) == (2, SEALED_TABLE, "")
 
 
-def test_unsealed(strongroom, vault: FakeVault) -> None:
+def test_unsealed_status_prints_the_cluster_and_ha_rows(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", UNSEALED)
     vault.answer("GET", "sys/leader", LEADER)
     outcome = strongroom("status")
     assert (outcome.code, outcome.out) == (0, UNSEALED_TABLE)
 
 
-def test_standby(strongroom, vault: FakeVault) -> None:
+def test_standby_status_prints_the_active_node_address(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", UNSEALED)
     vault.answer("GET", "sys/leader", {**LEADER, "is_self": False, "active_time": "0001-01-01T00:00:00Z"})
     out = strongroom("status").out
@@ -90,14 +90,14 @@ def test_standby(strongroom, vault: FakeVault) -> None:
     assert "Active Since" not in out
 
 
-def test_a_secondary_says_so_in_the_last_row(strongroom, vault: FakeVault) -> None:
+def test_secondary_status_prints_the_replication_mode(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", UNSEALED)
     vault.answer("GET", "sys/leader", {**LEADER, "replication_dr_mode": "secondary"})
     outcome = strongroom("status")
     assert (outcome.code, outcome.out) == (0, UNSEALED_TABLE + "DR Replication Mode     secondary\n")
 
 
-def test_recovery_seal(strongroom, vault: FakeVault) -> None:
+def test_auto_unseal_status_prints_the_recovery_seal(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**UNSEALED, "type": "awskms", "recovery_seal": True})
     vault.answer("GET", "sys/leader", {"ha_enabled": False})
     out = strongroom("status").out
@@ -105,10 +105,10 @@ def test_recovery_seal(strongroom, vault: FakeVault) -> None:
     assert "Total Recovery Shares    5\n" in out
 
 
-def test_a_seal_that_is_away(strongroom, vault: FakeVault) -> None:
-    away = {"reason": "cannot connect: connection refused", "retry_seconds": 8}
+def test_unavailable_seal_is_printed_with_its_retry_delay(strongroom, vault: FakeVault) -> None:
+    unavailable = {"reason": "cannot connect: connection refused", "retry_seconds": 8}
     vault.answer(
-        "GET", "sys/seal-status", {**SEALED, "type": "transit", "recovery_seal": True, "seal_unavailable": away}
+        "GET", "sys/seal-status", {**SEALED, "type": "transit", "recovery_seal": True, "seal_unavailable": unavailable}
     )
     vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("status")
@@ -118,20 +118,20 @@ def test_a_seal_that_is_away(strongroom, vault: FakeVault) -> None:
     assert '"seal_unavailable": {\n    "reason"' in strongroom("status", "-format=json").out
 
 
-def test_a_pending_migration(strongroom, vault: FakeVault) -> None:
+def test_pending_seal_migration_is_printed(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEALED, "migration": True, "seal_unavailable": "odd"})
     vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     assert "Seal Migration in Progress    true\nVersion" in strongroom("status").out
 
 
-def test_a_node_that_was_removed_says_so(strongroom, vault: FakeVault) -> None:
+def test_removal_from_the_cluster_is_printed(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEALED, "removed_from_cluster": True})
     vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     assert "Storage Type            raft\nRemoved From Cluster    true\nHA Enabled" in strongroom("status").out
     assert '"removed_from_cluster": true' in strongroom("status", "-format=json").out
 
 
-def test_json(strongroom, vault: FakeVault) -> None:
+def test_json_status_omits_empty_fields(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEALED, "cluster_name": ""})
     vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("status", "-format=json")
@@ -141,7 +141,7 @@ def test_json(strongroom, vault: FakeVault) -> None:
     assert outcome.out.endswith('  "storage_type": "raft",\n  "ha_enabled": true\n}\n')
 
 
-def test_no_answer_is_exit_code_one(strongroom) -> None:
+def test_unreachable_server_exits_with_1(strongroom) -> None:
     outcome = strongroom("status", VAULT_ADDR="http://127.0.0.1:1")
     assert outcome.code == 1
     assert outcome.err == (
@@ -150,19 +150,19 @@ def test_no_answer_is_exit_code_one(strongroom) -> None:
     )
 
 
-def test_unseal(strongroom, vault: FakeVault) -> None:
+def test_unseal_sends_the_key_or_a_reset(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "sys/unseal", SEALED)
     vault.answer("GET", "sys/leader", {"errors": ["Vault is sealed"]}, status=503)
     outcome = strongroom("operator", "unseal", "a2V5")
     assert (outcome.code, outcome.out) == (0, SEALED_TABLE)
     strongroom("operator", "unseal", "-reset")
-    assert [asked.json for asked in vault.asked if asked.method == "PUT"] == [
+    assert [request.json for request in vault.asked if request.method == "PUT"] == [
         {"key": "a2V5", "reset": False, "migrate": False},
         {"reset": True},
     ]
 
 
-def test_unseal_key_from_a_pipe_is_refused(strongroom, vault: FakeVault) -> None:
+def test_unseal_key_from_a_pipe_is_rejected(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("operator", "unseal", stdin=b"a2V5\n")
     assert outcome.code == 1
     assert "you should run the unseal command from a terminal" in outcome.err.lower().replace("\n", " ")
@@ -170,7 +170,7 @@ def test_unseal_key_from_a_pipe_is_refused(strongroom, vault: FakeVault) -> None
     assert vault.asked == []
 
 
-def test_seal_and_step_down(strongroom, vault: FakeVault) -> None:
+def test_seal_and_step_down_print_success(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "sys/seal", status=204)
     vault.answer("PUT", "sys/step-down", status=204)
     assert strongroom("operator", "seal").out == "Success! Vault is sealed.\n"
@@ -179,15 +179,17 @@ def test_seal_and_step_down(strongroom, vault: FakeVault) -> None:
 
 @pytest.mark.parametrize("is_self", [True, False])
 @pytest.mark.parametrize(
-    ("api_address", "shown"),
+    ("api_address", "expected"),
     [
         ("https://two:8200", "https://two:8200"),
         ("https://balancer", "https://balancer (cluster address https://two:8201)"),
     ],
 )
-def test_step_down_names_the_node_that_did(strongroom, vault: FakeVault, is_self, api_address, shown) -> None:
+def test_step_down_prints_the_address_of_the_former_active_node(
+    strongroom, vault: FakeVault, is_self, api_address, expected
+) -> None:
     vault.answer("PUT", "sys/step-down", status=204)
     addresses = {"leader_address": api_address, "leader_cluster_address": "https://two:8201"}
     vault.answer("GET", "sys/leader", {**LEADER, "is_self": is_self, **addresses})
-    assert strongroom("operator", "step-down").out == f"Success! Stepped down: {shown}\n"
+    assert strongroom("operator", "step-down").out == f"Success! Stepped down: {expected}\n"
     assert 'path "sys/step-down"' in strongroom("operator", "step-down", "-output-policy").out

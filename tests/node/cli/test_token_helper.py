@@ -1,4 +1,4 @@
-"""Where tokens are kept."""
+"""Token helpers: the default token file and external programs."""
 
 import os
 import stat
@@ -14,7 +14,7 @@ from strongroom_node.config.token_helper import (
 )
 
 
-def test_file_is_private_and_bare(tmp_path: Path) -> None:
+def test_token_file_has_mode_0600_and_no_newline(tmp_path: Path) -> None:
     helper = load_token_helper({"HOME": str(tmp_path)})
     assert helper.get() == ""
     helper.store("hvs.abc")
@@ -33,8 +33,8 @@ def test_store_replaces_a_world_readable_file(tmp_path: Path) -> None:
     assert os.listdir(tmp_path) == [".vault-token"]
 
 
-def test_a_planted_link_is_not_followed(tmp_path: Path) -> None:
-    """Somebody who can write to the folder must not make us write the token to a file of theirs."""
+def test_planted_symlink_is_not_followed(tmp_path: Path) -> None:
+    """An attacker with write access to the directory must not be able to redirect the token to another file."""
     target = tmp_path / "theirs"
     target.write_text("")
     path = tmp_path / ".vault-token"
@@ -50,7 +50,7 @@ def test_newline_at_the_end_is_ignored(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_token_that_an_editor_saved(tmp_path: Path, encoding: str) -> None:
+def test_token_file_with_a_byte_order_mark_and_crlf_is_read(tmp_path: Path, encoding: str) -> None:
     (tmp_path / ".vault-token").write_bytes("hvs.abc\r\n".encode(encoding))
     assert load_token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
 
@@ -59,22 +59,22 @@ def test_a_token_that_an_editor_saved(tmp_path: Path, encoding: str) -> None:
     ("content", "reason"),
     [(b"hvs.\xfc", "is not UTF-8: line 1 has the byte 0xfc"), (b"a\nb", "contains several lines")],
 )
-def test_a_file_without_a_token_is_named(tmp_path: Path, content: bytes, reason: str) -> None:
+def test_malformed_token_file_is_reported_with_its_path(tmp_path: Path, content: bytes, reason: str) -> None:
     path = tmp_path / ".vault-token"
     path.write_bytes(content)
-    with pytest.raises(TokenHelperFailed) as failed:
+    with pytest.raises(TokenHelperFailed) as raised:
         load_token_helper({"HOME": str(tmp_path)}).get()
-    assert str(path) in str(failed.value)
-    assert reason in str(failed.value)
+    assert str(path) in str(raised.value)
+    assert reason in str(raised.value)
 
 
-def test_unwritable_folder_is_told(tmp_path: Path) -> None:
+def test_unwritable_token_directory_is_reported(tmp_path: Path) -> None:
     helper = FileTokenHelper(str(tmp_path / "no" / "token"))
     with pytest.raises(TokenHelperFailed, match="No such file"):
         helper.store("hvs.abc")
 
 
-def program(tmp_path: Path, text: str) -> Path:
+def install_helper_program(tmp_path: Path, text: str) -> Path:
     path = tmp_path / "helper"
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
@@ -83,9 +83,9 @@ def program(tmp_path: Path, text: str) -> Path:
 
 
 @pytest.mark.integration
-def test_external_program(tmp_path: Path) -> None:
+def test_external_helper_stores_and_returns_the_token(tmp_path: Path) -> None:
     store = tmp_path / "kept"
-    program(
+    install_helper_program(
         tmp_path,
         f'case "$1" in get) cat {store} 2>/dev/null;; store) cat > {store};; esac; exit 0',
     )
@@ -98,12 +98,12 @@ def test_external_program(tmp_path: Path) -> None:
 
 
 @pytest.mark.integration
-def test_external_program_that_fails(tmp_path: Path) -> None:
-    program(tmp_path, "echo broken >&2; exit 3")
+def test_failing_external_helper_is_reported_without_the_token(tmp_path: Path) -> None:
+    install_helper_program(tmp_path, "echo broken >&2; exit 3")
     helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
-    with pytest.raises(TokenHelperFailed, match="broken: exit status 3") as failed:
+    with pytest.raises(TokenHelperFailed, match="broken: exit status 3") as raised:
         helper.store("hvs.abc")
-    assert "hvs.abc" not in str(failed.value)
+    assert "hvs.abc" not in str(raised.value)
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_external_program_that_fails(tmp_path: Path) -> None:
     ],
     ids=["utf-8-sig", "utf-16", "json", "comment"],
 )
-def test_a_configuration_as_people_save_it(tmp_path: Path, content: bytes) -> None:
+def test_cli_configuration_is_read_in_any_encoding_and_syntax(tmp_path: Path, content: bytes) -> None:
     (tmp_path / ".vault").write_bytes(content)
     helper = load_token_helper({"HOME": str(tmp_path)})
     assert isinstance(helper, ProgramTokenHelper)
@@ -124,8 +124,8 @@ def test_a_configuration_as_people_save_it(tmp_path: Path, content: bytes) -> No
 
 
 @pytest.mark.parametrize("content", [b'\ntoken_helper "/x"', b'\ntoken_helper = "/\xfc"'])
-def test_a_configuration_that_cannot_be_read_is_named(tmp_path: Path, content: bytes) -> None:
-    """Without a word, the token would go to a file that its owner does not want."""
+def test_unreadable_cli_configuration_is_reported(tmp_path: Path, content: bytes) -> None:
+    """If the error were ignored, the token would be written to a file against its owner's intent."""
     (tmp_path / ".vault").write_bytes(content)
     with pytest.raises(TokenHelperFailed, match=r"\.vault: .*2"):
         load_token_helper({"HOME": str(tmp_path)})
@@ -137,7 +137,7 @@ def test_external_program_must_be_absolute(tmp_path: Path) -> None:
         load_token_helper({"HOME": str(tmp_path)})
 
 
-def test_paths_from_the_environment(tmp_path: Path) -> None:
+def test_token_and_config_paths_come_from_the_environment(tmp_path: Path) -> None:
     token = tmp_path / "token"
     load_token_helper({"HOME": str(tmp_path), "BAO_TOKEN_PATH": str(token)}).store("a")
     assert token.read_text() == "a"

@@ -4,7 +4,7 @@ import pytest
 from support.fakes.vault import FakeVault
 
 
-def test_create(strongroom, vault: FakeVault) -> None:
+def test_token_create_sends_its_flags(strongroom, vault: FakeVault) -> None:
     vault.answer("POST", "auth/token/create", {"auth": {"client_token": "hvs.c"}})
     flags = ["-policy=a", "-policy=b", "-ttl=1h", "-metadata=k=v", "-orphan", "-use-limit=5", "-display-name=ci"]
     assert strongroom("token", "create", *flags, "-renewable=false", "-field=token").out == "hvs.c"
@@ -26,7 +26,7 @@ def test_create(strongroom, vault: FakeVault) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "asked", "body"),
+    ("words", "expected_request", "body"),
     [
         (["lookup"], "GET auth/token/lookup-self", None),
         (["lookup", "t"], "POST auth/token/lookup", {"token": "t"}),
@@ -41,16 +41,18 @@ def test_create(strongroom, vault: FakeVault) -> None:
         (["revoke", "-mode=path", "p"], "PUT sys/leases/revoke-prefix/p", None),
     ],
 )
-def test_requests(strongroom, vault: FakeVault, words: list[str], asked: str, body: object) -> None:
-    method, path = asked.split()
+def test_token_lookup_renew_and_revoke_select_the_api_path(
+    strongroom, vault: FakeVault, words: list[str], expected_request: str, body: object
+) -> None:
+    method, path = expected_request.split()
     vault.answer(method, path, {"data": {}})
     assert strongroom("token", *words).code == 0
-    assert vault.paths() == [asked]
+    assert vault.paths() == [expected_request]
     assert vault.asked[0].json == body
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("words", "message"),
     [
         ([], "Not enough arguments (expected 1 or -self, got 0)"),
         (["-self", "t"], "Too many arguments with -self (expected 0, got 1)"),
@@ -60,14 +62,16 @@ def test_requests(strongroom, vault: FakeVault, words: list[str], asked: str, bo
         (["-accessor", "-mode=path", "t"], "Cannot use -accessor with -mode=path"),
     ],
 )
-def test_revoke_mistakes(strongroom, vault: FakeVault, words: list[str], text: str) -> None:
+def test_token_revoke_rejects_invalid_flag_combinations(
+    strongroom, vault: FakeVault, words: list[str], message: str
+) -> None:
     outcome = strongroom("token", "revoke", *words)
-    usage = "Usage: vault token revoke [options] [TOKEN | ACCESSOR]\n" if "arguments" in text else ""
-    assert (outcome.code, outcome.err) == (1, f"{text}\n{usage}")
+    usage = "Usage: vault token revoke [options] [TOKEN | ACCESSOR]\n" if "arguments" in message else ""
+    assert (outcome.code, outcome.err) == (1, f"{message}\n{usage}")
     assert vault.asked == []
 
 
-def test_lookup_table(strongroom, vault: FakeVault) -> None:
+def test_token_lookup_prints_a_table(strongroom, vault: FakeVault) -> None:
     vault.answer(
         "GET", "auth/token/lookup-self", {"data": {"creation_ttl": 3600, "meta": None, "policies": ["root"], "ttl": 0}}
     )
@@ -77,7 +81,7 @@ def test_lookup_table(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_capabilities(strongroom, vault: FakeVault) -> None:
+def test_token_capabilities_prints_sorted_capabilities(strongroom, vault: FakeVault) -> None:
     vault.answer("POST", "sys/capabilities-self", {"data": {"capabilities": ["update", "read"]}})
     vault.answer("POST", "sys/capabilities", {"capabilities": ["deny"]})
     assert strongroom("token", "capabilities", "x").out == "read, update\n"
@@ -87,7 +91,7 @@ def test_capabilities(strongroom, vault: FakeVault) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "asked", "body", "text"),
+    ("words", "expected_request", "body", "message"),
     [
         (["l"], "PUT sys/leases/revoke/l", {"sync": False}, "All revocation operations queued successfully!"),
         (["-sync", "l"], "PUT sys/leases/revoke/l", {"sync": True}, "Success! Revoked lease: l"),
@@ -111,14 +115,16 @@ def test_capabilities(strongroom, vault: FakeVault) -> None:
         ),
     ],
 )
-def test_lease_revoke(strongroom, vault: FakeVault, words: list[str], asked: str, body: object, text: str) -> None:
-    vault.answer(*asked.split(), status=204)
+def test_lease_revoke_flags_select_the_api_path(
+    strongroom, vault: FakeVault, words: list[str], expected_request: str, body: object, message: str
+) -> None:
+    vault.answer(*expected_request.split(), status=204)
     outcome = strongroom("lease", "revoke", *words)
-    assert (outcome.code, outcome.out) == (0, text + "\n")
+    assert (outcome.code, outcome.out) == (0, message + "\n")
     assert vault.asked[0].json == body
 
 
-def test_leases(strongroom, vault: FakeVault) -> None:
+def test_lease_lookup_and_renew_print_the_ttl(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "sys/leases/lookup", {"data": {"id": "l", "ttl": 60}})
     vault.answer("PUT", "sys/leases/renew", {"lease_id": "l", "lease_duration": 60, "renewable": True, "data": None})
     assert strongroom("lease", "lookup", "l").out.endswith("ttl    1m\n")

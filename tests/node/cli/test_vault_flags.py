@@ -44,7 +44,7 @@ def test_a_local_command_accepts_connection_flags(strongroom, tmp_path):
     assert "-address" not in strongroom("policy", "fmt", "-help").out
 
 
-def test_capabilities_of_an_accessor(strongroom, vault: FakeVault):
+def test_token_capabilities_accepts_an_accessor(strongroom, vault: FakeVault):
     vault.answer("POST", "sys/capabilities-accessor", {"data": {"capabilities": ["read", "list"]}})
     assert strongroom("token", "capabilities", "-accessor", "abc", "secret/a").out == "list, read\n"
     assert vault.asked[0].json == {"accessor": "abc", "path": "secret/a"}

@@ -1,4 +1,7 @@
-"""`operator import`: what it sends to which server, and how it fails. The tests with real sources are in `compat`."""
+"""`operator import`: the requests sent to each server, and its failures.
+
+The tests with real sources are in `compat`.
+"""
 
 import asyncio
 import io
@@ -30,19 +33,19 @@ class Terminal(io.StringIO):
         return True
 
 
-def data(value):
+def respond_with_data(value):
     return respond(200, {"data": value})
 
 
-def health(cluster_id):
+def respond_with_health(cluster_id):
     return respond(429, {"sealed": False, "cluster_id": cluster_id})  # as a standby responds
 
 
 def script_source(server):
-    server.script("sys/health", health("old"))
-    server.script("sys/mounts", data(MOUNTS))
-    server.script("kv", data({"keys": ["a"]}))
-    server.script("kv/a", data({MARKED: MARKED}))
+    server.script("sys/health", respond_with_health("old"))
+    server.script("sys/mounts", respond_with_data(MOUNTS))
+    server.script("kv", respond_with_data({"keys": ["a"]}))
+    server.script("kv/a", respond_with_data({MARKED: MARKED}))
 
 
 @pytest.fixture
@@ -55,10 +58,10 @@ async def source():
 @pytest.fixture
 async def target():
     async with ScriptedServer() as server:
-        server.script("sys/health", health("new"))
-        server.script("sys/import", data(SUPPORT))
-        server.script("sys/mounts", data(MOUNTS))
-        server.script("kv/a", fail(404), respond(204, b""), data({MARKED: MARKED}))
+        server.script("sys/health", respond_with_health("new"))
+        server.script("sys/import", respond_with_data(SUPPORT))
+        server.script("sys/mounts", respond_with_data(MOUNTS))
+        server.script("kv/a", fail(404), respond(204, b""), respond_with_data({MARKED: MARKED}))
         yield server
 
 
@@ -105,8 +108,8 @@ async def test_a_terminal_shows_a_progress_bar(strongroom):
 
 
 def script_policy(server, *texts):
-    server.script("sys/policies/acl", data({"keys": ["p"]}))
-    server.script("sys/policies/acl/p", *(data({"policy": text}) if text else fail(404) for text in texts))
+    server.script("sys/policies/acl", respond_with_data({"keys": ["p"]}))
+    server.script("sys/policies/acl/p", *(respond_with_data({"policy": text}) if text else fail(404) for text in texts))
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
@@ -121,7 +124,7 @@ async def test_a_restricted_policy_is_skipped_unless_the_target_denies_its_rules
 async def test_a_restricted_policy_is_imported_and_listed_if_the_target_denies_its_rules(
     strongroom, source, target, policy
 ):
-    target.script("sys/import", data(SUPPORT | {"denying_policy_keys": ["control_group", "mfa_methods"]}))
+    target.script("sys/import", respond_with_data(SUPPORT | {"denying_policy_keys": ["control_group", "mfa_methods"]}))
     script_policy(source, policy)
     listing = r"Cannot be imported:\n +1  (control_group|mfa_methods) is not .* are denied  \[sys/policies/acl/p\]"
     assert re.search(listing, (await strongroom())[1])
@@ -156,7 +159,9 @@ async def test_a_restricted_policy_that_the_target_already_has_is_listed(strongr
 
 
 async def test_the_targets_warnings_are_shown(strongroom, target, tmp_path):
-    target.script("kv/a", fail(404), respond(200, {"warnings": ["x has no effect"]}), data({MARKED: MARKED}))
+    target.script(
+        "kv/a", fail(404), respond(200, {"warnings": ["x has no effect"]}), respond_with_data({MARKED: MARKED})
+    )
     code, text = await strongroom("-yes")
     assert (code, "Warnings from the target:\n        1  x has no effect  [kv/a]\n" in text) == (0, True)
     assert "kv/a  x has no effect" in (tmp_path / "import.report").read_text()
@@ -164,11 +169,11 @@ async def test_the_targets_warnings_are_shown(strongroom, target, tmp_path):
 
 async def test_the_summary_has_a_line_for_each_reason_and_starts_with_restrictions_and_keys(strongroom, source):
     roles = [f"r{number:02}" for number in range(25)]
-    source.script("sys/auth", data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
-    source.script("sys/mounts", data(MOUNTS | {"ssh/": {"type": "ssh", "accessor": "ssh_1"}}))
-    source.script("auth/approle/role", data({"keys": roles}))
+    source.script("sys/auth", respond_with_data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
+    source.script("sys/mounts", respond_with_data(MOUNTS | {"ssh/": {"type": "ssh", "accessor": "ssh_1"}}))
+    source.script("auth/approle/role", respond_with_data({"keys": roles}))
     for role in roles:
-        source.script(f"auth/approle/role/{role}", data({"bind_secret_id": True}))
+        source.script(f"auth/approle/role/{role}", respond_with_data({"bind_secret_id": True}))
     pending, _, omitted = (await strongroom())[1].partition("Cannot be imported:\n")
     examples = "[auth/approle/role/r00, auth/approle/role/r01, auth/approle/role/r02, ...]"
     assert f" 25  to create in auth/approle/  {examples}\n" in pending
@@ -183,14 +188,14 @@ async def test_the_summary_has_a_line_for_each_reason_and_starts_with_restrictio
 async def test_a_null_from_the_source_is_never_sent(strongroom, source, target, stored):
     fields = {"token_policies": "stringlist", "token_ttl": "duration", "token_bound_cidrs": "stringlist"}
     for server in (source, target):
-        server.script("sys/auth", data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
-    source.script("auth/approle/role", data({"keys": ["a"]}))
-    target.script("sys/import/fields/auth/approle/role/a", data({"fields": fields}))
+        server.script("sys/auth", respond_with_data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
+    source.script("auth/approle/role", respond_with_data({"keys": ["a"]}))
+    target.script("sys/import/fields/auth/approle/role/a", respond_with_data({"fields": fields}))
     if stored:
         for server in (source, target):
-            server.script("auth/approle/role/a", data(stored))
+            server.script("auth/approle/role/a", respond_with_data(stored))
         await strongroom("-yes")
-    source.script("auth/approle/role/a", data(dict.fromkeys(fields)))
+    source.script("auth/approle/role/a", respond_with_data(dict.fromkeys(fields)))
     await strongroom("-yes")
     writes = [request for request in target.sent_to("auth/approle/role/a") if request.method == "POST"]
     assert json.loads(writes[0].body) == ({"token_policies": [], "token_ttl": 0} if stored else {})
@@ -205,21 +210,22 @@ async def test_a_redirect_to_the_other_server_is_not_followed(strongroom, source
 
 
 async def test_no_token_is_sent_if_both_addresses_lead_to_one_cluster(strongroom, source, target):
-    target.script("sys/health", health("old"))
+    target.script("sys/health", respond_with_health("old"))
     code, text = await strongroom("-yes")
     assert (code, "are the same cluster" in text) == (1, True)
     assert not [request for request in source.requests + target.requests if request.get_header("X-Vault-Token")]
 
 
 async def test_no_token_follows_an_address_that_moved_between_rounds(strongroom, source):
-    source.script("sys/health", health("old"), health("old"), health("new"))
+    source.script("sys/health", respond_with_health("old"), respond_with_health("old"), respond_with_health("new"))
     code, text = await strongroom("-yes")
     assert (code, "now leads to another cluster" in text) == (1, True)
     assert source.requests[-1].target == "/v1/sys/health"
 
 
 @pytest.mark.parametrize(
-    ("listing", "order"), [(fail(404), "write read"), (fail(403), "read write"), (data({"keys": ["b"]}), "read write")]
+    ("listing", "order"),
+    [(fail(404), "write read"), (fail(403), "read write"), (respond_with_data({"keys": ["b"]}), "read write")],
 )
 async def test_a_secret_is_read_before_its_first_write_unless_the_targets_mount_is_empty(
     strongroom, source, target, listing, order
@@ -228,9 +234,11 @@ async def test_a_secret_is_read_before_its_first_write_unless_the_targets_mount_
     metadata = {"current_version": 0, "oldest_version": 0, "max_versions": 0, "cas_required": False}
     metadata |= {"created_time": time_text, "updated_time": time_text}
     for server in (source, target):
-        server.script("sys/mounts", data({"v2/": {"type": "kv", "accessor": "kv_2", "options": {"version": "2"}}}))
-    source.script("v2/metadata", data({"keys": ["a"]}))
-    source.script("v2/metadata/a", data(metadata))
+        server.script(
+            "sys/mounts", respond_with_data({"v2/": {"type": "kv", "accessor": "kv_2", "options": {"version": "2"}}})
+        )
+    source.script("v2/metadata", respond_with_data({"keys": ["a"]}))
+    source.script("v2/metadata/a", respond_with_data(metadata))
     target.script("v2/metadata", listing)
     target.script("sys/import/secret/v2/a", fail(400))  # as if a client had just created the secret
     await strongroom("-yes")
@@ -240,7 +248,7 @@ async def test_a_secret_is_read_before_its_first_write_unless_the_targets_mount_
 
 
 async def test_a_conflict_names_neither_keys_nor_values(strongroom, target):
-    target.script("kv/a", data({"other": "value"}))
+    target.script("kv/a", respond_with_data({"other": "value"}))
     code, text = await strongroom("-yes", "-format=json")
     assert (code, [entry["status"] for entry in json.loads(text)["problems"]]) == (1, ["conflict"])
     assert {request.method for request in target.requests} == {"GET"}
@@ -253,8 +261,8 @@ async def test_an_error_page_that_repeats_the_request_is_not_shown(strongroom, t
 
 
 async def test_names_from_the_source_cannot_leave_their_mount_or_drive_the_terminal(strongroom, source, target):
-    source.script("kv", data({"keys": ["../sys/x", "b\x1b[2J"]}))
-    source.script("kv/b%1B%5B2J", data({"k": "v"}))
+    source.script("kv", respond_with_data({"keys": ["../sys/x", "b\x1b[2J"]}))
+    source.script("kv/b%1B%5B2J", respond_with_data({"k": "v"}))
     code, text = await strongroom()
     assert (code, "\x1b" in text, "kv/b\\x1b[2J" in text) == (1, False, True)
     assert "sys/x" not in repr(target.requests)
@@ -280,16 +288,16 @@ async def test_a_proxys_response_does_not_count_as_a_deletion(strongroom, source
 
 @pytest.mark.parametrize(("name", "path"), [("b", "kv/b"), ("/", "kv//"), ("", "kv//")])
 async def test_a_listed_name_that_cannot_be_read_is_a_problem(strongroom, source, name, path):
-    source.script("kv", data({"keys": ["a", name]}))
+    source.script("kv", respond_with_data({"keys": ["a", name]}))
     code, text = await strongroom("-yes", "-format=json")
     assert (code, [entry["path"] for entry in json.loads(text)["problems"]]) == (1, [path])
 
 
 async def test_a_secret_that_is_deleted_between_the_list_and_the_read_is_deleted(strongroom, source, target):
     await strongroom("-yes")
-    source.script("kv", data({"keys": ["a"]}), fail(404))
+    source.script("kv", respond_with_data({"keys": ["a"]}), fail(404))
     source.script("kv/a", fail(404))
-    target.script("kv/a", data({MARKED: MARKED}), respond(204, b""), fail(404))
+    target.script("kv/a", respond_with_data({MARKED: MARKED}), respond(204, b""), fail(404))
     code, text = await strongroom("-yes", "-format=json")
     assert (code, json.loads(text)["counts"]["secrets"]["deleted"]) == (0, 1)
 
@@ -301,9 +309,10 @@ async def test_mfa_is_reported_if_the_source_fails_to_list_it(strongroom, source
 
 async def test_a_kubernetes_configuration_that_may_have_a_reviewer_token_is_not_copied(strongroom, source, target):
     for server in (source, target):
-        server.script("sys/auth", data({"k8s/": {"type": "kubernetes", "accessor": "auth_1"}}))
-    source.script("auth/k8s/config", data({"kubernetes_host": "https://k8s"}))  # older servers do not say
-    target.script("sys/import/fields/auth/k8s/config", data({"fields": {"kubernetes_host": "text"}}))
+        server.script("sys/auth", respond_with_data({"k8s/": {"type": "kubernetes", "accessor": "auth_1"}}))
+    # older servers do not report whether it is set
+    source.script("auth/k8s/config", respond_with_data({"kubernetes_host": "https://k8s"}))
+    target.script("sys/import/fields/auth/k8s/config", respond_with_data({"fields": {"kubernetes_host": "text"}}))
     assert "does not return token_reviewer_jwt" in (await strongroom())[1]
 
 
@@ -320,7 +329,7 @@ async def test_a_kubernetes_configuration_that_may_have_a_reviewer_token_is_not_
         ([f"-from-token-file={SOURCE_TOKEN}"], "does not name a readable text file"),
     ],
 )
-async def test_a_wrong_flag_is_named_before_any_request(strongroom, source, target, flags, message):
+async def test_invalid_flag_is_reported_before_any_request(strongroom, source, target, flags, message):
     code, text = await strongroom(*flags)
     assert (code, message in text, source.requests + target.requests) == (1, True, [])
 
@@ -337,7 +346,7 @@ async def test_an_unconfigured_consul_mount_has_no_configuration_to_copy(
     strongroom, source, target, status, message, code
 ):
     for server in (source, target):
-        server.script("sys/mounts", data({"consul/": {"type": "consul", "accessor": "consul_1"}}))
+        server.script("sys/mounts", respond_with_data({"consul/": {"type": "consul", "accessor": "consul_1"}}))
     source.script("consul/config/access", respond(status, {"errors": [message]}))
     assert (await strongroom("-yes"))[0] == code
 

@@ -5,7 +5,7 @@ import pytest
 from strongroom_node.config.address_templates import list_local_addresses
 from strongroom_node.config.addresses import AddressInvalid, expand_template, split_address
 
-CARDS = {"lo": "127.0.0.1", "eth0": "10.1.2.3", "eth1": "8.8.4.4"}
+INTERFACES = {"lo": "127.0.0.1", "eth0": "10.1.2.3", "eth1": "8.8.4.4"}
 
 
 @pytest.mark.parametrize(
@@ -20,28 +20,28 @@ CARDS = {"lo": "127.0.0.1", "eth0": "10.1.2.3", "eth1": "8.8.4.4"}
         ("host:0", ("host", 0)),
     ],
 )
-def test_split(address, expected):
+def test_address_is_split_into_host_and_port(address, expected):
     assert split_address(address) == expected
 
 
 @pytest.mark.parametrize("address", ["a:b", "a:65536", "a:-1", "a:", "a:123456"])
-def test_no_addresses(address):
+def test_invalid_address_is_rejected(address):
     with pytest.raises(AddressInvalid):
         split_address(address)
 
 
-def test_templates():
-    assert expand_template("{{ GetPrivateIP }}:8200", lambda: CARDS) == "10.1.2.3:8200"
-    assert expand_template("https://{{GetPublicIP}}:8200", lambda: CARDS) == "https://8.8.4.4:8200"
-    assert expand_template('{{ GetInterfaceIP "lo" }}', lambda: CARDS) == "127.0.0.1"
+def test_address_templates_expand_to_interface_addresses():
+    assert expand_template("{{ GetPrivateIP }}:8200", lambda: INTERFACES) == "10.1.2.3:8200"
+    assert expand_template("https://{{GetPublicIP}}:8200", lambda: INTERFACES) == "https://8.8.4.4:8200"
+    assert expand_template('{{ GetInterfaceIP "lo" }}', lambda: INTERFACES) == "127.0.0.1"
     assert expand_template("plain") == "plain"
     for text in ('{{ GetInterfaceIP "none" }}', "{{ GetMood }}", "{{ GetPrivateIP | sort }}"):
         with pytest.raises(AddressInvalid):
-            expand_template(text, lambda: CARDS)
+            expand_template(text, lambda: INTERFACES)
     with pytest.raises(AddressInvalid):
         expand_template("{{ GetPublicIP }}", lambda: {"lo": "127.0.0.1"})
 
 
-def test_local_addresses_are_addresses():
-    for address in list_local_addresses().values():
-        ipaddress.ip_address(address)
+def test_local_addresses_are_valid_ip_addresses():
+    addresses = list_local_addresses().values()
+    assert [str(ipaddress.ip_address(address)) for address in addresses] == list(addresses)

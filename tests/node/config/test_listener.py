@@ -5,7 +5,7 @@ from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import HCLError, blocks, parse
 
 
-def listener(body, kind="tcp"):
+def parse_listener(body, kind="tcp"):
     (block,) = blocks(parse(f'listener "{kind}" {{ {body} }}'), "listener")
     return decode_listener(block, NoticeCollector("f"))
 
@@ -38,40 +38,40 @@ def listener(body, kind="tcp"):
         ('tls_pki_path = "pki/sign/n"', "tls_pki_names must have"),
     ],
 )
-def test_refused(body, reason):
+def test_invalid_listener_is_rejected(body, reason):
     with pytest.raises(HCLError, match=reason.replace("[", r"\[")):
-        listener(body)
+        parse_listener(body)
 
 
 GOOD = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"
 
 
-@pytest.mark.parametrize("old", ["TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", "TLS_RSA_WITH_AES_128_CBC_SHA"])
-def test_cipher_suites_of_yesterday_are_left_out_and_told(old):
-    report = NoticeCollector("f")
+@pytest.mark.parametrize("obsolete", ["TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", "TLS_RSA_WITH_AES_128_CBC_SHA"])
+def test_obsolete_cipher_suites_are_dropped_with_a_notice(obsolete):
+    collector = NoticeCollector("f")
     (block,) = blocks(
-        parse(f'listener "tcp" {{\n tls_disable = 1\n tls_cipher_suites = "{GOOD},{old}"\n}}'), "listener"
+        parse(f'listener "tcp" {{\n tls_disable = 1\n tls_cipher_suites = "{GOOD},{obsolete}"\n}}'), "listener"
     )
-    assert decode_listener(block, report).tls_cipher_suites == (GOOD,)
-    (notice,) = report.notices
-    assert str(notice) == f"tls_cipher_suites: no longer offered, the others are: {old} at f:3:22"
-    with pytest.raises(HCLError, match=f"none of these is offered any more: {old}"):
-        listener(f'tls_disable = 1 tls_cipher_suites = ["{old}"]')
+    assert decode_listener(block, collector).tls_cipher_suites == (GOOD,)
+    (notice,) = collector.notices
+    assert str(notice) == f"tls_cipher_suites: no longer offered, the others are: {obsolete} at f:3:22"
+    with pytest.raises(HCLError, match=f"none of these is offered any more: {obsolete}"):
+        parse_listener(f'tls_disable = 1 tls_cipher_suites = ["{obsolete}"]')
 
 
-def test_a_cipher_suite_that_is_none_is_refused():
+def test_unknown_cipher_suite_is_rejected():
     with pytest.raises(HCLError, match="unsupported cipher suite AES256-SHA"):
-        listener(f'tls_disable = 1 tls_cipher_suites = "{GOOD}, AES256-SHA"')
+        parse_listener(f'tls_disable = 1 tls_cipher_suites = "{GOOD}, AES256-SHA"')
 
 
-def test_a_size_of_zero_is_the_default_and_a_negative_one_is_none():
-    assert listener("tls_disable = true max_request_size = 0").max_request_size == REQUEST_BYTES_MAX
-    assert listener("tls_disable = true max_request_size = -1").max_request_size == -1
+def test_max_request_size_zero_is_the_default_and_negative_is_unlimited():
+    assert parse_listener("tls_disable = true max_request_size = 0").max_request_size == REQUEST_BYTES_MAX
+    assert parse_listener("tls_disable = true max_request_size = -1").max_request_size == -1
 
 
-def test_addresses():
-    made = listener('tls_disable = true address = "[::1]:9000"')
-    assert (made.host, made.port, made.cluster_address) == ("::1", 9000, "[::1]:9001")
-    assert listener("", "unix").address == "/run/vault.sock"
+def test_listener_address_and_type_have_defaults():
+    config = parse_listener('tls_disable = true address = "[::1]:9000"')
+    assert (config.host, config.port, config.cluster_address) == ("::1", 9000, "[::1]:9001")
+    assert parse_listener("", "unix").address == "/run/vault.sock"
     (block,) = blocks(parse('listener { type = "TCP" tls_disable = true }'), "listener")
     assert decode_listener(block, NoticeCollector("f")).type == "tcp"

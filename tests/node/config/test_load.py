@@ -15,27 +15,27 @@ from strongroom_node.storages import registry as storages
 BASE = 'storage "raft" { path = "/data" node_id = "one" }\nlistener "tcp" { tls_disable = true }\ncluster_addr = "https://a:8201"\n'
 
 
-def merged(*texts, environ=None, base=None, **options):
+def merge_texts(*texts, environ=None, base=None, **options):
     sources = [ConfigSource(f"f{n}.hcl", parse_source(f"f{n}.hcl", text)) for n, text in enumerate(texts)]
     return merge_sources(sources, environ or {}, base, storage_types=storages.BUILTIN, **options)
 
 
-def config_of(*texts, **options):
-    return merged(*texts, **options).config
+def parse_config(*texts, **options):
+    return merge_texts(*texts, **options).config
 
 
-def notices(*texts, **options):
-    return [str(notice) for notice in merged(*texts, **options).notices]
+def list_notices(*texts, **options):
+    return [str(notice) for notice in merge_texts(*texts, **options).notices]
 
 
-def refusal(*texts, **options):
-    with pytest.raises(ConfigInvalid) as caught:
-        merged(*texts, **options)
-    return str(caught.value)
+def expect_error(*texts, **options):
+    with pytest.raises(ConfigInvalid) as raised:
+        merge_texts(*texts, **options)
+    return str(raised.value)
 
 
-def test_a_whole_configuration():
-    config = config_of(
+def test_complete_configuration_is_parsed():
+    config = parse_config(
         """
         ui            = true
         api_addr      = "https://vault.example.com:8200"
@@ -85,8 +85,8 @@ def test_a_whole_configuration():
     assert config.user_lockout == {"all": {"lockout_threshold": 3, "lockout_duration": 600.0}}
 
 
-def test_json_and_hcl_say_the_same():
-    hcl = config_of(
+def test_json_and_hcl_configurations_are_equivalent():
+    hcl = parse_config(
         'backend "file" { path = "/d" } listener "tcp" { address = "0.0.0.0:8200" tls_disable = 1 } default_lease_ttl = "168h"'
     )
     text = json.dumps(
@@ -96,15 +96,15 @@ def test_json_and_hcl_say_the_same():
             "default_lease_ttl": "168h",
         }
     )
-    assert config_of(text) == hcl
-    assert config_of(text.replace("[{", "{").replace("}]", "}")) == hcl
+    assert parse_config(text) == hcl
+    assert parse_config(text.replace("[{", "{").replace("}]", "}")) == hcl
 
 
 # --- merging --------------------------------------------------------------------------------------
 
 
 def test_later_files_override_replace_and_append():
-    config = config_of(
+    config = parse_config(
         BASE + 'ui = true default_lease_ttl = "1h" telemetry { disable_hostname = true statsd_address = "x" }',
         'backend "file" { path = "/later" } listener "tcp" { address = "127.0.0.1:9200" tls_disable = true }'
         "ui = false telemetry { maximum_gauge_cardinality = 7 }",
@@ -115,21 +115,21 @@ def test_later_files_override_replace_and_append():
     assert (config.telemetry.maximum_gauge_cardinality, config.telemetry.statsd_address) == (7, "")
 
 
-def test_a_stanza_that_replaces_one_of_an_earlier_file_is_told():
+def test_stanza_that_replaces_an_earlier_one_gets_a_notice():
     main = 'storage "raft" { path = "/data" node_id = "one" }\ntelemetry { disable_hostname = true }\nlistener "tcp" { tls_disable = 1 }'
-    more = 'storage "raft" { path = "/data" performance_multiplier = 2 }\n\ntelemetry { metrics_prefix = "v" }'
-    told = notices(main + '\ncluster_addr = "https://a:8201"', more)
-    assert told == [
+    override = 'storage "raft" { path = "/data" performance_multiplier = 2 }\n\ntelemetry { metrics_prefix = "v" }'
+    messages = list_notices(main + '\ncluster_addr = "https://a:8201"', override)
+    assert messages == [
         "storage replaces the whole stanza at f0.hcl:1:1 at f1.hcl:1:1",
         "telemetry replaces the whole stanza at f0.hcl:2:1 at f1.hcl:3:1",
     ]
-    assert not any("replaces the whole" in line for line in notices(main, main)), "nothing is lost"
+    assert not any("replaces the whole" in line for line in list_notices(main, main)), "nothing is lost"
 
 
 def test_a_listener_with_the_same_address_replaces_the_first():
     first = 'listener "tcp" { address = "0.0.0.0:8200" tls_disable = true }'
     second = '\nlistener "tcp" { address = "0.0.0.0" tls_cert_file = "c" tls_key_file = "k" }'
-    loaded = merged(BASE.replace('listener "tcp" { tls_disable = true }', first), second)
+    loaded = merge_texts(BASE.replace('listener "tcp" { tls_disable = true }', first), second)
     (listener,) = loaded.config.listeners
     assert not listener.tls_disable
     assert "listener on 0.0.0.0:8200 replaces the one configured at f0.hcl:2:1 at f1.hcl:2:1" in [
@@ -137,14 +137,14 @@ def test_a_listener_with_the_same_address_replaces_the_first():
     ]
 
 
-def test_storage_and_backend_in_one_file_clash():
-    assert refusal(BASE + 'backend "inmem" {}') == "f0.hcl:4:1: only one storage stanza is allowed"
+def test_storage_and_backend_in_one_file_are_rejected():
+    assert expect_error(BASE + 'backend "inmem" {}') == "f0.hcl:4:1: only one storage stanza is allowed"
 
 
-def test_over_the_development_configuration():
+def test_files_are_merged_over_the_dev_configuration():
     base = build_dev_config("127.0.0.1:0")
-    assert config_of(base=base).storage.type == "inmem"
-    config = config_of('ui = false listener "tcp" { address = "127.0.0.1:9" tls_disable = true }', base=base)
+    assert parse_config(base=base).storage.type == "inmem"
+    config = parse_config('ui = false listener "tcp" { address = "127.0.0.1:9" tls_disable = true }', base=base)
     assert [listener.port for listener in config.listeners] == [0, 9]
     assert not config.ui
 
@@ -152,12 +152,12 @@ def test_over_the_development_configuration():
 # --- environment ----------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("given", "lockout"), [("true", {"all": {"disable_lockout": True}}), ("0", {}), ("", {})])
-def test_user_lockout_can_be_switched_off(given, lockout):
-    assert config_of(BASE, environ={"VAULT_DISABLE_USER_LOCKOUT": given}).user_lockout == lockout
+@pytest.mark.parametrize(("value", "lockout"), [("true", {"all": {"disable_lockout": True}}), ("0", {}), ("", {})])
+def test_user_lockout_can_be_disabled_by_the_environment(value, lockout):
+    assert parse_config(BASE, environ={"VAULT_DISABLE_USER_LOCKOUT": value}).user_lockout == lockout
 
 
-def test_the_environment_counts_more_than_files():
+def test_environment_overrides_files():
     environ = {
         "VAULT_API_ADDR": "https://env:8200",
         "BAO_API_ADDR": "https://bao:8200",
@@ -170,7 +170,7 @@ def test_the_environment_counts_more_than_files():
         "VAULT_RAFT_RETRY_JOIN": '[{"leader_api_addr": "https://x:8200"}]',
         "VAULT_CLUSTER_NAME": "",
     }
-    config = config_of(BASE + 'api_addr = "https://file:8200" log_level = "error" seal "shamir" {}', environ=environ)
+    config = parse_config(BASE + 'api_addr = "https://file:8200" log_level = "error" seal "shamir" {}', environ=environ)
     assert (config.api_addr, config.log_level, config.ui, config.disable_mlock) == (
         "https://bao:8200",
         "debug",
@@ -182,20 +182,20 @@ def test_the_environment_counts_more_than_files():
     assert [join.leader_api_addr for join in config.storage.raft.retry_join] == ["https://x:8200"]
 
 
-def test_one_seal_may_be_disabled_beside_the_active_one():
+def test_disabled_seal_is_allowed_with_an_active_one():
     both = 'seal "awskms" { kms_key_id = "old" disabled = "true" }\nseal "transit" { key_name = "new" }'
     environ = {"VAULT_TRANSIT_SEAL_MOUNT_PATH": "env", "VAULT_AWSKMS_SEAL_KEY_ID": "env"}
-    config = config_of(BASE + both, environ=environ)
+    config = parse_config(BASE + both, environ=environ)
     assert [(seal.type, seal.disabled) for seal in config.seals] == [("awskms", True), ("transit", False)]
     assert config.seals[0].settings == {"kms_key_id": "old"}
     assert config.seals[1].settings == {"key_name": "new", "mount_path": "env"}
-    assert [seal.disabled for seal in config_of(BASE + 'seal "awskms" { disabled = "true" }').seals] == [True]
+    assert [seal.disabled for seal in parse_config(BASE + 'seal "awskms" { disabled = "true" }').seals] == [True]
 
 
-def test_on_reload_the_files_log_level_counts_more():
+def test_log_level_of_the_file_overrides_the_environment_on_reload():
     environ = {"VAULT_LOG_LEVEL": "debug"}
-    assert config_of(BASE + 'log_level = "error"', environ=environ, is_reload=True).log_level == "error"
-    assert config_of(BASE, environ=environ, is_reload=True).log_level == "debug"
+    assert parse_config(BASE + 'log_level = "error"', environ=environ, is_reload=True).log_level == "error"
+    assert parse_config(BASE, environ=environ, is_reload=True).log_level == "debug"
 
 
 @pytest.mark.parametrize(
@@ -207,29 +207,29 @@ def test_on_reload_the_files_log_level_counts_more():
         ("VAULT_RAFT_RETRY_JOIN", "[", "VAULT_RAFT_RETRY_JOIN: Unknown token: 1:17 RBRACE }"),
     ],
 )
-def test_wrong_variables_are_named(name, value, reason):
-    assert refusal(BASE, environ={name: value}) == reason
+def test_invalid_environment_variable_is_reported_by_name(name, value, reason):
+    assert expect_error(BASE, environ={name: value}) == reason
 
 
-def test_nothing_in_the_environment_changes_nothing():
+def test_unrelated_environment_changes_nothing():
     assert apply_environment(ServerConfig(), {"HOME": "/x"}) == ServerConfig()
 
 
 # --- files ----------------------------------------------------------------------------------------
 
 
-def test_files_folders_and_local_config(tmp_path):
-    folder = tmp_path / "config"
-    folder.mkdir()
-    (folder / "b.hcl").write_text('cluster_name = "b" ui = true')
-    (folder / "a.json").write_text('{"cluster_name": "a", "log_level": "warn"}')
-    (folder / ".#c.hcl").write_text("broken")
-    (folder / "d.hcl~").write_text("broken")
-    (folder / "e.txt").write_text("broken")
+def test_files_directories_and_local_config_are_merged_in_order(tmp_path):
+    directory = tmp_path / "config"
+    directory.mkdir()
+    (directory / "b.hcl").write_text('cluster_name = "b" ui = true')
+    (directory / "a.json").write_text('{"cluster_name": "a", "log_level": "warn"}')
+    (directory / ".#c.hcl").write_text("broken")
+    (directory / "d.hcl~").write_text("broken")
+    (directory / "e.txt").write_text("broken")
     single = tmp_path / "last.hcl"
     single.write_text('log_format = "json"')
     environ = {"VAULT_LOCAL_CONFIG": BASE + 'cluster_name = "local" pid_file = "/p"'}
-    config = load_config([folder, single], environ).config
+    config = load_config([directory, single], environ).config
     assert (config.cluster_name, config.ui, config.log_level, config.log_format) == ("b", True, "warn", "json")
     assert (config.pid_file, config.storage.path) == ("/p", "/data")
     assert load_config([], {**environ, "VAULT_CONFIG_PATH": str(single)}).config.log_format == "json"
@@ -245,14 +245,14 @@ def test_files_folders_and_local_config(tmp_path):
         lambda text: text.replace(" = ", "\t=\t").rstrip().encode(),
     ],
 )
-def test_files_as_editors_save_them_say_the_same(tmp_path, change):
+def test_byte_order_mark_and_line_endings_do_not_change_the_configuration(tmp_path, change):
     text = '# Grüße\ncluster_name = "Grüße"\n' + BASE
     file = tmp_path / "server.hcl"
     file.write_bytes(change(text))
-    assert load_config([file], {}).config == config_of(text)
+    assert load_config([file], {}).config == parse_config(text)
 
 
-def test_unreadable_files_are_named(tmp_path):
+def test_unreadable_file_is_reported_with_its_path(tmp_path):
     missing = tmp_path / "none.hcl"
     with pytest.raises(ConfigInvalid, match=r"none\.hcl: No such file"):
         load_config([missing], {})
@@ -267,7 +267,7 @@ def test_unreadable_files_are_named(tmp_path):
         load_config([missing], {})
 
 
-# --- what stops the start -------------------------------------------------------------------------
+# --- errors that prevent startup
 
 
 @pytest.mark.parametrize(
@@ -307,35 +307,37 @@ def test_unreadable_files_are_named(tmp_path):
         ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type raftt; there are file, inmem, mysql, postgresql, raft"),
     ],
 )  # fmt: skip
-def test_what_stops_the_start(text, reason):
-    assert refusal(text) == reason
+def test_invalid_configuration_is_rejected_with_its_position(text, reason):
+    assert expect_error(text) == reason
 
 
-def test_messages_do_not_repeat_values():
-    assert "hunter2" not in refusal('disable_mlock = "hunter2"')
-    assert "hunter2" not in refusal('listener "tcp" { tls_disable = true proxy_protocol_authorized_addrs = "hunter2" }')
+def test_error_messages_do_not_quote_values():
+    assert "hunter2" not in expect_error('disable_mlock = "hunter2"')
+    assert "hunter2" not in expect_error(
+        'listener "tcp" { tls_disable = true proxy_protocol_authorized_addrs = "hunter2" }'
+    )
 
 
 # --- notices --------------------------------------------------------------------------------------
 
 
-def test_unknown_keys_are_told_with_their_place():
+def test_unknown_keys_get_a_notice_with_their_position():
     text = BASE + 'foo = 1\nlistener "tcp" { address = "127.0.0.1:9" tls_disable = true bar = 2 }\nbaz "x" {}'
-    told = notices(text)
-    assert "unknown or unsupported field foo found in configuration at f0.hcl:4:1" in told
-    assert "unknown or unsupported field bar found in configuration at f0.hcl:5:61" in told
-    assert "unknown or unsupported field baz found in configuration at f0.hcl:6:1" in told
+    messages = list_notices(text)
+    assert "unknown or unsupported field foo found in configuration at f0.hcl:4:1" in messages
+    assert "unknown or unsupported field bar found in configuration at f0.hcl:5:61" in messages
+    assert "unknown or unsupported field baz found in configuration at f0.hcl:6:1" in messages
 
 
-def test_names_are_known_in_any_case():
+def test_keys_are_case_insensitive():
     text = 'Storage "Raft" { Path = "/data" Retry_Join { leader_api_addr = "https://a:8200" } }\nLISTENER "TCP" { TLS_Disable = true }\nUI = true'
-    config = config_of(text)
+    config = parse_config(text)
     assert (config.storage.type, config.storage.path, len(config.storage.raft.retry_join)) == ("raft", "/data", 1)
     assert (config.listeners[0].type, config.listeners[0].tls_disable, config.ui) == ("tcp", True, True)
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "detail"),
     [
         ('storage "inmem" {}\nlistner "tcp" {}',
          "warning: unknown or unsupported field listner found in configuration at f0.hcl:2:1: did you mean listener?"),
@@ -346,81 +348,84 @@ def test_names_are_known_in_any_case():
         ("# nothing", "read: f0.hcl (nothing is in it)"),
     ],
 )  # fmt: skip
-def test_an_error_comes_with_what_was_not_understood(text, told):
-    with pytest.raises(ConfigInvalid) as caught:
-        merged(text)
-    assert told in caught.value.details
+def test_error_details_include_the_unknown_keys(text, detail):
+    with pytest.raises(ConfigInvalid) as raised:
+        merge_texts(text)
+    assert detail in raised.value.details
 
 
-def test_a_folder_without_configuration_is_named(tmp_path):
+def test_directory_without_configuration_files_is_reported(tmp_path):
     (tmp_path / "server.conf").write_text(BASE)
-    with pytest.raises(ConfigInvalid, match="A storage backend must be specified") as caught:
+    with pytest.raises(ConfigInvalid, match="A storage backend must be specified") as raised:
         load_config([tmp_path], {})
-    assert caught.value.details == (
+    assert raised.value.details == (
         f"read: {tmp_path}, a directory of which .hcl and .json files are read (nothing is in it)",
     )
 
 
-def test_every_service_registration_counts():
+def test_every_service_registration_is_loaded():
     text = 'service_registration "kubernetes" {}\nservice_registration "consul" { service_tags = "a,b" check_timeout = "3s" tokn = 1 }'
-    loaded = merged(BASE + text)
+    loaded = merge_texts(BASE + text)
     assert loaded.config.service_registration == {
         "kubernetes": {}, "consul": {"service_tags": ("a", "b"), "check_timeout": 3.0},
     }  # fmt: skip
     assert [str(notice) for notice in loaded.notices] == [
         "unknown or unsupported field tokn found in configuration at f0.hcl:5:75: did you mean token?"
     ]
-    assert notices(BASE + 'service_registration "etcd" {}') == [
+    assert list_notices(BASE + 'service_registration "etcd" {}') == [
         'service_registration "etcd" is not available in this version at f0.hcl:4:1'
     ]
 
 
-def test_what_has_no_effect_is_told_by_name():
-    told = notices(
+def test_ineffective_and_risky_settings_get_a_notice():
+    messages = list_notices(
         BASE
         + 'ha_storage "consul" { token = "t" }\nservice_registration "nomad" {}\nplugin_directory = "/p"\n'
         + 'disable_clustering = false\nentropy "seal" {}\nraw_storage_endpoint = true\n'
         + 'telemetry { dogstatsd_addr = "x" }\nlistener "tcp" { address = "0.0.0.0:9" tls_disable = true redact_version = true }'
     )
-    assert 'ha_storage "consul" is not available in this version at f0.hcl:4:1' in told
-    assert 'service_registration "nomad" is not available in this version at f0.hcl:5:1' in told
-    assert "plugin_directory has no effect in this version at f0.hcl:6:1" in told
-    assert "entropy is read but not available in this version at f0.hcl:8:1" in told
-    assert "dogstatsd_addr of telemetry has no effect in this version" in told
-    assert "redact_version of the listener on 0.0.0.0:9 has no effect in this version" in told
-    assert "the listener on 0.0.0.0:9 has TLS disabled: tokens and secrets travel in clear" in told
-    assert any(line.startswith("raw_storage_endpoint opens sys/raw") for line in told)
-    assert not any("disable_clustering" in line for line in told)
+    assert 'ha_storage "consul" is not available in this version at f0.hcl:4:1' in messages
+    assert 'service_registration "nomad" is not available in this version at f0.hcl:5:1' in messages
+    assert "plugin_directory has no effect in this version at f0.hcl:6:1" in messages
+    assert "entropy is read but not available in this version at f0.hcl:8:1" in messages
+    assert "dogstatsd_addr of telemetry has no effect in this version" in messages
+    assert "redact_version of the listener on 0.0.0.0:9 has no effect in this version" in messages
+    assert "the listener on 0.0.0.0:9 has TLS disabled: tokens and secrets travel in clear" in messages
+    assert any(line.startswith("raw_storage_endpoint opens sys/raw") for line in messages)
+    assert not any("disable_clustering" in line for line in messages)
 
 
-def test_a_transit_seal_in_clear_or_unverified_is_told():
-    def told(settings):
-        return notices(BASE + 'seal "transit" { ' + settings + " }")
+def test_transit_seal_without_tls_or_verification_gets_a_notice():
+    def list_seal_notices(settings):
+        return list_notices(BASE + 'seal "transit" { ' + settings + " }")
 
-    assert "its token travels in clear" in told('address = "http://vault.internal:8200"')[0]
-    assert "does not verify its server" in told('address = "https://vault.internal" tls_skip_verify = true')[0]
-    for quiet in ('address = "https://vault.internal"', 'address = "http://127.0.0.1:8100"'):
-        assert told(quiet) == []
+    assert "its token travels in clear" in list_seal_notices('address = "http://vault.internal:8200"')[0]
+    assert (
+        "does not verify its server"
+        in list_seal_notices('address = "https://vault.internal" tls_skip_verify = true')[0]
+    )
+    for safe_settings in ('address = "https://vault.internal"', 'address = "http://127.0.0.1:8100"'):
+        assert list_seal_notices(safe_settings) == []
 
 
-def test_a_plain_configuration_is_quiet():
-    assert notices(BASE) == []
+def test_minimal_configuration_has_no_notices():
+    assert list_notices(BASE) == []
 
 
-def test_a_default_that_was_not_given_follows_a_shorter_maximum():
-    config = config_of(BASE + 'max_lease_ttl = "1h" default_lease_ttl = 0', BASE.replace("/data", "/d"))
+def test_unset_default_lease_ttl_is_capped_by_max_lease_ttl():
+    config = parse_config(BASE + 'max_lease_ttl = "1h" default_lease_ttl = 0', BASE.replace("/data", "/d"))
     assert (config.default_lease_ttl, config.max_lease_ttl) == (3600.0, 3600.0)
-    assert config_of(BASE + 'max_lease_ttl = "1h"').default_lease_ttl == 3600.0
+    assert parse_config(BASE + 'max_lease_ttl = "1h"').default_lease_ttl == 3600.0
 
 
-def test_old_places_of_addresses():
+def test_addresses_are_read_from_the_storage_stanza():
     text = 'storage "raft" { path = "/d" api_addr = "https://a:8200" cluster_addr = "https://a:8201" } listener "tcp" { tls_disable = 1 }'
-    config = config_of(text)
+    config = parse_config(text)
     assert (config.api_addr, config.cluster_addr) == ("https://a:8200", "https://a:8201")
 
 
-def test_no_secret_shows_in_repr():
-    config = config_of(
+def test_repr_hides_secrets():
+    config = parse_config(
         'storage "raft" { path = "/d" retry_join { leader_client_key = "hunter2" auto_join = "hunter2" } }'
         'listener "tcp" { tls_disable = 1 tls_acme_eab_mac_key = "hunter2" }'
         'seal "static" { current_key_id = "1" current_key = "hunter2" }'
@@ -447,9 +452,9 @@ def test_no_secret_shows_in_repr():
         max_size=4,
     )
 )
-def test_any_values_are_taken_or_refused(tree):
+def test_arbitrary_values_load_or_raise_config_invalid(tree):
     with contextlib.suppress(ConfigInvalid):
-        merged(json.dumps(tree))
+        merge_texts(json.dumps(tree))
 
 
 @pytest.mark.parametrize(
@@ -465,4 +470,4 @@ def test_any_values_are_taken_or_refused(tree):
     ],
 )
 def test_an_unused_setting_is_reported(name, text):
-    assert any(line.startswith(name) and "has no effect" in line for line in notices(BASE + text))
+    assert any(line.startswith(name) and "has no effect" in line for line in list_notices(BASE + text))

@@ -1,4 +1,4 @@
-"""The default folder of `storage "postgresql"`."""
+"""The default directory of the local copy for `storage "postgresql"`."""
 
 import os
 import tempfile
@@ -36,12 +36,12 @@ def test_the_default_depends_on_database_and_listener_but_not_on_the_password(tm
     assert choose(configure(url="postgres://u:rotated@db/vault")) == choose(configure())
 
 
-def test_a_path_or_a_state_directory_wins():
+def test_explicit_path_overrides_the_state_directory_which_overrides_the_default():
     assert choose(configure(), STATE_DIRECTORY="/var/lib/a:/var/lib/b") == Path("/var/lib/a")
     assert choose(configure(path="/data"), STATE_DIRECTORY="/var/lib/a") == Path("/data")
 
 
-def test_the_folder_of_an_earlier_release_stays_with_one_node(tmp_path):
+def test_directory_of_an_earlier_release_is_claimed_by_only_one_node(tmp_path):
     legacy = tmp_path / f"strongroom-{os.getuid()}"
     first, second = configure(), configure(8300)
     running = StoreDirectory(legacy / "postgresql")

@@ -10,17 +10,17 @@ PLAIN = ListenerConfig(address="127.0.0.1:8300", tls_disable=True)
 OLD = ServerConfig(storage=StorageConfig("inmem"), listeners=(TLS, PLAIN))
 
 
-def test_the_lists_name_real_settings():
+def test_reloadable_settings_exist():
     assert {declared.name for declared in fields(ServerConfig)} >= RELOADABLE_SETTINGS
     assert {declared.name for declared in fields(ListenerConfig)} >= RELOADABLE_LISTENER_SETTINGS
 
 
-def test_nothing_changed_still_reads_certificates_again():
+def test_unchanged_configuration_still_reloads_certificates():
     plan = plan_reload(OLD, OLD)
     assert (plan.changed, plan.needs_restart, plan.listeners, plan.config) == ((), (), (TLS,), OLD)
 
 
-def test_some_settings_are_taken_up_and_others_wait():
+def test_reloadable_settings_apply_and_others_need_a_restart():
     plan = plan_reload(
         OLD, replace(OLD, log_level="debug", max_lease_ttl=1.0, storage=StorageConfig("file", {"path": "/d"}))
     )
@@ -29,7 +29,7 @@ def test_some_settings_are_taken_up_and_others_wait():
     assert plan.config == replace(OLD, log_level="debug")
 
 
-def test_listeners():
+def test_listener_certificates_reload_and_other_listener_changes_need_a_restart():
     renewed = replace(TLS, tls_cert_file="c2", tls_min_version="tls13")
     added = ListenerConfig(address="127.0.0.1:9999", tls_disable=True)
     plan = plan_reload(OLD, replace(OLD, listeners=(renewed, added)))

@@ -17,21 +17,21 @@ ui = true
 """
 
 
-def test_secrets_are_left_out():
-    made = sanitize_config(merge_sources([ConfigSource("f", parse_source("f", TEXT))], {}).config)
-    text = json.dumps(made)
+def test_sanitized_configuration_omits_secrets():
+    sanitized = sanitize_config(merge_sources([ConfigSource("f", parse_source("f", TEXT))], {}).config)
+    text = json.dumps(sanitized)
     assert "hunter2" not in text
-    assert made["seals"] == [{"type": "static", "disabled": False}]
-    assert made["listeners"] == [{"type": "tcp", "config": {"address": "127.0.0.1:8200", "tls_disable": True}}]
-    assert made["storage"]["type"] == "raft"
-    assert made["ha_storage"]["type"] == "consul"
-    assert (made["enable_ui"], made["max_lease_ttl"]) == (True, 36_000)
-    assert made["telemetry"]["statsd_address"] == "s"
-    assert made["telemetry"]["usage_gauge_period"] == 600_000_000_000
+    assert sanitized["seals"] == [{"type": "static", "disabled": False}]
+    assert sanitized["listeners"] == [{"type": "tcp", "config": {"address": "127.0.0.1:8200", "tls_disable": True}}]
+    assert sanitized["storage"]["type"] == "raft"
+    assert sanitized["ha_storage"]["type"] == "consul"
+    assert (sanitized["enable_ui"], sanitized["max_lease_ttl"]) == (True, 36_000)
+    assert sanitized["telemetry"]["statsd_address"] == "s"
+    assert sanitized["telemetry"]["usage_gauge_period"] == 600_000_000_000
 
 
-def test_the_development_configuration():
-    made = sanitize_config(build_dev_config())
-    assert made["storage"]["type"] == "inmem"
-    assert made["seals"] == [{"type": "shamir", "disabled": False}]
-    json.dumps(made)
+def test_dev_configuration_can_be_sanitized():
+    sanitized = sanitize_config(build_dev_config())
+    assert sanitized["storage"]["type"] == "inmem"
+    assert sanitized["seals"] == [{"type": "shamir", "disabled": False}]
+    json.dumps(sanitized)

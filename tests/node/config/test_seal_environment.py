@@ -1,4 +1,4 @@
-"""Which of a seal's settings the environment has the last word on."""
+"""Precedence between a seal's stanza and the environment."""
 
 import pytest
 
@@ -27,12 +27,12 @@ AWS = {
 }
 
 
-def merged(kind, environ, *, disabled=False, **settings):
+def resolve_settings(kind, environ, *, disabled=False, **settings):
     return dict(with_environment(SealConfig(kind, disabled=disabled, settings=settings), environ).settings)
 
 
 def test_transit_can_be_configured_by_the_environment_alone():
-    assert merged("transit", TRANSIT) == {
+    assert resolve_settings("transit", TRANSIT) == {
         "address": "https://env:8200",
         "token": "env-token",
         "namespace": "env-namespace",
@@ -47,25 +47,35 @@ def test_transit_can_be_configured_by_the_environment_alone():
     }
 
 
-def test_the_environment_counts_more_but_for_address_and_token():
-    written = {"address": "https://file", "token": "file", "key_name": "file", "mount_path": "file", "namespace": "f"}
-    made = merged("transit", TRANSIT, **written)
-    assert (made["address"], made["token"]) == ("https://file", "file")
-    assert (made["key_name"], made["mount_path"], made["namespace"]) == ("env-key", "env-mount", "env-namespace")
-    assert merged("transit", TRANSIT, address="", token="")["token"] == "env-token"
+def test_environment_overrides_transit_settings_except_address_and_token():
+    file_settings = {
+        "address": "https://file",
+        "token": "file",
+        "key_name": "file",
+        "mount_path": "file",
+        "namespace": "f",
+    }
+    resolved = resolve_settings("transit", TRANSIT, **file_settings)
+    assert (resolved["address"], resolved["token"]) == ("https://file", "file")
+    assert (resolved["key_name"], resolved["mount_path"], resolved["namespace"]) == (
+        "env-key",
+        "env-mount",
+        "env-namespace",
+    )
+    assert resolve_settings("transit", TRANSIT, address="", token="")["token"] == "env-token"
 
 
-def test_tls_settings_come_from_one_place():
-    made = merged("transit", TRANSIT, tls_server_name="file")
-    assert {name: value for name, value in made.items() if name.startswith("tls_")} == {"tls_server_name": "file"}
+def test_tls_settings_of_file_and_environment_are_not_mixed():
+    resolved = resolve_settings("transit", TRANSIT, tls_server_name="file")
+    assert {name: value for name, value in resolved.items() if name.startswith("tls_")} == {"tls_server_name": "file"}
 
 
-def test_names_of_openbao_come_first():
-    assert merged("transit", {**TRANSIT, "BAO_TOKEN": "bao"})["token"] == "bao"
+def test_openbao_variables_take_precedence():
+    assert resolve_settings("transit", {**TRANSIT, "BAO_TOKEN": "bao"})["token"] == "bao"
 
 
-def test_awskms():
-    assert merged("awskms", AWS) == {
+def test_environment_overrides_awskms_settings_unless_disallowed():
+    assert resolve_settings("awskms", AWS) == {
         "region": "env-region",
         "access_key": "env-access",
         "secret_key": "env-secret",
@@ -73,37 +83,43 @@ def test_awskms():
         "endpoint": "https://env.kms",
         "kms_key_id": "env-id",
     }
-    written = {"region": "file", "access_key": "file", "secret_key": "file", "session_token": "file", "kms_key_id": "f"}
-    assert merged("awskms", AWS, **written)["session_token"] == ""
-    assert merged("awskms", {**AWS, "AWS_SESSION_TOKEN": "env"}, **written)["session_token"] == "env"
-    assert merged("awskms", AWS, **written)["kms_key_id"] == "env-id"
-    assert merged("awskms", {"AWS_DEFAULT_REGION": "second"}) == {"region": "second"}
-    assert merged("awskms", AWS, disallow_env_vars="true", region="file") == {
+    file_settings = {
+        "region": "file",
+        "access_key": "file",
+        "secret_key": "file",
+        "session_token": "file",
+        "kms_key_id": "f",
+    }
+    assert resolve_settings("awskms", AWS, **file_settings)["session_token"] == ""
+    assert resolve_settings("awskms", {**AWS, "AWS_SESSION_TOKEN": "env"}, **file_settings)["session_token"] == "env"
+    assert resolve_settings("awskms", AWS, **file_settings)["kms_key_id"] == "env-id"
+    assert resolve_settings("awskms", {"AWS_DEFAULT_REGION": "second"}) == {"region": "second"}
+    assert resolve_settings("awskms", AWS, disallow_env_vars="true", region="file") == {
         "disallow_env_vars": "true",
         "region": "file",
     }
 
 
 @pytest.mark.parametrize("missing", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
-def test_half_a_pair_of_keys_is_not_mixed_with_the_other_half(missing):
+def test_incomplete_aws_key_pair_in_the_environment_is_ignored(missing):
     environ = {name: value for name, value in AWS.items() if name != missing}
-    made = merged("awskms", environ, access_key="file", secret_key="file")
-    assert (made["access_key"], made["secret_key"]) == ("file", "file")
+    resolved = resolve_settings("awskms", environ, access_key="file", secret_key="file")
+    assert (resolved["access_key"], resolved["secret_key"]) == ("file", "file")
 
 
-def test_a_disabled_seal_takes_only_what_it_lacks():
+def test_disabled_seal_takes_only_missing_settings_from_the_environment():
     old = {"address": "https://old", "key_name": "old", "mount_path": "transit", "token": "old"}
-    assert merged("transit", TRANSIT, disabled=True, **old)["key_name"] == "old"
-    assert merged("transit", TRANSIT, disabled=True, **old)["namespace"] == "env-namespace"
-    made = merged("awskms", AWS, disabled=True, kms_key_id="old", access_key="old", secret_key="old")
-    assert (made["kms_key_id"], made["access_key"], made["region"]) == ("old", "old", "env-region")
-    assert merged("awskms", AWS, disabled=True, kms_key_id="old")["access_key"] == "env-access"
+    assert resolve_settings("transit", TRANSIT, disabled=True, **old)["key_name"] == "old"
+    assert resolve_settings("transit", TRANSIT, disabled=True, **old)["namespace"] == "env-namespace"
+    resolved = resolve_settings("awskms", AWS, disabled=True, kms_key_id="old", access_key="old", secret_key="old")
+    assert (resolved["kms_key_id"], resolved["access_key"], resolved["region"]) == ("old", "old", "env-region")
+    assert resolve_settings("awskms", AWS, disabled=True, kms_key_id="old")["access_key"] == "env-access"
 
 
 @pytest.mark.parametrize("kind", ["shamir", "static", "vendor"])
-def test_other_seals_take_nothing(kind):
-    assert merged(kind, {**TRANSIT, **AWS}, a="b") == {"a": "b"}
+def test_other_seal_types_ignore_the_environment(kind):
+    assert resolve_settings(kind, {**TRANSIT, **AWS}, a="b") == {"a": "b"}
 
 
-def test_nothing_of_it_is_printed():
+def test_repr_hides_values_from_the_environment():
     assert "env-token" not in repr(with_environment(SealConfig("transit"), TRANSIT))

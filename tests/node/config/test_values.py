@@ -33,7 +33,7 @@ def read(reader, text):
         (values.read_mapping, "{ a = 1 }", {"a": 1}),
     ],
 )
-def test_taken(reader, text, expected):
+def test_valid_value_is_converted(reader, text, expected):
     assert read(reader, text) == expected
 
 
@@ -63,6 +63,6 @@ def test_taken(reader, text, expected):
         (values.read_response_headers, '{ "200" = 5 }'),
     ],
 )
-def test_refused(reader, text):
+def test_invalid_value_is_rejected_with_its_position(reader, text):
     with pytest.raises(HCLError, match=r"^At 1:"):
         read(reader, text)

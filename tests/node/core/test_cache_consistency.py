@@ -1,7 +1,7 @@
-"""What a node answers does not depend on what its caches hold.
+"""Responses do not depend on the state of any cache.
 
-After each of many random changes a node, a worker and a standby, whose caches are as old as the test, are asked the same
-as a process that has just begun and knows nothing. `make full AREA=caches` does it a million times.
+After each of many random changes, a node, a worker and a standby with long-lived caches get the same requests as a new
+process with empty caches. `make full AREA=caches` compares a million responses.
 """
 
 import logging
@@ -29,7 +29,7 @@ SEED = int(os.environ.get("STRONGROOM_SEED", "1"))
 ADDRESSES = ("127.0.0.1", "10.0.0.1")
 NAMES = ("a", "b", "c")
 SNAPSHOT = "sys/storage/raft/snapshot"
-QUESTIONS = (
+REQUESTS = (
     *(("read", f"kv/data/{name}", {}) for name in NAMES),
     *(("read", f"plain/{name}", {}) for name in NAMES),
     ("read", "kv/metadata/a", {}),
@@ -56,30 +56,39 @@ RULES = (
 
 
 class Operator:
-    """Changes the cluster at random, as those do who may do everything. What is refused changes nothing."""
+    """Makes random changes to the cluster with a root token. A rejected request changes nothing."""
 
     def __init__(self, node, random: Random, clock: Clock) -> None:
         self.node, self.random, self.clock = node, random, clock
         self.tokens: list[str] = []
         self.archive = b""
-        usual = (self.write, self.write, self.version, self.settle, self.policy, self.token, self.entity, self.group)
-        self.changes = (*3 * usual, self.member, self.mount, self.tune, self.wait, self.end, self.rotate)
+        common_changes = (
+            self.write,
+            self.write,
+            self.version,
+            self.settle,
+            self.policy,
+            self.token,
+            self.entity,
+            self.group,
+        )
+        self.changes = (*3 * common_changes, self.member, self.mount, self.tune, self.wait, self.end, self.rotate)
         self.upheavals = cycle((self.save, self.restore, self.seal, self.rekey))
         self.done: Counter[str] = Counter()
 
     async def change(self) -> str:
-        """Do something, and now and then what changes everything; its name."""
+        """Make one change, every tenth time a disruptive one, and return its name."""
         step = next(self.upheavals) if self.done.total() % 10 == 9 else self.one(self.changes)
         with suppress(RequestError):
             await step()
             self.done[step.__name__] += 1
         return step.__name__
 
-    def some(self, things=NAMES):
-        return self.random.sample(things, self.random.randint(0, len(things)))
+    def some(self, choices=NAMES):
+        return self.random.sample(choices, self.random.randint(0, len(choices)))
 
-    def one(self, things=NAMES):
-        return self.random.choice(things)
+    def one(self, choices=NAMES):
+        return self.random.choice(choices)
 
     async def request(self, operation, path, /, **data):
         return await self.node.request(operation, path, **data)
@@ -115,7 +124,7 @@ class Operator:
         await self.request("update", f"sys/policies/acl/{name}", policy="\n".join(rules) or "# nothing")
 
     async def token(self) -> None:
-        """One that may belong to an entity, and may end."""
+        """Create a token that may belong to an entity, and may expire."""
         entity = await self.request("read", f"identity/entity/name/{self.one()}")
         draft = TokenEntry(
             key="",
@@ -127,8 +136,8 @@ class Operator:
             type=self.one(("service", "service", "batch")),
             bound_cidrs=self.one(((), (), ("10.0.0.0/8",))),
         )
-        made, _ = await self.node.core.components.tokens.create(draft)
-        self.tokens = [*self.tokens[-7:], made]
+        token_id, _ = await self.node.core.components.tokens.create(draft)
+        self.tokens = [*self.tokens[-7:], token_id]
 
     async def end(self) -> None:
         await self.request("update", "auth/token/revoke", token=self.one(self.tokens))
@@ -153,10 +162,10 @@ class Operator:
     # --- the cluster
 
     async def mount(self) -> None:
-        """Move a mount away and back, or put an empty one in its place."""
-        there = self.node.core.components.mounts.get("moved/") is None
-        places = ("kv", "moved") if there else ("moved", "kv")
-        await self.request("update", "sys/remount", **dict(zip(("from", "to"), places, strict=True)))
+        """Remount the KV engine back and forth, and sometimes recreate the unversioned mount."""
+        is_at_kv = self.node.core.components.mounts.get("moved/") is None
+        paths = ("kv", "moved") if is_at_kv else ("moved", "kv")
+        await self.request("update", "sys/remount", **dict(zip(("from", "to"), paths, strict=True)))
         if self.random.random() < 0.3:
             await self.request("delete", "sys/mounts/plain")
             await self.request("update", "sys/mounts/plain", type="kv")
@@ -172,7 +181,7 @@ class Operator:
         await self.request("update", "sys/rotate")
 
     async def save(self) -> None:
-        self.archive = b"".join([piece async for piece in (await self.request("read", SNAPSHOT)).stream.pieces])
+        self.archive = b"".join([chunk async for chunk in (await self.request("read", SNAPSHOT)).stream.pieces])
 
     async def restore(self) -> None:
         if self.archive:
@@ -184,14 +193,14 @@ class Operator:
 
     async def rekey(self) -> None:
         rekey = self.node.core.seal_manager.rekey
-        begun = await rekey.start(RekeyBody(secret_shares=1, secret_threshold=1))
-        done = await rekey.submit_share(b64decode(self.node.share), begun["nonce"])
+        started = await rekey.start(RekeyBody(secret_shares=1, secret_threshold=1))
+        done = await rekey.submit_share(b64decode(self.node.share), started["nonce"])
         self.node.share, self.archive = done["keys_base64"][0], b""
 
 
 @pytest.fixture
 async def operator(tmp_path):
-    """Of a node alone with secrets, three callers' entities, and a policy of each name."""
+    """Yield an operator of a single node that has secrets, three entities and three policies."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     clock = Clock()
     async with running_raft_node(tmp_path, now=clock) as node:
@@ -209,36 +218,38 @@ async def operator(tmp_path):
         yield operator
 
 
-async def compare(operator, count):
-    """Ask everybody the same after each change; how often there was which status."""
+async def compare_responses(operator, count):
+    """Send the same requests to every process after each change, and return the count of each status."""
     core, store = operator.node.core, operator.node.store
-    worker, standby = [await Onlooker(core, made(store.shared_backend)).start() for made in (Mapped, Copied)]
-    old = {"node": core.dispatcher, "worker": worker.dispatcher, "standby": standby.dispatcher}
-    steps, seen = deque(maxlen=9), Counter()
-    while seen.total() < count:
+    worker, standby = [
+        await Onlooker(core, backend_type(store.shared_backend)).start() for backend_type in (Mapped, Copied)
+    ]
+    long_lived = {"node": core.dispatcher, "worker": worker.dispatcher, "standby": standby.dispatcher}
+    steps, status_counts = deque(maxlen=9), Counter()
+    while status_counts.total() < count:
         steps.append(await operator.change())
-        newcomer = await Onlooker(core, Mapped(store.shared_backend)).start()
-        for token, question in product(operator.tokens, operator.random.sample(QUESTIONS, 5)):
+        fresh = await Onlooker(core, Mapped(store.shared_backend)).start()
+        for token, request in product(operator.tokens, operator.random.sample(REQUESTS, 5)):
             caller = token, operator.one(ADDRESSES)
-            wanted = await answer_of(newcomer.dispatcher, *question, *caller)
-            for name, dispatcher in old.items():
-                assert await answer_of(dispatcher, *question, *caller) == wanted, (name, question, steps)
-                seen[wanted[0]] += 1
-    return seen
+            expected = await answer_of(fresh.dispatcher, *request, *caller)
+            for name, dispatcher in long_lived.items():
+                assert await answer_of(dispatcher, *request, *caller) == expected, (name, request, steps)
+                status_counts[expected[0]] += 1
+    return status_counts
 
 
 @pytest.mark.integration
-async def test_caches_change_no_answer(operator):
-    seen = await compare(operator, COMPARED)
-    assert min(seen[200], seen[403], seen[404]) > COMPARED / 50, seen
-    assert 500 not in seen
+async def test_responses_match_those_of_a_process_with_empty_caches(operator):
+    status_counts = await compare_responses(operator, COMPARED)
+    assert min(status_counts[200], status_counts[403], status_counts[404]) > COMPARED / 50, status_counts
+    assert 500 not in status_counts
     assert operator.done.keys() >= {"save", "restore", "seal", "rekey"}, operator.done
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("missed", ["policy", "mounts", "groups", "identity", "keys"])
-async def test_a_cache_that_misses_a_change_is_found(operator, monkeypatch, missed):
-    known = Barrier.generation
-    monkeypatch.setattr(Barrier, "generation", lambda self, name: 1 if name == missed else known(self, name))
+async def test_comparison_detects_a_cache_that_misses_a_change(operator, monkeypatch, missed):
+    generation = Barrier.generation
+    monkeypatch.setattr(Barrier, "generation", lambda self, name: 1 if name == missed else generation(self, name))
     with pytest.raises(AssertionError, match=r"worker|node|standby"):
-        await compare(operator, 100_000)
+        await compare_responses(operator, 100_000)

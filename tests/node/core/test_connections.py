@@ -24,15 +24,15 @@ def system(metrics, clock):
     return ExternalSystems(metrics, clock).get_system(a_mount("database"), "pg")
 
 
-def ask(system, error=None):
+def call_system(system, error=None):
     with system.asking("make"):
         if error is not None:
             raise error
 
 
-def outage(system, error):
+def expect_outage(system, error):
     with pytest.raises(SystemUnreachable) as raised:
-        ask(system, error)
+        call_system(system, error)
     return str(raised.value)
 
 
@@ -47,14 +47,14 @@ def outage(system, error):
     ],
 )
 def test_an_outage_names_the_system_and_the_reason(system, clock, error, reason):
-    assert outage(system, error) == f'database "pg" is unreachable ({reason})'
+    assert expect_outage(system, error) == f'database "pg" is unreachable ({reason})'
     assert (system.state, system.error, system.since) == ("away", reason, clock())
 
 
-def test_while_a_system_is_away_requests_are_refused_at_once_and_one_tries(system, clock):
+def test_unreachable_system_rejects_requests_immediately_except_for_one_probe(system, clock):
     system.require()
-    outage(system, ConnectionResetError())
-    outage(system, TimeoutError())
+    expect_outage(system, ConnectionResetError())
+    expect_outage(system, TimeoutError())
     assert system.next_probe_time == clock() + 2
     with pytest.raises(SystemUnreachable, match=r'"pg" is unreachable \(timed out\), next retry in 2 s'):
         system.require()
@@ -62,38 +62,38 @@ def test_while_a_system_is_away_requests_are_refused_at_once_and_one_tries(syste
     system.require()
     with pytest.raises(SystemUnreachable):
         system.require()
-    clock.advance(PROBE_TIMEOUT_SECONDS)  # whoever tried may have gone
+    clock.advance(PROBE_TIMEOUT_SECONDS)  # the probing request may have been cancelled
     system.require()
-    ask(system)
+    call_system(system)
     system.require()
     assert (system.state, system.error, system.next_probe_time) == ("ok", "", None)
 
 
-def test_a_refusal_of_a_statement_is_an_answer_and_one_of_the_engine_is_not_fine(system):
+def test_rejected_statement_leaves_the_state_ok_but_rejected_credentials_do_not(system):
     with pytest.raises(BadRequest):
-        ask(system, BadRequest("no such role"))
+        call_system(system, BadRequest("no such role"))
     assert system.state == "ok"
     with pytest.raises(SystemRejected):
-        ask(system, SystemRejected("password authentication failed"))
+        call_system(system, SystemRejected("password authentication failed"))
     assert (system.state, system.error) == ("refused", "password authentication failed")
     system.require()
 
 
-async def test_who_is_cancelled_says_nothing_of_the_system(system):
+async def test_cancelled_call_does_not_change_the_state(system):
     with pytest.raises(asyncio.CancelledError):
-        ask(system, asyncio.CancelledError())
+        call_system(system, asyncio.CancelledError())
     assert system.state == "unused"
 
 
-def test_so_many_requests_may_wait_and_all_is_counted(system, metrics):
-    waiting = [system.waiting() for _ in range(QUEUED_MAX)]
-    for each in waiting:
-        each.__enter__()
+def test_waiting_requests_are_bounded_and_counted(system, metrics):
+    contexts = [system.waiting() for _ in range(QUEUED_MAX)]
+    for context in contexts:
+        context.__enter__()
     with pytest.raises(Unavailable, match="is overloaded"), system.waiting():
         pass
-    for each in waiting:
-        each.__exit__(None, None, None)
-    ask(system)
+    for context in contexts:
+        context.__exit__(None, None, None)
+    call_system(system)
     text = metrics.render("prometheus").body.decode()
     assert f'vault_connections_wait_count{{connection="pg",mount="database/"}} {QUEUED_MAX}\n' in text
     assert 'vault_connections_refused{connection="pg",mount="database/"} 1\n' in text

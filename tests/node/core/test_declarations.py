@@ -1,4 +1,4 @@
-"""What a path may declare beside its operations, asked of an engine that exists for this test."""
+"""Optional declarations of a `Path`, tested with a purpose-built engine."""
 
 import json
 from contextlib import asynccontextmanager
@@ -19,56 +19,56 @@ async def read(_engine, request):
     return Response(data={"fields": request.fields})
 
 
-async def nonce(_engine, _request):
+async def create_nonce(_engine, _request):
     return Response(raw=EncodedResponse(200, content_type=""), headers={"Replay-Nonce": "n"})
 
 
-async def take(_engine, request):
+async def echo_body(_engine, request):
     return Response(data={"body": request.body.decode(), "fields": request.fields})
 
 
 PATHS = (
-    Path("new-nonce", head=nonce, read=read, unauthenticated=True, help="Make a nonce."),
-    Path("guarded", head=nonce, read=read),
+    Path("new-nonce", head=create_nonce, read=read, unauthenticated=True, help="Make a nonce."),
+    Path("guarded", head=create_nonce, read=read),
     Path("plain", read=read, update=read),
     Path(
         "question",
         fields={"name": Text()},
-        update=take,
+        update=echo_body,
         unauthenticated=True,
         bodies=frozenset({"application/ocsp-request", "application/jose+json"}),
     ),
-    Path("list", update=take, bodies=frozenset({"application/pkix-crl"})),
+    Path("list", update=echo_body, bodies=frozenset({"application/pkix-crl"})),
     Path("question/{rest+}", read=read, unauthenticated=True, verbatim=True),
 )
 
 
 @asynccontextmanager
-async def client_of(*paths):
-    """A node with such an engine at `own/`, and a client of it."""
-    async with running_node() as node, edge(node.core) as listening:
+async def connected_client(*paths):
+    """Start a node with an engine of these paths at `own/`, and yield a client."""
+    async with running_node() as node, edge(node.core) as server:
         node.core.components.plugins.register(EngineType(name="own", summary="", create=Engine, paths=paths))
         await node.request(
             "update", "sys/mounts/own", type="own", config={"allowed_response_headers": ["Replay-Nonce"]}
         )
-        client = await listening.connect()
+        client = await server.connect()
         client.node = node
         yield client
 
 
-async def test_head_is_answered_where_a_path_declares_it():
-    async with client_of(*PATHS) as client:
-        answer = await client.request(message("HEAD", "/v1/own/new-nonce"), is_head=True)
-        assert (answer.status, answer["Replay-Nonce"], answer["Content-Length"]) == (200, "n", "0")
+async def test_head_is_served_only_where_a_path_declares_it():
+    async with connected_client(*PATHS) as client:
+        response = await client.request(message("HEAD", "/v1/own/new-nonce"), is_head=True)
+        assert (response.status, response["Replay-Nonce"], response["Content-Length"]) == (200, "n", "0")
         for path in ("own/plain", "own/none", "secret/data/a", "nosuch/a"):
-            answer = await client.request(message("HEAD", f"/v1/{path}"), is_head=True)
-            assert answer.status == 405, path
-            assert "HEAD" not in answer["Allow"]
+            response = await client.request(message("HEAD", f"/v1/{path}"), is_head=True)
+            assert response.status == 405, path
+            assert "HEAD" not in response["Allow"]
         assert (await client.get("/v1/own/plain", ROOT)).status == 200
 
 
-async def test_head_needs_the_capability_to_read():
-    async with client_of(*PATHS) as client:
+async def test_head_requires_the_read_capability():
+    async with connected_client(*PATHS) as client:
         node = client.node
         await node.policy("reader", 'path "own/guarded" { capabilities = ["read"] }')
         await node.policy("writer", 'path "own/guarded" { capabilities = ["create", "update", "list"] }')
@@ -77,13 +77,13 @@ async def test_head_needs_the_capability_to_read():
             (await node.token("writer"), 403),
             (await node.token("reader"), 200),
         ):
-            sent = message("HEAD", "/v1/own/guarded", f"X-Vault-Token: {token}")
-            assert (await client.request(sent, is_head=True)).status == status
+            request = message("HEAD", "/v1/own/guarded", f"X-Vault-Token: {token}")
+            assert (await client.request(request, is_head=True)).status == status
 
 
 @pytest.mark.integration
-async def test_head_stands_in_the_documents():
-    async with client_of(*PATHS) as client:
+async def test_head_appears_in_openapi_and_help():
+    async with connected_client(*PATHS) as client:
         document = (await client.get("/v1/sys/internal/specs/openapi", ROOT)).json
         operation = document["paths"]["/own/new-nonce"]["head"]
         assert operation["security"] == []
@@ -91,23 +91,23 @@ async def test_head_stands_in_the_documents():
         assert "read, header" in json.dumps((await client.get("/v1/own/new-nonce?help=1", ROOT)).json)
 
 
-async def test_a_body_of_a_declared_type_is_left_to_the_handler():
-    async with client_of(*PATHS) as client:
+async def test_body_of_a_declared_content_type_is_passed_to_the_handler_undecoded():
+    async with connected_client(*PATHS) as client:
 
-        async def post(path, kind, body, *headers):
+        async def post(path, content_type, body, *headers):
             return await client.request(
-                message("POST", f"/v1/own/{path}", f"Content-Type: {kind}", *headers, body=body)
+                message("POST", f"/v1/own/{path}", f"Content-Type: {content_type}", *headers, body=body)
             )
 
-        for kind, body in (
+        for content_type, body in (
             ("application/ocsp-request", b"0\x03\x02\x01"),
             ("Application/OCSP-Request; x=y", b"{"),
             ("application/jose+json", b'{"payload":""}'),
         ):
-            assert (await post("question", kind, body)).data == {"body": body.decode(), "fields": {}}
+            assert (await post("question", content_type, body)).data == {"body": body.decode(), "fields": {}}
         assert (await post("question", "application/json", b'{"name":"n"}')).data["fields"] == {"name": "n"}
-        for kind in ("application/json", "application/pkix-crl", "text/plain"):
-            assert (await post("question", kind, b"0\x03")).status == 400
+        for content_type in ("application/json", "application/pkix-crl", "text/plain"):
+            assert (await post("question", content_type, b"0\x03")).status == 400
         assert (await post("question", "application/ocsp-request", b"0" * (1 << 20) + b"0")).status == 413
         large = b"0" * (2 << 20)
         assert (await post("list", "application/pkix-crl", large)).status == 403
@@ -115,15 +115,15 @@ async def test_a_body_of_a_declared_type_is_left_to_the_handler():
         assert (await post("plain", "application/pkix-crl", b"0", ROOT)).status == 400
 
 
-async def test_a_verbatim_rest_keeps_its_slashes():
-    async with client_of(*PATHS) as client:
-        for sent, rest in (
+async def test_verbatim_capture_keeps_its_slashes():
+    async with connected_client(*PATHS) as client:
+        for target, rest in (
             ("MEM//wQ+/Ag==", "MEM//wQ+/Ag=="),
             ("MEM%2F%2FwQ%2B%2fAg%3D%3D", "MEM//wQ+/Ag=="),
             ("/a", "/a"),
             ("a/", "a/"),
         ):
-            assert (await client.get(f"/v1/own/question/{sent}")).data == {"fields": {"rest": rest}}, sent
+            assert (await client.get(f"/v1/own/question/{target}")).data == {"fields": {"rest": rest}}, target
         for path in (
             "own//question/a",
             "own/question//",
@@ -137,7 +137,7 @@ async def test_a_verbatim_rest_keeps_its_slashes():
 
 
 @pytest.mark.parametrize(
-    "given",
+    "declaration",
     [
         {"pattern": "a/{rest+}"},
         {"pattern": "a/{rest*}", "unauthenticated": True},
@@ -146,16 +146,16 @@ async def test_a_verbatim_rest_keeps_its_slashes():
         {"pattern": "a", "unauthenticated": True},
     ],
 )
-def test_what_cannot_be_verbatim(given):
+def test_verbatim_is_rejected_on_an_unsuitable_path(declaration):
     with pytest.raises(ValueError, match="verbatim"):
-        Path(**given, verbatim=True)
+        Path(**declaration, verbatim=True)
 
 
-async def test_bodies_stand_in_the_documents():
-    async with client_of(*PATHS) as client:
+async def test_declared_body_types_appear_in_openapi_and_help():
+    async with connected_client(*PATHS) as client:
         document = (await client.get("/v1/sys/internal/specs/openapi", ROOT)).json
         content = document["paths"]["/own/question"]["post"]["requestBody"]["content"]
         assert content["application/ocsp-request"]["schema"] == {"type": "string", "format": "binary"}
         assert "application/json" in content
-        shown = (await client.get("/v1/own/question?help=1", ROOT)).json["help"]
-        assert "application/jose+json, application/ocsp-request" in shown
+        help_text = (await client.get("/v1/own/question?help=1", ROOT)).json["help"]
+        assert "application/jose+json, application/ocsp-request" in help_text

@@ -1,9 +1,9 @@
-"""Requests as the log sees them."""
+"""Logging of requests."""
 
 from structlog.testing import capture_logs
 
 
-async def test_a_refusal_is_in_the_log_of_whoever_debugs_it(node):
+async def test_rejected_request_is_logged_at_debug_level_without_its_token(node):
     token = await node.token("default")
     with capture_logs() as logs:
         await node.expect_error("read", "sys/mounts", token)

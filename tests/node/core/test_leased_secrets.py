@@ -1,4 +1,4 @@
-"""What engines do by themselves: renewals that reach the system outside, and tasks at their time."""
+"""Leased secrets and engine tasks: renewals that reach the external system, and scheduled tasks."""
 
 import asyncio
 
@@ -17,10 +17,10 @@ from strongroom_storage.errors import LogFull
 
 @pytest.fixture
 async def rotating(node):
-    """A mounted engine with one credential and one task; what it did."""
+    """Mount an engine with one credential and one task, and return the log of its calls."""
     log = {"ends": [], "rotated": []}
 
-    async def give(engine, request):
+    async def issue(engine, request):
         intent = engine.system.intend(request, Secret("creds", ttl=100), system="pg", wait_seconds=10)
         await intent.begin()
         await intent.check()
@@ -33,7 +33,7 @@ async def rotating(node):
     async def prolong(engine, request, expire_time):
         log["ends"].append(expire_time)
 
-    async def take(engine, request):
+    async def revoke(engine, request):
         pass
 
     async def schedule(engine, request):
@@ -49,8 +49,8 @@ async def rotating(node):
         name="rotating",
         summary="",
         create=Engine,
-        paths=(Path("creds", read=give), Path("roles", update=schedule)),
-        secrets=(SecretType("creds", take, renew, prolong=prolong),),
+        paths=(Path("creds", read=issue), Path("roles", update=schedule)),
+        secrets=(SecretType("creds", revoke, renew, prolong=prolong),),
         tasks=(TaskType("rotate", rotate),),
     )
     node.core.components.plugins.register(kind)
@@ -58,30 +58,30 @@ async def rotating(node):
     return log
 
 
-async def test_a_renewal_sets_the_new_end_where_the_secret_is(node, rotating):
-    made = await node.request("read", "db/creds")
+async def test_renewal_extends_the_expiry_in_the_external_system(node, rotating):
+    issued = await node.request("read", "db/creds")
     start = node.time
     node.time += 50
-    renewed = await node.request("update", "sys/leases/renew", lease_id=made.secret.lease_id)
+    renewed = await node.request("update", "sys/leases/renew", lease_id=issued.secret.lease_id)
     assert renewed.secret.ttl == 100
     assert rotating["ends"] == [start + 100, start + 150]
-    assert node.core.components.leases.get(made.secret.lease_id).expire_time == start + 150
+    assert node.core.components.leases.get(issued.secret.lease_id).expire_time == start + 150
 
 
-async def test_a_task_runs_on_the_active_node_at_its_time(node, rotating):
+async def test_scheduled_task_runs_on_the_active_node_when_due(node, rotating):
     await node.request("update", "db/roles")
     engine = node.core.components.router.find("db/roles").engine
     assert engine.system.task("rotate", "app").at == node.time + 5
     node.time += 11
     async with asyncio.timeout(60):
         while engine.system.task("rotate", "app").at < node.time:
-            node.core.components.expiration.start_tidy("leases")  # wakes the worker, whose clock stands still here
+            node.core.components.expiration.start_tidy("leases")  # wakes the worker, because the fake clock does not
             await asyncio.sleep(0.05)
     assert rotating["rotated"] == ["app"]
 
 
-async def test_a_task_waits_while_its_mount_is_disabled_or_moved(node, rotating):
-    """Whatever it wrote would come after the mount's end, or be lost with it."""
+async def test_task_does_not_run_while_its_mount_is_tainted(node, rotating):
+    """Its writes would outlive the mount, or be deleted with it."""
     mounts, run_task = node.core.components.mounts, node.core.components.secrets.run_task
     mount = mounts.get("db/")
     tainted = replace(mount, tainted=True)
@@ -93,13 +93,13 @@ async def test_a_task_waits_while_its_mount_is_disabled_or_moved(node, rotating)
     assert await run_task(mount.accessor, "rotate", "app") == node.time + 1000
 
 
-async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, monkeypatch):
-    async def give(engine, request):
+async def test_revoke_force_deletes_a_lease_whose_plugin_is_missing(node, monkeypatch):
+    async def issue(engine, request):
         intent = engine.system.intend(request, Secret("word", internal={"record": "a"}))
         return await intent.settle({}, lambda tx: tx.put("a", b"1"))
 
     word = SecretType("word", drop=lambda tx, lease: tx.delete(lease["record"]))
-    kind = EngineType(name="words", summary="", create=Engine, paths=(Path("creds", read=give),), secrets=(word,))
+    kind = EngineType(name="words", summary="", create=Engine, paths=(Path("creds", read=issue),), secrets=(word,))
     components = node.core.components
     components.plugins.register(kind)
     await node.request("update", "sys/mounts/words", type="words")
@@ -111,12 +111,12 @@ async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, mon
     lease_id = (await node.request("read", "words/creds")).secret.lease_id
     find = components.plugins.find_type
 
-    def without(name, *, is_auth):
+    def find_without_plugin(name, *, is_auth):
         if name == "words":
             raise BadRequest("plugin not found in the catalog: words")
         return find(name, is_auth=is_auth)
 
-    monkeypatch.setattr(components.plugins, "find_type", without)
+    monkeypatch.setattr(components.plugins, "find_type", find_without_plugin)
     components.router.close_engines()
     assert isinstance(await node.expect_error("update", "sys/leases/revoke", lease_id=lease_id, sync=True), BadRequest)
     assert components.leases.get(lease_id) is not None

@@ -1,9 +1,9 @@
-"""Changes of one map at once."""
+"""Concurrent and case-insensitive changes of a settings map."""
 
 import asyncio
 
 
-async def test_of_two_headers_set_at_once_both_are_there(node):
+async def test_concurrent_header_writes_are_both_stored(node):
     await asyncio.gather(
         *(node.request("update", f"sys/config/ui/headers/X-{name}", values=["v"]) for name in ("One", "Two")),
         *(
@@ -12,11 +12,11 @@ async def test_of_two_headers_set_at_once_both_are_there(node):
         ),
     )
     assert (await node.request("list", "sys/config/ui/headers")).data["keys"] == ["X-One", "X-Two"]
-    shown = (await node.request("read", "sys/config/auditing/request-headers")).data["headers"]
-    assert shown == {"x-one": {"hmac": True}, "x-two": {"hmac": True}}
+    headers = (await node.request("read", "sys/config/auditing/request-headers")).data["headers"]
+    assert headers == {"x-one": {"hmac": True}, "x-two": {"hmac": True}}
 
 
-async def test_a_header_is_replaced_and_deleted_in_any_case(node):
+async def test_header_names_are_case_insensitive_on_replace_and_delete(node):
     await node.request("update", "sys/config/ui/headers/X-One", values=["a"])
     await node.request("update", "sys/config/ui/headers/x-one", values=["b"])
     assert node.core.components.settings.read("ui-headers") == {"x-one": ["b"]}

@@ -1,4 +1,4 @@
-"""Where two spellings lead to the same thing, neither gets more than the other."""
+"""Two spellings of a path that reach the same resource get the same authorization."""
 
 import pytest
 from support.suites.spellings import World, running_world
@@ -10,11 +10,11 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture
 async def node():
-    async with running_world() as made:
-        yield made
+    async with running_world() as started:
+        yield started
 
 
-async def test_no_spelling_gets_more_than_another(node):
+async def test_no_spelling_of_a_path_gets_more_access_than_another(node):
     """`make fuzz` tries a hundred thousand."""
     World(node.core).check_all(range(2000))
 
@@ -43,23 +43,25 @@ CASELESS = {
 }
 
 
-async def test_a_denial_by_name_holds_for_the_name_in_other_letters(node):
+async def test_deny_rule_applies_to_every_case_of_a_case_insensitive_name(node):
     rules = "".join(f'path "{path.format("Boss")}" {{ capabilities = ["deny"] }} ' for path in CASELESS)
     await node.policy("all", GRANT)
     await node.policy("not-boss", GRANT + rules)
-    everything, others = await node.token("all"), await node.token("not-boss")
+    admin_token, restricted_token = await node.token("all"), await node.token("not-boss")
     for path, body in CASELESS.items():
-        await node.request("update", path.format("boss"), everything, **body)
+        await node.request("update", path.format("boss"), admin_token, **body)
         for name in ("boss", "Boss", "BOSS"):
-            assert await node.request("read", path.format(name), everything), f"{path} means one thing in any letters"
+            assert await node.request("read", path.format(name), admin_token), f"{path} means one thing in any letters"
             for operation in ("read", "update", "delete"):
-                assert isinstance(await node.expect_error(operation, path.format(name), others, **body), PolicyDenied)
-            told = await node.request("update", "sys/capabilities-self", others, path=path.format(name))
-            assert told.data["capabilities"] == ["deny"]
-        await node.request("update", path.format("worker"), others, **body)
+                assert isinstance(
+                    await node.expect_error(operation, path.format(name), restricted_token, **body), PolicyDenied
+                )
+            response = await node.request("update", "sys/capabilities-self", restricted_token, path=path.format(name))
+            assert response.data["capabilities"] == ["deny"]
+        await node.request("update", path.format("worker"), restricted_token, **body)
 
 
-async def test_a_grant_for_a_name_in_capitals_goes_on_working(node):
+async def test_grant_for_a_mixed_case_name_applies_to_every_case(node):
     await node.policy("p", 'path "auth/approle/role/MyApp/secret-id" { capabilities = ["update"] }')
     token = await node.token("p")
     await node.request("update", "auth/approle/role/MyApp")
@@ -73,24 +75,24 @@ async def test_a_grant_for_a_name_in_capitals_goes_on_working(node):
         assert isinstance(await node.expect_error("update", path, token), PolicyDenied)
 
 
-@pytest.mark.parametrize("folder", ["sys/mounts", "sys/auth"])
+@pytest.mark.parametrize("prefix", ["sys/mounts", "sys/auth"])
 @pytest.mark.parametrize("denied", ["prod", "prod/", "prod/*"])
-async def test_a_final_slash_does_not_pass_by_a_denial(node, folder, denied):
-    kind = "kv" if folder == "sys/mounts" else "userpass"
-    await node.request("update", f"{folder}/prod", type=kind)
-    await node.request("update", f"{folder}/old", type=kind)
-    await node.policy("p", GRANT + f'path "{folder}/{denied}" {{ capabilities = ["deny"] }}')
+async def test_trailing_slash_does_not_bypass_a_deny_rule(node, prefix, denied):
+    kind = "kv" if prefix == "sys/mounts" else "userpass"
+    await node.request("update", f"{prefix}/prod", type=kind)
+    await node.request("update", f"{prefix}/old", type=kind)
+    await node.policy("p", GRANT + f'path "{prefix}/{denied}" {{ capabilities = ["deny"] }}')
     token = await node.token("p")
     for path in ("prod", "prod/"):
-        assert isinstance(await node.expect_error("delete", f"{folder}/{path}", token), PolicyDenied)
-        assert isinstance(await node.expect_error("read", f"{folder}/{path}", token), PolicyDenied)
-        assert await node.request("read", f"{folder}/{path}")
-    assert await node.request("read", f"{folder}/old/", token)
-    await node.request("delete", f"{folder}/old/", token)
-    assert isinstance(await node.expect_error("read", f"{folder}/old"), BadRequest)
+        assert isinstance(await node.expect_error("delete", f"{prefix}/{path}", token), PolicyDenied)
+        assert isinstance(await node.expect_error("read", f"{prefix}/{path}", token), PolicyDenied)
+        assert await node.request("read", f"{prefix}/{path}")
+    assert await node.request("read", f"{prefix}/old/", token)
+    await node.request("delete", f"{prefix}/old/", token)
+    assert isinstance(await node.expect_error("read", f"{prefix}/old"), BadRequest)
 
 
-async def test_a_secret_has_no_second_path_with_a_slash(node):
+async def test_trailing_slash_does_not_address_the_same_secret(node):
     await node.request("update", "sys/mounts/one", type="kv")
     for path in ("one/a", "secret/data/a"):
         await node.request("update", path, data={"x": 1})
@@ -99,7 +101,7 @@ async def test_a_secret_has_no_second_path_with_a_slash(node):
         assert await node.request("read", path)
 
 
-async def test_where_case_tells_two_names_apart_a_grant_is_for_one(node):
+async def test_grant_applies_to_one_case_if_names_are_case_sensitive(node):
     await node.policy("p", 'path "auth/ldap/users/Ann" { capabilities = ["update"] }')
     token = await node.token("p")
     await node.request("update", "auth/ldap/users/ann", token)
@@ -108,21 +110,21 @@ async def test_where_case_tells_two_names_apart_a_grant_is_for_one(node):
     assert isinstance(await node.expect_error("update", "auth/ldap/users/ann", token), PolicyDenied)
 
 
-async def test_names_are_shown_as_they_were_written(node):
+async def test_entity_name_keeps_its_case_and_policy_name_is_lowercased(node):
     await node.request("update", "identity/entity/name/Ann-Lee")
     assert (await node.request("read", "identity/entity/name/ANN-LEE")).data["name"] == "Ann-Lee"
-    answer = await node.request("update", "sys/policies/acl/Dev", policy=GRANT)
-    assert answer.warnings == ["policy name was converted to dev"]
+    response = await node.request("update", "sys/policies/acl/Dev", policy=GRANT)
+    assert response.warnings == ["policy name was converted to dev"]
 
 
-async def test_a_login_in_capitals_is_found_and_ended_under_the_name(node):
+async def test_token_of_an_uppercase_login_is_revoked_by_the_lowercase_prefix(node):
     await node.request("update", "auth/userpass/users/ann", password="p")
     token = (await node.request("update", "auth/userpass/login/ANN", "", password="p")).auth.client_token
     await node.request("update", "sys/leases/revoke-prefix/auth/userpass/login/ann")
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
 
 
-async def test_a_user_is_unlocked_however_the_name_is_written(node):
+async def test_user_unlock_is_case_insensitive(node):
     await node.request("update", "auth/userpass/users/testUser", password="p")
     accessor = (await node.request("read", "sys/auth/userpass")).data["accessor"]
     for _ in range(6):
@@ -139,5 +141,5 @@ async def test_a_rate_limit_for_a_name_counts_every_spelling(node):
     await node.request("update", "sys/quotas/rate-limit/q", **limit)
     assert isinstance(await node.expect_error("update", "auth/userpass/login/Ann", "", password="p"), BadRequest)
     for name in ("ann", "Ann", "ANN"):
-        refused = await node.expect_error("update", f"auth/userpass/login/{name}", "", password="p")
-        assert isinstance(refused, TooManyRequests)
+        error = await node.expect_error("update", f"auth/userpass/login/{name}", "", password="p")
+        assert isinstance(error, TooManyRequests)

@@ -1,4 +1,4 @@
-"""Which paths of `sys/` and `auth/token/` ask for sudo: Vault 1.15's root-protected list, as far as it is served here."""
+"""The paths of `sys/` and `auth/token/` that require sudo: Vault 1.15's root-protected list, where served here."""
 
 import pytest
 
@@ -48,20 +48,20 @@ PROTECTED = [
 
 
 @pytest.mark.parametrize(("operation", "path"), PROTECTED)
-async def test_every_capability_but_sudo_is_not_enough(node, operation, path):
+async def test_root_protected_path_is_denied_without_sudo(node, operation, path):
     await node.policy("all", 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list"] }')
-    refused = await node.expect_error(operation, path, await node.token("all"))
-    assert isinstance(refused, errors.PolicyDenied)
+    error = await node.expect_error(operation, path, await node.token("all"))
+    assert isinstance(error, errors.PolicyDenied)
 
 
-async def test_looking_one_lease_up_asks_for_no_sudo(node):
+async def test_lookup_of_one_lease_requires_no_sudo(node):
     await node.policy("all", 'path "*" { capabilities = ["update"] }')
     token = await node.token("all")
     assert isinstance(await node.expect_error("update", "sys/leases/lookup", token, lease_id="x"), errors.BadRequest)
 
 
-def test_no_open_path_asks_for_sudo(node):
-    """Open paths skip the policies, and with them the question for sudo."""
+def test_no_unauthenticated_path_requires_sudo(node):
+    """Unauthenticated paths skip the policy check, and with it the sudo check."""
     for mount in node.core.components.mounts.all().values():
         for path in node.core.components.router.get_route(mount).table.paths:
             assert not (path.unauthenticated and path.sudo), path.pattern

@@ -1,4 +1,4 @@
-"""Threads for what takes long, and who must not wait for them."""
+"""Thread pools for blocking work, and their isolation from each other."""
 
 import asyncio
 import os
@@ -14,7 +14,7 @@ from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.sdk.errors import Unavailable
 
 
-async def test_a_flood_of_logins_is_refused_and_holds_up_no_engine(node):
+async def test_login_flood_is_rejected_and_does_not_block_engines(node):
     release = threading.Event()
     mounts, router = node.core.components.mounts.all(), node.core.components.router
     logins, engines = (router.get_route(mounts[path]).engine.system for path in ("auth/token/", "sys/"))
@@ -29,14 +29,14 @@ async def test_a_flood_of_logins_is_refused_and_holds_up_no_engine(node):
 
 
 @pytest.mark.integration
-async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
+async def test_signing_does_not_queue_behind_rsa_key_generation(node, monkeypatch):
     await node.request("update", "sys/mounts/transit", type="transit")
     await node.request("update", "sys/mounts/pki", type="pki")
     await node.request("update", "transit/keys/app", type="rsa-2048")
-    made, release = keypair.generate_key(KeySpec("rsa", 2048)), threading.Event()
-    monkeypatch.setattr(keypair, "generate_key", lambda _kind: release.wait() and made)
-    ask = partial(node.request, "update", "pki/keys/generate/internal", key_type="rsa")
-    keys = [asyncio.ensure_future(ask()) for _ in range(60)]
+    private_key, release = keypair.generate_key(KeySpec("rsa", 2048)), threading.Event()
+    monkeypatch.setattr(keypair, "generate_key", lambda _kind: release.wait() and private_key)
+    request_key = partial(node.request, "update", "pki/keys/generate/internal", key_type="rsa")
+    keys = [asyncio.ensure_future(request_key()) for _ in range(60)]
     await asyncio.sleep(0)
     try:
         signed = await asyncio.wait_for(node.request("update", "transit/sign/app", input="YQ=="), 20)
@@ -56,16 +56,16 @@ async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
         ("ssh", "ssh/config/ca", {"key_type": "ssh-rsa", "key_bits": 2048}),
     ],
 )
-async def test_engines_make_rsa_keys_among_long_work(node, monkeypatch, kind, path, fields):
+async def test_engines_generate_rsa_keys_in_the_long_work_pool(node, monkeypatch, kind, path, fields):
     await node.request("update", f"sys/mounts/{kind}", type=kind)
-    begun = []
+    pools = []
     run = ThreadPool.run
-    monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, tenant: begun.append(pool) or run(pool, *work))
+    monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, tenant: pools.append(pool) or run(pool, *work))
     await node.request("update", path, **fields)
-    assert begun == [node.core.components.long_work.pool]
+    assert pools == [node.core.components.long_work.pool]
 
 
-async def test_threads_let_requests_go_first(node):
+async def test_pool_threads_have_a_lower_priority_than_the_event_loop(node):
     before = os.nice(0)
     assert await node.core.components.login_work.run(os.nice, 0) == min(19, before + NICENESS)
     assert os.nice(0) == before
@@ -73,25 +73,25 @@ async def test_threads_let_requests_go_first(node):
     assert ENGINE_THREADS > 1
 
 
-@pytest.mark.parametrize(("others", "at_once"), [(0, 2), (1_000_000, 1)])
-async def test_a_processor_is_left_to_other_requests_while_there_are_many(monkeypatch, others, at_once):
-    clock, answered = [0.0], [0]
+@pytest.mark.parametrize(("other_requests", "concurrency"), [(0, 2), (1_000_000, 1)])
+async def test_pool_leaves_a_core_free_while_other_requests_are_frequent(monkeypatch, other_requests, concurrency):
+    clock, handled = [0.0], [0]
     monkeypatch.setattr(time, "monotonic", lambda: clock[0])
-    pool = ThreadPool("login", 2, lambda: answered[0])
-    clock[0], answered[0] = 1.0, others
-    begun, release = [threading.Event(), threading.Event()], threading.Event()
+    pool = ThreadPool("login", 2, lambda: handled[0])
+    clock[0], handled[0] = 1.0, other_requests
+    started, release = [threading.Event(), threading.Event()], threading.Event()
 
     def work(number: int) -> int:
-        begun[number].set()
+        started[number].set()
         release.wait()
-        return sum(event.is_set() for event in begun)
+        return sum(event.is_set() for event in started)
 
     first = asyncio.ensure_future(pool.run(work, 0))
-    assert await asyncio.to_thread(begun[0].wait, 20)
+    assert await asyncio.to_thread(started[0].wait, 20)
     second = asyncio.ensure_future(pool.run(work, 1))
-    if at_once == 2:
-        assert await asyncio.to_thread(begun[1].wait, 20)
+    if concurrency == 2:
+        assert await asyncio.to_thread(started[1].wait, 20)
     release.set()
-    assert await first == at_once
+    assert await first == concurrency
     assert await second == 2
     pool.stop()

@@ -14,7 +14,7 @@ async def node():
         yield node
 
 
-async def test_a_client_can_tell_an_invalid_token_from_a_missing_permission(node):
+async def test_invalid_token_and_missing_permission_have_distinct_messages(node):
     token = await node.token("default")
     assert "invalid token" not in (await node.expect_error("read", "sys/mounts", token)).messages[0]
     assert (await node.expect_error("read", "sys/mounts", "")).messages == ("permission denied",)

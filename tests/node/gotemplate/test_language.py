@@ -42,7 +42,7 @@ def test_a_quoted_string_is_a_literal_of_itself(text):
 
 
 @given(st.floats(allow_nan=False, allow_infinity=False))
-def test_a_printed_float_reads_back(number):
+def test_formatted_float_round_trips(number):
     assert float(format_float(number)) == float(format_float(number, range(-400, 400))) == number
 
 
@@ -72,6 +72,6 @@ def test_an_error_shows_literals_but_no_computed_value():
 
 
 @pytest.mark.parametrize("text", ["{{" + " " * 500_000, '{{"' + "a" * 500_000, "{{/*" + "*" * 500_000], ids=len)
-def test_an_unfinished_action_is_read_once(text):
+def test_unclosed_action_is_rejected_in_linear_time(text):
     with pytest.raises(TemplateError, match=r"unclosed|unterminated"):
         render(text)

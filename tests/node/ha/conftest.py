@@ -1,4 +1,4 @@
-"""A barrier over a store in memory, unsealed."""
+"""An unsealed in-memory store."""
 
 import pytest
 
@@ -9,9 +9,9 @@ ROOT_KEY = bytes(range(32))
 
 @pytest.fixture
 async def store():
-    opened = open_store(None)
-    await opened.start()
-    await opened.barrier.keyring.initialize(ROOT_KEY)
-    opened.barrier.unseal(ROOT_KEY)
-    yield opened
-    await opened.close()
+    local_store = open_store(None)
+    await local_store.start()
+    await local_store.barrier.keyring.initialize(ROOT_KEY)
+    local_store.barrier.unseal(ROOT_KEY)
+    yield local_store
+    await local_store.close()

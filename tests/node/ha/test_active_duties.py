@@ -1,4 +1,4 @@
-"""Duties begin and end with leadership, whatever fails between."""
+"""Duties start and stop with leadership, even when they fail."""
 
 import asyncio
 
@@ -50,7 +50,7 @@ class DutiesHarness:
                 await asyncio.sleep(0.001)
 
 
-async def test_duties_have_begun_when_an_active_node_was_started() -> None:
+async def test_duties_are_running_when_start_returns_on_an_active_node() -> None:
     harness = DutiesHarness(LeadershipState.ACTIVE)
     await harness.activity.start()
     assert harness.events == ["begin"]
@@ -60,7 +60,7 @@ async def test_duties_have_begun_when_an_active_node_was_started() -> None:
     await harness.activity.stop()
 
 
-async def test_a_start_tells_what_failed() -> None:
+async def test_start_propagates_a_failure_of_the_duties() -> None:
     harness = DutiesHarness(LeadershipState.ACTIVE)
     harness.failures = [ValueError("broken")]
     with pytest.raises(ValueError, match="broken"):
@@ -87,19 +87,19 @@ async def test_duties_follow_leadership() -> None:
     assert harness.events[-1] == "end"
 
 
-async def test_a_lost_leader_waits_for_what_the_log_says(monkeypatch) -> None:
+async def test_duties_are_retried_after_not_active_while_the_log_is_still_active(monkeypatch) -> None:
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
     harness = DutiesHarness()
     harness.failures = [NotActive("lost")]
     await harness.activity.start()
     harness.log.become(LeadershipState.ACTIVE)
-    await harness.until("begin", "end", "begin")  # still said to be active: tried again
+    await harness.until("begin", "end", "begin")  # the log still reports active, so they are retried
     assert harness.activity.is_on_duty
     await harness.activity.stop()
 
 
 async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
-    """As after a restored snapshot with other keys: nobody has to do anything about it."""
+    """This happens after the restore of a snapshot with other keys, and needs no operator action."""
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
     harness = DutiesHarness()
     harness.failures = [BarrierSealed("the barrier is sealed")]
@@ -108,10 +108,10 @@ async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
         harness.log.become(LeadershipState.ACTIVE)
         await harness.until("begin", "end", "begin")
         await harness.activity.stop()
-    assert "error" not in {each["log_level"] for each in logs}
+    assert "error" not in {entry["log_level"] for entry in logs}
 
 
-async def test_stopping_in_the_middle_ends_what_was_begun() -> None:
+async def test_stop_during_startup_ends_the_duties() -> None:
     harness = DutiesHarness()
     harness.gate.clear()
     await harness.activity.start()
@@ -121,7 +121,7 @@ async def test_stopping_in_the_middle_ends_what_was_begun() -> None:
     assert harness.events == ["begin", "end"]
 
 
-async def test_it_can_be_started_again() -> None:
+async def test_duties_can_be_restarted() -> None:
     harness = DutiesHarness(LeadershipState.ACTIVE)
     for _ in range(3):
         await harness.activity.start()
@@ -129,15 +129,15 @@ async def test_it_can_be_started_again() -> None:
     assert harness.events == ["begin", "end"] * 3
 
 
-@pytest.mark.parametrize("turns", range(6))
-async def test_it_ends_even_if_something_changes_at_that_very_moment(turns: int) -> None:
+@pytest.mark.parametrize("loop_iterations", range(6))
+async def test_stop_completes_during_a_concurrent_state_change(loop_iterations: int) -> None:
     harness = DutiesHarness()
     await harness.activity.start()
     harness.failures = [NotActive("not any more")]
     harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin", "end")
     harness.activity._changed.set()
-    for _ in range(turns):
+    for _ in range(loop_iterations):
         await asyncio.sleep(0)
     async with asyncio.timeout(60):
         await harness.activity.stop()

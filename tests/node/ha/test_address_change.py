@@ -1,4 +1,4 @@
-"""A member that tells another address than the one under which the others know it."""
+"""A member that reports an address other than the one in the cluster's membership."""
 
 from typing import Any
 
@@ -19,14 +19,14 @@ NOWHERE: Any = None
 
 @pytest.fixture
 async def cluster(tmp_path):
-    """A cluster of one node that has a record of another."""
+    """Yield a single-voter cluster with one learner."""
     store = open_raft_store(tmp_path, RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1"))
-    facts = ClusterNodeInfo("n0", "https://127.0.0.1:2", "https://127.0.0.1:1", "1")
+    node_info = ClusterNodeInfo("n0", "https://127.0.0.1:2", "https://127.0.0.1:1", "1")
     gateway_hooks = GatewayHooks(
         run=NOWHERE, select_node=NOWHERE, is_replayable=NOWHERE, cluster_id=str, wait_for_foreign_index=NOWHERE
     )
     hooks = CoreHooks(gateway=gateway_hooks, seal_facts=NOWHERE, origin=NOWHERE, observer=NOWHERE, now=lambda: 1.0)
-    cluster = RaftCluster(store, facts, hooks, events=NOWHERE, autopilot_seconds=1.0)
+    cluster = RaftCluster(store, node_info, hooks, events=NOWHERE, autopilot_seconds=1.0)
     await cluster.bootstrap()
     await store.barrier.keyring.initialize(ROOT_KEY)
     store.barrier.unseal(ROOT_KEY)
@@ -37,33 +37,36 @@ async def cluster(tmp_path):
     await store.close()
 
 
-async def test_the_members_follow_also_if_they_could_not_change_the_first_time(cluster) -> None:
-    """Its record was written then, by this node or the last active one, so that the address is no news any more."""
-    told = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1")
-    await cluster.roster.store_record("n1", told)
-    await cluster.store_node_record("n1", told)
+async def test_membership_address_is_updated_even_if_the_record_is_unchanged(cluster) -> None:
+    """An earlier attempt, by this or the previous active node, stored the record but failed to change the membership."""
+    record = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1")
+    await cluster.roster.store_record("n1", record)
+    await cluster.store_node_record("n1", record)
     assert cluster.log.members.learners == {"n1": "127.0.0.1:5"}
 
 
-async def test_nobody_moves_to_where_another_member_is(cluster) -> None:
-    """Two machines with one configuration: the others would take one for the other."""
-    told = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:1", "1")
-    await cluster.store_node_record("n1", told)
+async def test_member_cannot_take_the_address_of_the_active_node(cluster) -> None:
+    """Two machines with the same configuration must not be mistaken for each other."""
+    record = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:1", "1")
+    await cluster.store_node_record("n1", record)
     assert cluster.log.members.addresses == {"n0": "127.0.0.1:1", "n1": "127.0.0.1:3"}
     assert cluster.roster.find("n1").cluster_address == ""
 
 
-async def test_a_member_may_move_to_where_another_one_was(cluster) -> None:
+async def test_member_can_take_the_former_address_of_another_member(cluster) -> None:
     await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
     await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
     assert cluster.log.members.learners == {"n1": "127.0.0.1:6", "n2": "127.0.0.1:6"}
 
 
-def test_shared_addresses_are_named() -> None:
-    own = build_own_record("https://a", "https://b", "1")
+def test_address_conflicts_are_reported() -> None:
+    own_record = build_own_record("https://a", "https://b", "1")
     others = {
         "n1": build_own_record("https://a", "https://c", "1"),
         "n2": build_own_record("https://d", "https://b", "1"),
     }
-    assert find_address_conflicts(own, others) == [("api_addr", "https://a", "n1"), ("cluster_addr", "https://b", "n2")]
+    assert find_address_conflicts(own_record, others) == [
+        ("api_addr", "https://a", "n1"),
+        ("cluster_addr", "https://b", "n2"),
+    ]
     assert find_address_conflicts(build_own_record("", "", "1"), {"n1": build_own_record("", "", "1")}) == []

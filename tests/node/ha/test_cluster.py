@@ -1,4 +1,4 @@
-"""A cluster of real processes, seen by its clients: every node answers, and none of them from old data."""
+"""A cluster of real processes, from the client's view: every node serves requests, and none returns stale data."""
 
 import base64
 import concurrent.futures
@@ -14,40 +14,40 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory):
-    """Three nodes for tests that leave them as they were."""
+    """Yield a three-node cluster for tests that do not change its membership or leader."""
     with running_cluster(tmp_path_factory.mktemp("cluster"), environment=PATIENT) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         yield cluster
 
 
-def write(cluster: Cluster, node, path: str, value: object, **more):
-    return cluster.root(node, "POST", f"secret/data/{path}", {"data": {"value": value}}, **more)
+def write(cluster: Cluster, node, path: str, value: object, **options):
+    return cluster.root(node, "POST", f"secret/data/{path}", {"data": {"value": value}}, **options)
 
 
-def read(cluster: Cluster, node, path: str, **more):
-    return cluster.root(node, "GET", f"secret/data/{path}", **more).data["data"]["value"]
+def read(cluster: Cluster, node, path: str, **options):
+    return cluster.root(node, "GET", f"secret/data/{path}", **options).data["data"]["value"]
 
 
-def test_a_write_through_any_node_is_read_at_once_through_every_node(shared: Cluster) -> None:
+def test_write_through_any_node_is_immediately_readable_on_every_node(shared: Cluster) -> None:
     for number, writer in enumerate([*shared] * 3):
         write(shared, writer, "turn", number)
         assert [read(shared, reader, "turn") for reader in shared] == [number] * 3
 
 
-def knows_all(cluster: Cluster, node) -> bool:
+def lists_all_nodes(cluster: Cluster, node) -> bool:
     return len(cluster.root(node, "GET", "sys/ha-status").data["nodes"]) == len([*cluster])
 
 
-def test_one_is_active_and_all_say_who(shared: Cluster) -> None:
+def test_all_nodes_report_the_same_single_active_node(shared: Cluster) -> None:
     leader = shared.leader()
-    shared.wait(lambda: all(knows_all(shared, node) for node in shared), "each standby has told of itself")
+    shared.wait(lambda: all(lists_all_nodes(shared, node) for node in shared), "each standby has told of itself")
     assert sorted(shared.health(node) for node in shared) == [200, 429, 429]
     for node in shared:
-        told = node.request("GET", "sys/leader").body
-        assert told["leader_address"] == leader.address
-        assert told["leader_cluster_address"] == f"https://127.0.0.1:{leader.cluster_port}"
-        assert told["is_self"] is (node is leader)
-        assert told["ha_enabled"] is True
+        leader_status = node.request("GET", "sys/leader").body
+        assert leader_status["leader_address"] == leader.address
+        assert leader_status["leader_cluster_address"] == f"https://127.0.0.1:{leader.cluster_port}"
+        assert leader_status["is_self"] is (node is leader)
+        assert leader_status["ha_enabled"] is True
         health = node.request("GET", "sys/health?standbyok=true")
         assert health.status == 200
         assert health.body["standby"] is (node is not leader)
@@ -61,7 +61,7 @@ def test_one_is_active_and_all_say_who(shared: Cluster) -> None:
     }
 
 
-def test_a_revoked_token_is_refused_everywhere_from_that_moment(shared: Cluster) -> None:
+def test_revoked_token_is_rejected_immediately_on_every_node(shared: Cluster) -> None:
     nodes = [*shared]
     for number in range(6):
         revoker = nodes[number % 3]
@@ -73,7 +73,7 @@ def test_a_revoked_token_is_refused_everywhere_from_that_moment(shared: Cluster)
         assert [node.request("GET", "auth/token/lookup-self", token=token).status for node in nodes] == [403] * 3
 
 
-def test_a_changed_policy_counts_everywhere_from_that_moment(shared: Cluster) -> None:
+def test_policy_change_applies_immediately_on_every_node(shared: Cluster) -> None:
     nodes = [*shared]
     rule = 'path "secret/data/policy" { capabilities = ["%s"] }'
     write(shared, nodes[0], "policy", 1)
@@ -97,11 +97,11 @@ def test_logins_and_limited_tokens_work_through_a_standby(shared: Cluster) -> No
     assert standby.request("GET", "auth/token/lookup-self", token=login.body["auth"]["client_token"]).status == 200
     body = {"policies": ["default"], "num_uses": 3}
     token = shared.root(standby, "POST", "auth/token/create", body).body["auth"]["client_token"]
-    asked = [node.request("GET", "auth/token/lookup-self", token=token).status for node in [*shared, standby]]
-    assert asked == [200, 200, 200, 403]
+    statuses = [node.request("GET", "auth/token/lookup-self", token=token).status for node in [*shared, standby]]
+    assert statuses == [200, 200, 200, 403]
 
 
-def test_identity_counts_everywhere_from_that_moment(shared: Cluster) -> None:
+def test_group_membership_change_applies_immediately_on_every_node(shared: Cluster) -> None:
     nodes, leader = [*shared], shared.leader()
     shared.root(leader, "POST", "sys/auth/people", {"type": "userpass"})
     shared.root(leader, "POST", "auth/people/users/ann", {"password": "pw"})
@@ -110,42 +110,42 @@ def test_identity_counts_everywhere_from_that_moment(shared: Cluster) -> None:
     rule = 'path "secret/data/group" { capabilities = ["read"] }'
     shared.root(leader, "POST", "sys/policies/acl/members", {"policy": rule})
 
-    def statuses() -> list[int | None]:
+    def read_statuses() -> list[int | None]:
         return [node.request("GET", "secret/data/group", token=auth["client_token"]).status for node in nodes]
 
     for number in range(3):
         for members, expected in (([auth["entity_id"]], 200), ([], 403)):
-            changed = {"policies": ["members"], "member_entity_ids": members}
-            shared.root(nodes[number], "POST", "identity/group/name/g", changed)
-            assert statuses() == [expected] * 3
+            group = {"policies": ["members"], "member_entity_ids": members}
+            shared.root(nodes[number], "POST", "identity/group/name/g", group)
+            assert read_statuses() == [expected] * 3
 
 
-def test_a_second_factor_is_shown_to_any_node_once(shared: Cluster) -> None:
+def test_totp_passcode_is_accepted_once_across_all_nodes(shared: Cluster) -> None:
     nodes, leader = [*shared], shared.leader()
     shared.root(leader, "POST", "sys/auth/guarded", {"type": "userpass"})
     accessor = shared.root(leader, "GET", "sys/auth").data["guarded/"]["accessor"]
     shared.root(leader, "POST", "auth/guarded/users/ann", {"password": "pw"})
     entity = leader.request("POST", "auth/guarded/login/ann", {"password": "pw"}).body["auth"]["entity_id"]
     method = shared.root(leader, "POST", "identity/mfa/method/totp", {"issuer": "x", "period": 3600}).data["method_id"]
-    both = {"method_id": method, "entity_id": entity}
-    made = shared.root(nodes[1], "POST", "identity/mfa/method/totp/admin-generate", both)
-    passcode = Authenticator(made.data["url"], time.time).passcode()
-    enforced = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
-    shared.root(nodes[2], "POST", "identity/mfa/login-enforcement/guarded", enforced)
-    answers = []
+    enrollment = {"method_id": method, "entity_id": entity}
+    generated = shared.root(nodes[1], "POST", "identity/mfa/method/totp/admin-generate", enrollment)
+    passcode = Authenticator(generated.data["url"], time.time).passcode()
+    enforcement = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
+    shared.root(nodes[2], "POST", "identity/mfa/login-enforcement/guarded", enforcement)
+    statuses = []
     for first, second in ((0, 1), (1, 2), (2, 0)):
         auth = nodes[first].request("POST", "auth/guarded/login/ann", {"password": "pw"}).body["auth"]
-        shown = {"mfa_request_id": auth["mfa_requirement"]["mfa_request_id"], "mfa_payload": {method: [passcode]}}
-        answers.append(nodes[second].request("POST", "sys/mfa/validate", shown).status)
-    assert answers == [200, 403, 403]
+        validation = {"mfa_request_id": auth["mfa_requirement"]["mfa_request_id"], "mfa_payload": {method: [passcode]}}
+        statuses.append(nodes[second].request("POST", "sys/mfa/validate", validation).status)
+    assert statuses == [200, 403, 403]
 
 
 def test_wrapping_and_cubbyholes_work_through_any_node(shared: Cluster) -> None:
     nodes = [*shared]
     write(shared, nodes[0], "wrapped", "inside")
     for wrapper, unwrapper in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
-        answer = shared.root(wrapper, "GET", "secret/data/wrapped", headers={"X-Vault-Wrap-TTL": "60"})
-        token = answer.body["wrap_info"]["token"]
+        response = shared.root(wrapper, "GET", "secret/data/wrapped", headers={"X-Vault-Wrap-TTL": "60"})
+        token = response.body["wrap_info"]["token"]
         assert unwrapper.request("POST", "sys/wrapping/lookup", {"token": token}).status == 200
         inner = unwrapper.request("POST", "sys/wrapping/unwrap", token=token)
         assert inner.data["data"]["value"] == "inside"
@@ -154,18 +154,18 @@ def test_wrapping_and_cubbyholes_work_through_any_node(shared: Cluster) -> None:
         assert shared.root(unwrapper, "GET", "cubbyhole/mine").data == {"a": wrapper.name}
 
 
-def test_a_client_that_wants_no_forwarding_is_redirected(shared: Cluster) -> None:
+def test_client_that_disables_forwarding_is_redirected(shared: Cluster) -> None:
     leader, standby = shared.leader(), shared.standbys()[0]
-    wish = {"X-Vault-No-Request-Forwarding": "1"}
-    answer = standby.request("POST", "secret/data/direct?x=1", {"data": {"value": 1}}, shared.token, wish)
-    assert answer.status == 307
-    assert answer.headers["Location"] == f"{leader.address}/v1/secret/data/direct?x=1"
+    no_forwarding = {"X-Vault-No-Request-Forwarding": "1"}
+    response = standby.request("POST", "secret/data/direct?x=1", {"data": {"value": 1}}, shared.token, no_forwarding)
+    assert response.status == 307
+    assert response.headers["Location"] == f"{leader.address}/v1/secret/data/direct?x=1"
     assert leader.request("GET", "secret/data/direct", token=shared.token).status == 404
-    write(shared, leader, "direct", 2, headers=wish)
-    assert read(shared, standby, "direct", headers=wish) == 2  # a read it can answer itself
+    write(shared, leader, "direct", 2, headers=no_forwarding)
+    assert read(shared, standby, "direct", headers=no_forwarding) == 2  # a standby serves reads itself
 
 
-def test_what_a_write_was_told_can_be_asked_for(shared: Cluster) -> None:
+def test_index_header_of_a_write_can_be_required_on_any_node(shared: Cluster) -> None:
     leader, standby = shared.leader(), shared.standbys()[0]
     for writer in (leader, standby):
         index = write(shared, writer, "indexed", writer.name).headers["X-Vault-Index"]
@@ -176,16 +176,20 @@ def test_what_a_write_was_told_can_be_asked_for(shared: Cluster) -> None:
     state = f"v1:{cluster_id}:{int(number) + 100_000}:0"
     import zlib
 
-    beyond = base64.b64encode(f"{state}:{zlib.crc32(state.encode()):08x}".encode()).decode()
-    late = standby.request("GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": beyond})
-    assert late.status == 412
+    future_index = base64.b64encode(f"{state}:{zlib.crc32(state.encode()):08x}".encode()).decode()
+    response = standby.request(
+        "GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": future_index}
+    )
+    assert response.status == 412
     for value in ("x", "", "djE6", base64.b64encode(b"v1:a:b:c:d").decode(), "9" * 2000):
-        bad = standby.request("GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": value})
-        assert bad.status == 400, value
+        invalid_response = standby.request(
+            "GET", "secret/data/indexed", token=shared.token, headers={"X-Vault-Index": value}
+        )
+        assert invalid_response.status == 400, value
     assert "X-Vault-Index" not in shared.root(standby, "GET", "secret/data/indexed").headers
 
 
-def test_refusals_come_back_as_the_active_node_gave_them(shared: Cluster) -> None:
+def test_forwarded_errors_match_those_of_the_active_node(shared: Cluster) -> None:
     leader, standby = shared.leader(), shared.standbys()[0]
     cases = [
         ("POST", "secret/data/x", None, shared.token),
@@ -198,24 +202,24 @@ def test_refusals_come_back_as_the_active_node_gave_them(shared: Cluster) -> Non
         ("GET", "sys/nothing", None, shared.token),
     ]
     for method, path, body, token in cases:
-        answers = [node.request(method, path, body, token) for node in (leader, standby)]
-        assert answers[0].status == answers[1].status >= 400, path
-        assert answers[0].body == answers[1].body, path
+        responses = [node.request(method, path, body, token) for node in (leader, standby)]
+        assert responses[0].status == responses[1].status >= 400, path
+        assert responses[0].body == responses[1].body, path
 
 
-def test_check_and_set_through_standbys_lets_exactly_one_through(shared: Cluster) -> None:
+def test_concurrent_check_and_set_through_standbys_has_one_winner(shared: Cluster) -> None:
     nodes = [*shared]
     write(shared, nodes[0], "cas", 0)
     for version in range(1, 4):
         body = {"data": {"value": version}, "options": {"cas": version}}
         with concurrent.futures.ThreadPoolExecutor(9) as pool:
-            asked = [pool.submit(node.request, "POST", "secret/data/cas", body, shared.token) for node in nodes * 3]
-            statuses = sorted(each.result().status for each in asked)
+            futures = [pool.submit(node.request, "POST", "secret/data/cas", body, shared.token) for node in nodes * 3]
+            statuses = sorted(future.result().status for future in futures)
         assert statuses == [200] + [400] * 8
         assert [read(shared, node, "cas") for node in nodes] == [version] * 3
 
 
-def test_what_is_about_one_node_is_not_forwarded(shared: Cluster) -> None:
+def test_node_local_paths_are_not_forwarded(shared: Cluster) -> None:
     for node in shared:
         metrics = shared.root(node, "GET", "sys/metrics").body
         gauges = {gauge["Name"].rpartition(".")[2]: gauge["Value"] for gauge in metrics["Gauges"]}
@@ -225,17 +229,17 @@ def test_what_is_about_one_node_is_not_forwarded(shared: Cluster) -> None:
         assert sanitized["api_addr"] == node.address
 
 
-def test_every_node_may_hold_a_ceremony_of_the_active_one(shared: Cluster) -> None:
+def test_root_generation_is_forwarded_from_any_node(shared: Cluster) -> None:
     standby = shared.standbys()[0]
-    begun = standby.request("PUT", "sys/generate-root/attempt", {})
-    assert begun.status == 200
+    started = standby.request("PUT", "sys/generate-root/attempt", {})
+    assert started.status == 200
     for node in shared:
-        assert node.request("GET", "sys/generate-root/attempt").body["nonce"] == begun.body["nonce"]
+        assert node.request("GET", "sys/generate-root/attempt").body["nonce"] == started.body["nonce"]
     assert standby.request("DELETE", "sys/generate-root/attempt").status == 204
     assert shared.leader().request("GET", "sys/generate-root/attempt").body["started"] is False
 
 
-def test_the_private_key_of_the_cluster_is_out_of_reach(tmp_path) -> None:
+def test_cluster_ca_key_and_root_key_are_not_readable_through_sys_raw(tmp_path) -> None:
     with running_cluster(tmp_path, 1, extra="raw_storage_endpoint = true\n") as cluster:
         node = cluster["n0"]
         listed = cluster.root(node, "GET", "sys/raw/core?list=true").data["keys"]
@@ -244,10 +248,10 @@ def test_the_private_key_of_the_cluster_is_out_of_reach(tmp_path) -> None:
         assert node.request("GET", "sys/raw/core/keyring/root-key", token=cluster.token).status == 400
 
 
-# --- life
+# --- failover and membership
 
 
-def test_the_leader_dies_and_nothing_that_was_acknowledged_is_lost(tmp_path) -> None:
+def test_leader_crash_loses_no_acknowledged_write(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         for number in range(20):
@@ -263,7 +267,7 @@ def test_the_leader_dies_and_nothing_that_was_acknowledged_is_lost(tmp_path) -> 
         cluster.wait(lambda: cluster.health(dead) == 429, "the dead node is back")
         assert read(cluster, dead, "after") == "x"
         assert len(cluster.voters()) == 3
-        # One that stands still has a request and does not know it: the next leader carries it out, and nobody again.
+        # A paused leader has an unread request. The next leader executes it, and the paused one must not repeat it.
         leader, standby = cluster.leader(), cluster.standbys()[0]
         cluster.pause(leader)
         write(cluster, standby, "once", "x")
@@ -273,24 +277,26 @@ def test_the_leader_dies_and_nothing_that_was_acknowledged_is_lost(tmp_path) -> 
             assert cluster.root(node, "GET", "secret/data/once").data["metadata"]["version"] == 1
 
 
-def test_a_node_without_a_majority_answers_nothing(tmp_path) -> None:
+def test_node_without_a_quorum_serves_no_request(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.root(cluster["n0"], "POST", "secret/a", {"x": "1"})
         for node in cluster.standbys():
             cluster.kill(node)
-        alone = cluster.running()[0]
-        cluster.wait(lambda: cluster.health(alone) in {429, 503}, "the leader has stepped down")
-        answer = alone.request("GET", "secret/a", token=cluster.token)
-        assert answer.status == 503
-        assert "majority" in answer.body["errors"][0]
-        answer = alone.request("POST", "secret/a", {"x": "2"}, cluster.token)
-        assert answer.status == 503
+        survivor = cluster.running()[0]
+        cluster.wait(lambda: cluster.health(survivor) in {429, 503}, "the leader has stepped down")
+        response = survivor.request("GET", "secret/a", token=cluster.token)
+        assert response.status == 503
+        assert "majority" in response.body["errors"][0]
+        response = survivor.request("POST", "secret/a", {"x": "2"}, cluster.token)
+        assert response.status == 503
         cluster.start(next(node for node in cluster if not node.is_running))
-        cluster.wait(lambda: alone.request("GET", "secret/a", token=cluster.token).status == 200, "two of three answer")
+        cluster.wait(
+            lambda: survivor.request("GET", "secret/a", token=cluster.token).status == 200, "two of three answer"
+        )
 
 
-def test_step_down_seal_and_restart_hand_leadership_over(tmp_path) -> None:
+def test_step_down_seal_and_shutdown_transfer_leadership(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         first = cluster.leader()
@@ -312,12 +318,12 @@ def test_step_down_seal_and_restart_hand_leadership_over(tmp_path) -> None:
         assert read(cluster, second, "a") == 2
 
 
-def test_a_removed_node_stops_serving_and_comes_back_only_empty(tmp_path) -> None:
+def test_removed_node_stops_serving_and_rejoins_only_with_empty_storage(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         leader = cluster.leader()
         removed = cluster.standbys()[0]
-        nobody = cluster.root(removed, "POST", "sys/storage/raft/remove-peer", {"server_id": "nobody"})
-        assert "not a member" in nobody.headers["X-Strongroom-Warning"]
+        non_member_response = cluster.root(removed, "POST", "sys/storage/raft/remove-peer", {"server_id": "nobody"})
+        assert "not a member" in non_member_response.headers["X-Strongroom-Warning"]
         cluster.root(removed, "POST", "sys/storage/raft/remove-peer", {"server_id": removed.name})
         cluster.wait(lambda: cluster.health(removed) in {503, 530}, "the removed node is sealed")
         assert removed.request("GET", "sys/mounts", token=cluster.token).status == 503
@@ -327,8 +333,8 @@ def test_a_removed_node_stops_serving_and_comes_back_only_empty(tmp_path) -> Non
         cluster.wait(lambda: "removed from its cluster" in removed.log, "it says why")
         assert removed.request("GET", "sys/mounts", token=cluster.token).status == 503
         assert removed.request("GET", "sys/seal-status").body["removed_from_cluster"] is True
-        again = removed.request("POST", "sys/storage/raft/join", {"leader_api_addr": leader.address})
-        assert (again.status, "an empty storage directory" in again.body["errors"][0]) == (400, True)
+        join_response = removed.request("POST", "sys/storage/raft/join", {"leader_api_addr": leader.address})
+        assert (join_response.status, "an empty storage directory" in join_response.body["errors"][0]) == (400, True)
         assert "removed_from_cluster" not in leader.request("GET", "sys/seal-status").body
         cluster.stop(removed)
         import shutil
@@ -336,14 +342,14 @@ def test_a_removed_node_stops_serving_and_comes_back_only_empty(tmp_path) -> Non
         shutil.rmtree(removed.folder / "data")
         cluster.start(removed)
         cluster.wait(lambda: len(cluster.voters()) == 3, "it votes again")
-        # The active node, too: another one takes over first.
+        # Removing the active node transfers leadership first.
         cluster.root(leader, "POST", "sys/storage/raft/remove-peer", {"server_id": leader.name})
         assert cluster.leader() is not leader
         cluster.wait(lambda: cluster.health(leader) in {503, 530}, "the old leader is sealed")
         assert len(cluster.voters()) == 2
 
 
-def test_non_voters_and_demotion(tmp_path) -> None:
+def test_demoted_node_serves_reads_and_can_be_promoted(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         standby = cluster.standbys()[0]
         cluster.root(standby, "POST", "sys/storage/raft/demote", {"server_id": standby.name})
@@ -358,8 +364,8 @@ def test_non_voters_and_demotion(tmp_path) -> None:
         assert standby.request("POST", "sys/storage/raft/remove-peer", {}, cluster.token).status == 400
 
 
-def test_a_learner_that_comes_back_empty_is_caught_up(tmp_path) -> None:
-    """What it acknowledged before is not taken for what it has now."""
+def test_learner_that_restarts_empty_catches_up(tmp_path) -> None:
+    """Its earlier acknowledgements must not count for its empty log."""
     with running_cluster(tmp_path) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         standby = cluster.standbys()[0]
@@ -373,8 +379,8 @@ def test_a_learner_that_comes_back_empty_is_caught_up(tmp_path) -> None:
         assert read(cluster, standby, "a") == 19
 
 
-def test_a_node_that_comes_back_passes_through_the_time_when_it_was_removed(tmp_path) -> None:
-    """The log that it reads names it, then does not for long, then does again."""
+def test_rejoined_node_replays_its_own_removal_without_stopping(tmp_path) -> None:
+    """The replayed log includes the node, then excludes it for many entries, then includes it again."""
     with running_cluster(tmp_path) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         removed, leader = cluster.standbys()[0], cluster.leader()
@@ -384,25 +390,24 @@ def test_a_node_that_comes_back_passes_through_the_time_when_it_was_removed(tmp_
         cluster.wipe(removed)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             written = pool.map(lambda _: write(cluster, leader, "a", "x" * 20000), range(2000))
-            assert {answer.data["version"] for answer in written} == set(range(1, 2001))
+            assert {response.data["version"] for response in written} == set(range(1, 2001))
         write(cluster, leader, "a", "last")
         cluster.start(removed)
         cluster.wait(lambda: cluster.health(removed) in {200, 429}, "it is let in again")
         assert read(cluster, removed, "a") == "last"
 
 
-def test_a_cluster_that_is_unsealed_by_shares(tmp_path) -> None:
-    """Join, rekey while all are unsealed, and a new node afterwards."""
+def test_shamir_cluster_rekeys_and_admits_a_node_only_with_the_new_shares(tmp_path) -> None:
     with running_cluster(tmp_path, 3, SHAMIR) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         write(cluster, cluster["n2"], "a", 1)
-        begun = cluster["n1"].request("PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
+        started = cluster["n1"].request("PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
         for share in cluster.shares[:2]:
-            done = cluster["n2"].request("PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}).body
-        assert done["complete"] is True
-        old, cluster.shares = cluster.shares, done["keys_base64"]
+            result = cluster["n2"].request("PUT", "sys/rekey/update", {"key": share, "nonce": started["nonce"]}).body
+        assert result["complete"] is True
+        old, cluster.shares = cluster.shares, result["keys_base64"]
         cluster.root(cluster["n1"], "PUT", "sys/rotate")
-        cluster.root(cluster["n1"], "PUT", "sys/step-down")  # whoever takes over has the new keys
+        cluster.root(cluster["n1"], "PUT", "sys/step-down")  # the next active node must have the new keys
         write(cluster, cluster["n2"], "a", 2)
         assert [read(cluster, node, "a") for node in cluster] == [2, 2, 2]
         new = cluster.add()
@@ -412,66 +417,69 @@ def test_a_cluster_that_is_unsealed_by_shares(tmp_path) -> None:
         assert (status["t"], status["n"], status["sealed"], status["initialized"]) == (2, 3, True, True)
         assert new.request("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1}).status == 400
         for share in old[:2]:
-            wrong = new.request("PUT", "sys/unseal", {"key": share})
-        assert wrong.status == 400
+            response = new.request("PUT", "sys/unseal", {"key": share})
+        assert response.status == 400
         assert new.name not in cluster.servers()
         cluster.unseal(new)
         cluster.wait(lambda: len(cluster.voters()) == 4, "it votes")
         assert read(cluster, new, "a") == 2
 
 
-def rekeyed(cluster: Cluster) -> None:
-    """Other shares, in the place of the old ones."""
-    begun = cluster.root(cluster.leader(), "PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
+def rekey(cluster: Cluster) -> None:
+    """Rekey the cluster and replace its stored shares."""
+    started = cluster.root(cluster.leader(), "PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
     for share in cluster.shares[:2]:
-        done = cluster.root(cluster.leader(), "PUT", "sys/rekey/update", {"key": share, "nonce": begun["nonce"]}).body
-    cluster.shares = done["keys_base64"]
+        result = cluster.root(
+            cluster.leader(), "PUT", "sys/rekey/update", {"key": share, "nonce": started["nonce"]}
+        ).body
+    cluster.shares = result["keys_base64"]
 
 
-def test_a_node_that_was_down_over_rekeys_and_rotations_comes_back(tmp_path) -> None:
-    """It opens its own copy with the shares of then, and is handed today's root key by the others."""
+def test_node_that_missed_rekeys_and_rotations_rejoins(tmp_path) -> None:
+    """It unseals its own store with the old shares, and receives the current root key from the other nodes."""
     with running_cluster(tmp_path, 3, SHAMIR) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
-        away, shares = cluster.standbys()[0], cluster.shares
-        cluster.stop(away)
+        offline, shares = cluster.standbys()[0], cluster.shares
+        cluster.stop(offline)
         for number in range(2):
-            rekeyed(cluster)
+            rekey(cluster)
             cluster.root(cluster.leader(), "PUT", "sys/rotate")
             write(cluster, cluster.leader(), "a", number)
-        told = cluster.root(cluster.leader(), "GET", "sys/storage/raft/authority").data
-        assert told["waiting_for"] == sorted(cluster.nodes)  # nobody may show what the one that is away cannot trust
-        cluster.start(away)
-        newest, cluster.shares = cluster.shares, shares
-        cluster.unseal(away)
-        cluster.shares = newest
-        cluster.wait(lambda: "root key received" in away.log, "it has been handed the root key")
-        assert read(cluster, away, "a") == 1
+        ca_status = cluster.root(cluster.leader(), "GET", "sys/storage/raft/authority").data
+        # no node may present a certificate that the offline node cannot trust
+        assert ca_status["waiting_for"] == sorted(cluster.nodes)
+        cluster.start(offline)
+        current_shares, cluster.shares = cluster.shares, shares
+        cluster.unseal(offline)
+        cluster.shares = current_shares
+        cluster.wait(lambda: "root key received" in offline.log, "it has been handed the root key")
+        assert read(cluster, offline, "a") == 1
         cluster.wait(
-            lambda: not cluster.root(away, "GET", "sys/storage/raft/authority").data["waiting_for"],
+            lambda: not cluster.root(offline, "GET", "sys/storage/raft/authority").data["waiting_for"],
             "all have another certificate",
         )
         cluster.root(cluster.leader(), "PUT", "sys/step-down")
-        write(cluster, away, "a", 2)
+        write(cluster, offline, "a", 2)
         assert [read(cluster, node, "a") for node in cluster] == [2, 2, 2]
 
 
-def test_a_member_that_is_started_at_another_address_is_followed(tmp_path) -> None:
+def test_membership_follows_a_node_restarted_at_another_address(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         moved = cluster.standbys()[0]
         cluster.stop(moved)
         moved.cluster_port = free_port()
         cluster.start(moved)
-        there = f"127.0.0.1:{moved.cluster_port}"
-        cluster.wait(lambda: cluster.servers()[moved.name]["address"] == there, "the others know where it is")
+        new_address = f"127.0.0.1:{moved.cluster_port}"
+        cluster.wait(lambda: cluster.servers()[moved.name]["address"] == new_address, "the others know where it is")
         cluster.wait(lambda: len(cluster.voters()) == 3, "it votes again")
 
 
-def test_a_node_that_missed_a_rekey_leads_when_the_one_that_made_it_dies(tmp_path) -> None:
+def test_node_that_missed_a_rekey_can_lead_after_the_leader_crashes(tmp_path) -> None:
     with running_cluster(tmp_path, 3, SHAMIR) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         leader, (missing, other) = cluster.leader(), cluster.standbys()
         cluster.pause(missing)
-        rekeyed(cluster)
+        rekey(cluster)
         write(cluster, leader, "a", 1)
         cluster.resume(missing)
         cluster.kill(leader)
@@ -482,7 +490,7 @@ def test_a_node_that_missed_a_rekey_leads_when_the_one_that_made_it_dies(tmp_pat
         assert [read(cluster, node, "a") for node in (missing, other)] == [3, 3]
 
 
-def test_joining_by_hand_and_what_is_refused(tmp_path) -> None:
+def test_manual_join_succeeds_and_invalid_joins_are_rejected(tmp_path) -> None:
     cluster = Cluster(tmp_path, 1)
     try:
         cluster.found()
@@ -491,27 +499,27 @@ def test_joining_by_hand_and_what_is_refused(tmp_path) -> None:
         for body in ({}, {"leader_api_addr": "ftp://x"}, {"auto_join": "provider=aws x=y"}, {"leader_api_addr": 7}):
             assert second.request("POST", "sys/storage/raft/join", body).status == 400, body
         dead = {"leader_api_addr": f"http://127.0.0.1:{second.cluster_port}"}
-        answer = second.request("POST", "sys/storage/raft/join", dead)
-        assert answer.status == 400
-        assert "failed to join raft cluster" in answer.body["errors"][0]
+        response = second.request("POST", "sys/storage/raft/join", dead)
+        assert response.status == 400
+        assert "failed to join raft cluster" in response.body["errors"][0]
         joined = second.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address, "non_voter": True})
         assert joined.body == {"joined": True}
         cluster.wait(lambda: cluster.health(second) == 429, "it is unsealed")
         assert cluster.servers()["n1"]["voter"] is False
-        again = second.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
-        assert again.body == {"joined": True}
-        # A stranger with another seal is told that, and comes no further.
-        stranger = Cluster(tmp_path / "other", 1)
-        cluster.nodes["stranger"] = node = stranger["n0"]
+        second_join = second.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
+        assert second_join.body == {"joined": True}
+        # A node with a different seal is rejected.
+        other_cluster = Cluster(tmp_path / "other", 1)
+        cluster.nodes["stranger"] = node = other_cluster["n0"]
         node.name = "stranger"
-        seal, cluster.seal = cluster.seal, stranger.seal
+        seal, cluster.seal = cluster.seal, other_cluster.seal
         cluster.start(node)
         cluster.seal = seal
-        refused = node.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
-        assert refused.status == 400
+        rejected = node.request("POST", "sys/storage/raft/join", {"leader_api_addr": first.address})
+        assert rejected.status == 400
         assert "stranger" not in cluster.servers()
-        bad = {"server_id": "x", "challenge": "AAAA", "answer": "AAAA", "cluster_addr": "127.0.0.1:1"}
-        assert first.request("POST", "sys/storage/raft/bootstrap/answer", bad).status == 400
+        invalid_proof = {"server_id": "x", "challenge": "AAAA", "answer": "AAAA", "cluster_addr": "127.0.0.1:1"}
+        assert first.request("POST", "sys/storage/raft/bootstrap/answer", invalid_proof).status == 400
         assert first.request("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "a b"}).status == 400
     finally:
         cluster.close()

@@ -1,4 +1,4 @@
-"""Where a request is answered, and that it is answered once, whatever the log does meanwhile."""
+"""The gateway chooses the node that handles a request, and runs the request at most once across leadership changes."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import CommitUnknown, LogBusy, LogFull, NotActive
 from strongroom_storage.write_future import WriteFuture
 
-GOOD = ForwardedResponse({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
+OK_RESPONSE = ForwardedResponse({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
 
 
 async def reject_foreign_index(foreign, _catch_up):
@@ -28,7 +28,7 @@ async def reject_foreign_index(foreign, _catch_up):
 
 
 class GatewayHarness:
-    """A gateway over a log, a pipeline and an active node that a test directs."""
+    """A gateway whose log, pipeline and active node the test controls."""
 
     def __init__(self, *, is_active: bool = False) -> None:
         self.active_term = 3 if is_active else 0
@@ -40,7 +40,7 @@ class GatewayHarness:
         self.era = 0
         self.events: list[str] = []
         self.where = Where.USUAL
-        self.run = self.answer
+        self.run = self.respond
         self.forward_results: list[object] = []
         self.address = "http://active:8200"
         self.on_pause = lambda: None
@@ -77,30 +77,30 @@ class GatewayHarness:
         self.events.append("run")
         return await self.run(request)
 
-    async def answer(self, request: Request) -> Response | None:
+    async def respond(self, request: Request) -> Response | None:
         return Response(data={"path": request.path})
 
     async def _forward(self, header, payload, seconds):
         self.events.append("forward")
         self.sent = decode_request(payload)
-        result = self.forward_results.pop(0) if self.forward_results else GOOD
+        result = self.forward_results.pop(0) if self.forward_results else OK_RESPONSE
         if isinstance(result, Exception):
             raise result
         return result
 
     async def request(self, operation: str = "read", /, *, wrap: float = 0.0, **headers: str):
-        given = CIMultiDictProxy(CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()}))
-        self.last_request = Request(Operation(operation), "secret/x", id="r", headers=given, wrap_ttl=wrap)
+        header_map = CIMultiDictProxy(CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()}))
+        self.last_request = Request(Operation(operation), "secret/x", id="r", headers=header_map, wrap_ttl=wrap)
         return await self.gateway.handle(self.last_request)
 
 
-def committing(index: int, result=None, error: Exception | None = None):
-    """A handler that commits and then returns or raises."""
+def build_committing_handler(index: int, result=None, error: Exception | None = None):
+    """Return a handler that commits a write, then returns `result` or raises `error`."""
 
     async def run(request: Request):
-        ticket = WriteFuture()
-        CURRENT_WRITES.get().track_write(ticket)
-        ticket.resolve(index)
+        write_future = WriteFuture()
+        CURRENT_WRITES.get().track_write(write_future)
+        write_future.resolve(index)
         if error is not None:
             raise error
         return result
@@ -108,7 +108,7 @@ def committing(index: int, result=None, error: Exception | None = None):
     return run
 
 
-def raising(error: Exception):
+def build_raising_handler(error: Exception):
     async def run(request: Request):
         raise error
 
@@ -116,21 +116,21 @@ def raising(error: Exception):
 
 
 @pytest.fixture(autouse=True)
-def _impatient(monkeypatch):
+def _shorten_leader_timeout(monkeypatch):
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.05)
 
 
 # --- on the active node
 
 
-async def test_a_read_is_answered_while_it_is_proved_that_nobody_else_is_active() -> None:
+async def test_read_runs_concurrently_with_the_leadership_confirmation() -> None:
     harness = GatewayHarness(is_active=True)
     await harness.request()
     assert harness.events == ["prove", "run"]
     assert harness.last_request.index == 0
 
 
-async def test_a_read_waits_for_what_others_may_see_already() -> None:
+async def test_read_waits_for_the_read_index_if_the_active_node_is_behind() -> None:
     harness = GatewayHarness(is_active=True)
     harness.is_behind = True
     await harness.request()
@@ -139,16 +139,16 @@ async def test_a_read_waits_for_what_others_may_see_already() -> None:
     assert harness.events[2:] == ["run", "prove"]
 
 
-async def test_a_refusal_for_want_of_space_waits_for_no_proof() -> None:
-    """The active node cannot prove anything while it has no space for what is committed."""
+async def test_full_disk_error_is_returned_without_a_leadership_confirmation() -> None:
+    """The active node cannot confirm its leadership while it has no space to apply committed entries."""
     harness = GatewayHarness(is_active=True)
-    harness.run = raising(LogFull("40 MiB must be free"))
+    harness.run = build_raising_handler(LogFull("40 MiB must be free"))
     with pytest.raises(LogFull):
         await harness.request("update")
     assert harness.events == ["run"]
 
 
-async def test_one_node_alone_needs_no_proof() -> None:
+async def test_single_node_needs_no_leadership_confirmation() -> None:
     harness = GatewayHarness(is_active=True)
     harness.confirm_leadership = lambda _term: None
     assert (await harness.request()).data == {"path": "secret/x"}
@@ -156,9 +156,9 @@ async def test_one_node_alone_needs_no_proof() -> None:
     assert harness.events == ["run", "run"]
 
 
-async def test_a_write_is_its_own_proof() -> None:
+async def test_committed_write_needs_no_leadership_confirmation() -> None:
     harness = GatewayHarness(is_active=True)
-    harness.run = committing(9)
+    harness.run = build_committing_handler(9)
     await harness.request("update")
     assert harness.events == ["run"]
     assert harness.last_request.index == 9
@@ -166,10 +166,10 @@ async def test_a_write_is_its_own_proof() -> None:
 
 
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
-async def test_a_write_that_wrote_nothing_is_confirmed(error) -> None:
+async def test_update_that_wrote_nothing_needs_a_leadership_confirmation(error) -> None:
     harness = GatewayHarness(is_active=True)
     if error is not None:
-        harness.run = raising(error)
+        harness.run = build_raising_handler(error)
         with pytest.raises(BadRequest):
             await harness.request("update")
     else:
@@ -179,10 +179,10 @@ async def test_a_write_that_wrote_nothing_is_confirmed(error) -> None:
 
 @pytest.mark.integration
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
-async def test_a_deposed_node_does_not_answer_from_what_it_knew(error) -> None:
+async def test_deposed_node_returns_no_stale_response(error) -> None:
     harness = GatewayHarness(is_active=True)
     harness.is_cut_off = True
-    harness.run = harness.answer if error is None else raising(error)
+    harness.run = harness.respond if error is None else build_raising_handler(error)
     with pytest.raises(Unavailable, match="majority"):
         await harness.request("update")
     with pytest.raises(Unavailable, match="majority"):
@@ -191,8 +191,8 @@ async def test_a_deposed_node_does_not_answer_from_what_it_knew(error) -> None:
 
 @pytest.mark.parametrize("operation", ["read", "update"])
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
-async def test_what_was_found_before_another_node_took_over_is_not_told_after_it(operation, error) -> None:
-    """Not even if this node, as a standby, has caught up by then: the answer was made of the older state."""
+async def test_response_computed_before_a_failover_is_discarded(operation, error) -> None:
+    """This holds even if the node has caught up as a standby by then, because the response came from the older state."""
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
@@ -203,20 +203,20 @@ async def test_what_was_found_before_another_node_took_over_is_not_told_after_it
             raise error
         return Response(data={"old": True})
 
-    def deposed() -> None:
+    def depose() -> None:
         harness.active_term, harness.is_cut_off = 0, False
 
-    harness.run, harness.on_pause = run, deposed
+    harness.run, harness.on_pause = run, depose
     harness.is_cut_off = operation == "read"
     if operation == "read":
         assert (await harness.request(operation)).data == {"old": False}
         assert harness.events[-2:] == ["read index", "run"]
-    else:  # nobody knows whether it did something that is no write
+    else:  # the update may have had a side effect outside the log
         with pytest.raises(Unavailable, match="retry it"):
             await harness.request(operation)
 
 
-async def test_a_node_alone_may_be_sealed_while_it_answers() -> None:
+async def test_single_node_can_be_sealed_during_a_request() -> None:
     harness = GatewayHarness(is_active=True)
     harness.confirm_leadership = lambda _term: None
 
@@ -230,7 +230,7 @@ async def test_a_node_alone_may_be_sealed_while_it_answers() -> None:
     assert harness.events == ["run"]
 
 
-async def test_what_made_another_node_active_is_not_done_again() -> None:
+async def test_step_down_is_not_repeated_on_the_new_active_node() -> None:
     harness = GatewayHarness(is_active=True)
 
     async def step_down(request):
@@ -242,34 +242,34 @@ async def test_what_made_another_node_active_is_not_done_again() -> None:
     assert harness.events == ["run"]
 
 
-async def test_a_refused_write_goes_to_the_next_active_node() -> None:
+async def test_rejected_write_is_forwarded_to_the_next_active_node() -> None:
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
-        ticket = WriteFuture()
-        CURRENT_WRITES.get().track_write(ticket)
-        ticket.fail(NotActive("lost"))
+        write_future = WriteFuture()
+        CURRENT_WRITES.get().track_write(write_future)
+        write_future.fail(NotActive("lost"))
         harness.active_term = 0
-        ticket.result()
+        write_future.result()
 
     harness.run = run
-    answer = await harness.request("update")
+    response = await harness.request("update")
     assert harness.events == ["run", "forward"]
-    assert answer.raw.body == b"{}"
+    assert response.raw.body == b"{}"
     assert harness.last_request.index == 7
 
 
-@pytest.mark.parametrize("fate", ["committed", "uncertain", "pending"])
-async def test_what_may_have_happened_is_never_sent_on(fate) -> None:
+@pytest.mark.parametrize("write_state", ["committed", "uncertain", "pending"])
+async def test_write_that_may_have_committed_is_never_forwarded(write_state) -> None:
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
-        ticket = WriteFuture()
-        CURRENT_WRITES.get().track_write(ticket)
-        if fate == "committed":
-            ticket.resolve(3)
-        elif fate == "uncertain":
-            ticket.fail(CommitUnknown("?"))
+        write_future = WriteFuture()
+        CURRENT_WRITES.get().track_write(write_future)
+        if write_state == "committed":
+            write_future.resolve(3)
+        elif write_state == "uncertain":
+            write_future.fail(CommitUnknown("?"))
         harness.active_term = 0
         raise NotActive("lost")
 
@@ -282,7 +282,7 @@ async def test_what_may_have_happened_is_never_sent_on(fate) -> None:
 # --- on a standby
 
 
-async def test_reads_are_answered_where_they_land() -> None:
+async def test_standby_serves_reads_locally() -> None:
     harness = GatewayHarness()
     for operation in ("read", "list", "scan", "help"):
         harness.events.clear()
@@ -290,12 +290,12 @@ async def test_reads_are_answered_where_they_land() -> None:
         assert harness.events == ["read index", "run"]
 
 
-async def test_everything_else_goes_to_the_active_node_once() -> None:
+async def test_standby_forwards_each_write_once() -> None:
     for operation in ("update", "create", "patch", "delete"):
         harness = GatewayHarness()
-        answer = await harness.request(operation)
+        response = await harness.request(operation)
         assert harness.events == ["forward"]
-        assert (answer.raw.status, answer.raw.content_type, answer.raw.headers) == (
+        assert (response.raw.status, response.raw.content_type, response.raw.headers) == (
             200,
             "application/json",
             {"X-More": "1"},
@@ -304,7 +304,7 @@ async def test_everything_else_goes_to_the_active_node_once() -> None:
     assert harness.gateway.forwarded == 1
 
 
-async def test_where_a_path_declares_it() -> None:
+async def test_path_declaration_selects_the_handling_node() -> None:
     harness = GatewayHarness()
     harness.where = Where.ANY
     await harness.request("update")
@@ -326,7 +326,7 @@ async def test_where_a_path_declares_it() -> None:
     assert harness.events == ["read index", "run"]
 
 
-async def test_what_is_about_this_node_needs_no_proof_afterwards() -> None:
+async def test_node_local_request_needs_no_leadership_confirmation() -> None:
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
@@ -338,42 +338,42 @@ async def test_what_is_about_this_node_needs_no_proof_afterwards() -> None:
     assert harness.events == ["run"]
 
 
-async def test_what_turns_out_to_write_is_sent_on_whole() -> None:
+async def test_read_that_needs_to_write_is_forwarded() -> None:
     harness = GatewayHarness()
-    harness.run = raising(NotActive("standby"))
+    harness.run = build_raising_handler(NotActive("standby"))
     await harness.request("read")
     assert harness.events == ["read index", "run", "forward"]
     assert harness.sent.path == "secret/x"
 
 
-async def test_wrapped_reads_and_those_that_ask_for_it_go_to_the_active_node() -> None:
-    for wishes in ({"wrap": 60.0}, {"X_Vault_Forward": "active-node"}):
+async def test_wrapped_reads_and_reads_with_the_forward_header_are_forwarded() -> None:
+    for options in ({"wrap": 60.0}, {"X_Vault_Forward": "active-node"}):
         harness = GatewayHarness()
-        await harness.request(**wishes)
+        await harness.request(**options)
         assert harness.events == ["forward"]
 
 
-async def test_a_refused_forward_is_tried_again_elsewhere() -> None:
+async def test_rejected_forward_is_retried() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardRejected("not active"), ForwardRejected("not active")]
     await harness.request("update")
     assert harness.events == ["forward"] * 3
 
 
-async def test_this_node_may_become_active_meanwhile() -> None:
+async def test_request_runs_locally_if_the_node_becomes_active_during_a_retry() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardRejected("nobody is")]
-    harness.run = committing(4)
+    harness.run = build_committing_handler(4)
 
-    def win() -> None:
+    def win_election() -> None:
         harness.active_term = 3
 
-    harness.on_pause = win
+    harness.on_pause = win_election
     await harness.request("update")
     assert harness.events == ["forward", "run"]
 
 
-async def test_an_unknown_fate_is_told_and_nothing_else_is_tried() -> None:
+async def test_unknown_forward_outcome_is_reported_and_not_retried() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardOutcomeUnknown("lost")]
     with pytest.raises(CommitUnknown):
@@ -383,33 +383,33 @@ async def test_an_unknown_fate_is_told_and_nothing_else_is_tried() -> None:
 
 
 @pytest.mark.integration
-async def test_clients_are_sent_to_a_node_that_cannot_be_reached_from_here() -> None:
+async def test_client_is_redirected_if_the_active_node_is_unreachable() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardRejected("cannot be reached")] * 1_000_000
-    with pytest.raises(RedirectToActive) as caught:
+    with pytest.raises(RedirectToActive) as raised:
         await harness.request("update")
-    assert caught.value.address == "http://active:8200"
+    assert raised.value.address == "http://active:8200"
     harness.address = ""
     with pytest.raises(Unavailable, match="no active"):
         await harness.request("update")
 
 
-async def test_who_wants_no_forwarding_is_sent_away_at_once_unless_it_can_be_answered() -> None:
+async def test_no_forwarding_header_redirects_writes_and_serves_reads() -> None:
     harness = GatewayHarness()
     with pytest.raises(RedirectToActive):
         await harness.request("update", X_Vault_No_Request_Forwarding="1")
     assert not harness.events
     await harness.request("read", X_Vault_No_Request_Forwarding="1")
     assert harness.events == ["read index", "run"]
-    harness.run = raising(NotActive("it writes"))
+    harness.run = build_raising_handler(NotActive("it writes"))
     with pytest.raises(RedirectToActive):
         await harness.request("read", X_Vault_No_Request_Forwarding="1")
 
 
-# --- an index that was seen
+# --- full disks and `X-Vault-Index`
 
 
-async def test_a_node_whose_disk_is_full_has_reads_answered_by_the_active_one() -> None:
+async def test_standby_with_a_full_disk_forwards_reads() -> None:
     harness = GatewayHarness()
     harness.is_blocked_by_full_disk = True
     assert (await harness.request("read")).raw.body == b"{}"
@@ -418,7 +418,7 @@ async def test_a_node_whose_disk_is_full_has_reads_answered_by_the_active_one() 
     assert (await harness.request("read")).data == {"path": "secret/x"}
 
 
-async def test_an_index_is_waited_for() -> None:
+async def test_required_index_is_awaited_forwarded_or_rejected() -> None:
     harness = GatewayHarness()
     harness.applied_index = 5
     await harness.request(**{INDEX_HEADER: format_index_header("c", 5)})
@@ -431,29 +431,29 @@ async def test_an_index_is_waited_for() -> None:
         await harness.request(**{INDEX_HEADER: format_index_header("other", 1)})
 
 
-# --- for other nodes
+# --- requests forwarded by other nodes
 
 
-async def test_what_another_node_sent_is_answered_here_or_refused() -> None:
+async def test_forwarded_request_is_handled_locally_or_rejected() -> None:
     harness = GatewayHarness(is_active=True)
-    harness.run = committing(8, Response(data={}))
+    harness.run = build_committing_handler(8, Response(data={}))
     request = Request(Operation.UPDATE, "x")
     assert (await harness.gateway.handle_forwarded(request)).data == {}
     assert request.index == 8
-    harness.run = raising(NotActive("lost"))
+    harness.run = build_raising_handler(NotActive("lost"))
     with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
-    harness.run = committing(9, error=NotActive("lost half-way"))
+    harness.run = build_committing_handler(9, error=NotActive("lost half-way"))
     with pytest.raises(CommitUnknown):
         await harness.gateway.handle_forwarded(request)
     harness.active_term = 0
     with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
-    assert "forward" not in harness.events  # never sent on twice
+    assert "forward" not in harness.events  # a request is never forwarded twice
 
 
-async def test_what_its_sender_can_find_is_written_in_one_lead_only() -> None:
-    """In a later one of this node it may have been sent to another one meanwhile."""
+async def test_traced_request_writes_only_in_the_term_that_its_sender_named() -> None:
+    """By a later term of this node, the sender may have resent the request to another node."""
     harness = GatewayHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")
     request.lead = harness.active_term - 1
@@ -464,26 +464,26 @@ async def test_what_its_sender_can_find_is_written_in_one_lead_only() -> None:
 
     async def run(request):
         changes = CURRENT_WRITES.get()
-        changes.record_visible_writes(settled)
+        changes.record_visible_writes(resolved)
         harness.active_term += 1
-        changes.record_visible_writes(settled)
+        changes.record_visible_writes(resolved)
 
-    settled = WriteFuture()
-    settled.resolve(1)
+    resolved = WriteFuture()
+    resolved.resolve(1)
     harness.run = run
     with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
     assert harness.events == ["run"]
 
 
-async def test_an_answer_that_cannot_be_read_is_none() -> None:
+async def test_malformed_forwarded_response_raises_unavailable() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardedResponse({}, b"")]
     with pytest.raises(Unavailable):
         await harness.request("update")
 
 
-async def test_things_that_are_no_requests_are_sent_until_somebody_takes_them() -> None:
+async def test_internal_message_is_retried_until_the_active_node_accepts_it() -> None:
     harness = GatewayHarness()
 
     async def forward(header, payload, seconds):
@@ -500,18 +500,18 @@ async def test_things_that_are_no_requests_are_sent_until_somebody_takes_them() 
 @pytest.mark.parametrize(
     ("is_active", "changes", "outcome"),
     [
-        (True, {"run": raising(LogBusy())}, "rejected"),
-        (True, {"run": raising(LogFull())}, "rejected"),
-        (True, {"run": committing(9, error=LogBusy())}, "unknown"),
-        (True, {"run": raising(CommitUnknown())}, "unknown"),
-        (True, {"run": raising(Unavailable("an external system failed"))}, "unknown"),
-        (True, {"run": raising(KeyError())}, "unknown"),
+        (True, {"run": build_raising_handler(LogBusy())}, "rejected"),
+        (True, {"run": build_raising_handler(LogFull())}, "rejected"),
+        (True, {"run": build_committing_handler(9, error=LogBusy())}, "unknown"),
+        (True, {"run": build_raising_handler(CommitUnknown())}, "unknown"),
+        (True, {"run": build_raising_handler(Unavailable("an external system failed"))}, "unknown"),
+        (True, {"run": build_raising_handler(KeyError())}, "unknown"),
         (False, {"forward_results": [ForwardRejected("none")] * 100_000, "address": ""}, "rejected"),
         (False, {"forward_results": [ForwardOutcomeUnknown("lost")]}, "unknown"),
         (False, {"where": Where.ANY, "is_cut_off": True}, "rejected"),
     ],
 )
-async def test_an_error_says_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
+async def test_outcome_header_is_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
     harness = GatewayHarness(is_active=is_active)
     vars(harness).update(changes)
     (error,) = await asyncio.gather(harness.request("update"), return_exceptions=True)

@@ -1,4 +1,4 @@
-"""The index that a write was told: what a client may do with it, and what it may send instead."""
+"""The `X-Vault-Index` header: its format and validation."""
 
 import base64
 
@@ -19,7 +19,7 @@ CLUSTER = "35e65f4e-ccf3-41bf-aefa-1399d30f1425"
 
 
 @given(st.integers(0, (1 << 62)))
-def test_what_was_told_can_be_asked_for(index: int) -> None:
+def test_index_header_round_trips_within_its_cluster(index: int) -> None:
     value = format_index_header(CLUSTER, index)
     assert parse_required_index({INDEX_HEADER: value}, lambda: CLUSTER) == RequiredIndex(index)
     assert parse_required_index(
@@ -29,27 +29,27 @@ def test_what_was_told_can_be_asked_for(index: int) -> None:
         parse_required_index({INDEX_HEADER: value}, lambda: "another")
 
 
-def test_client_libraries_can_take_it_apart() -> None:
+def test_header_has_the_format_that_client_libraries_parse() -> None:
     state, _, check = base64.b64decode(format_index_header(CLUSTER, 42)).decode().rpartition(":")
     assert state == f"v1:{CLUSTER}:42:0"
     bytes.fromhex(check)
 
 
-def test_nothing_is_asked_for_without_the_header() -> None:
+def test_no_index_is_required_without_the_header() -> None:
     assert parse_required_index({}, lambda: 1 / 0) == RequiredIndex()
 
 
 @pytest.mark.integration
 @given(st.text(max_size=80) | st.binary(max_size=60).map(lambda data: base64.b64encode(data).decode()))
-def test_anything_else_is_refused(value: str) -> None:
+def test_arbitrary_header_value_is_rejected(value: str) -> None:
     with pytest.raises(BadRequest):
         parse_required_index({INDEX_HEADER: value}, lambda: CLUSTER)
 
 
 @pytest.mark.integration
 @given(st.integers(0, 90), st.integers(1, 255))
-def test_a_changed_value_is_refused(at: int, flip: int) -> None:
+def test_modified_header_value_is_rejected(offset: int, mask: int) -> None:
     raw = bytearray(base64.b64decode(format_index_header(CLUSTER, 1234567)))
-    raw[at % len(raw)] ^= flip
+    raw[offset % len(raw)] ^= mask
     with pytest.raises((BadRequest, PreconditionFailed)):
         parse_required_index({INDEX_HEADER: base64.b64encode(bytes(raw)).decode()}, lambda: CLUSTER)

@@ -1,4 +1,4 @@
-"""What runs on the thread is waited for, also by who is cancelled."""
+"""Work on the I/O thread is always awaited, even by a cancelled caller."""
 
 import asyncio
 import io
@@ -9,7 +9,7 @@ import pytest
 from strongroom_node.ha.io_thread import IOThread
 
 
-async def test_results_and_errors_come_back():
+async def test_results_and_exceptions_are_propagated():
     worker = IOThread("w")
     assert await worker.run(divmod, 7, 2) == (3, 1)
     with pytest.raises(ZeroDivisionError):
@@ -18,37 +18,37 @@ async def test_results_and_errors_come_back():
 
 
 @pytest.mark.parametrize("fails", [False, True])
-async def test_who_is_cancelled_waits_for_the_end(fails):
-    worker, go, begun, ended = IOThread("w"), threading.Event(), threading.Event(), []
+async def test_cancelled_caller_waits_for_the_work_to_finish(fails):
+    worker, may_finish, started, finished = IOThread("w"), threading.Event(), threading.Event(), []
 
     def work():
-        begun.set()
-        go.wait(10)
-        ended.append(1)
+        started.set()
+        may_finish.wait(10)
+        finished.append(1)
         if fails:
             raise OSError
 
-    running = asyncio.ensure_future(worker.run(work))
-    while not begun.is_set():
+    task = asyncio.ensure_future(worker.run(work))
+    while not started.is_set():
         await asyncio.sleep(0)
-    running.cancel()
+    task.cancel()
     for _ in range(20):
         await asyncio.sleep(0)
-    assert not running.done()
-    go.set()
+    assert not task.done()
+    may_finish.set()
     with pytest.raises(asyncio.CancelledError):
-        await running
-    assert ended == [1]
+        await task
+    assert finished == [1]
     worker.close()
 
 
 async def test_file_opened_for_a_cancelled_caller_is_closed():
     thread, file, may_return = IOThread("test"), io.BytesIO(), threading.Event()
-    opening = asyncio.ensure_future(thread.run(lambda: may_return.wait() and file))
+    open_task = asyncio.ensure_future(thread.run(lambda: may_return.wait() and file))
     await asyncio.sleep(0)
-    opening.cancel()
+    open_task.cancel()
     may_return.set()
     with pytest.raises(asyncio.CancelledError):
-        await opening
+        await open_task
     thread.close()
     assert file.closed

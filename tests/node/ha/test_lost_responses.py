@@ -1,6 +1,7 @@
-"""A request whose answer is lost with the active node ends as done, or goes to the next one; never twice, and never as refused.
+"""A forwarded request whose response is lost is recognized as done, or is sent to the next active node.
 
-A node of its own plays both: it carries out what a standby sends it, over its log, and is gone before the standby has the answer.
+It never runs twice, and is never reported as rejected. One node plays both roles: it executes the standby's request on
+its log, and disappears before the standby receives the response.
 """
 
 from contextlib import suppress
@@ -40,12 +41,12 @@ CHANGES = {
 
 
 class Standby:
-    """Its active node dies once, after `first` has been awaited with what it was sent."""
+    """A standby whose active node crashes once, after `before_crash` has been awaited with the forwarded request."""
 
     active_term = 0
 
-    def __init__(self, node, first) -> None:
-        self._node, self.first = node, first
+    def __init__(self, node, before_crash) -> None:
+        self._node, self.before_crash = node, before_crash
         self._log = node.store.log
         self.traceable_term = self._log.active_term
         boundary = node.core.namespaces.boundary
@@ -57,24 +58,24 @@ class Standby:
             wait_for_foreign_index=node.core.replication.gate.wait_for_foreign_index,
         )
         self.gateway = Gateway(self, hooks, self._forward, str, node.store.traces)
-        self.asked = 0
+        self.forward_count = 0
 
     def __getattr__(self, name: str):
         return getattr(self._log, name)
 
     async def _forward(self, header, payload, _seconds):
-        self.asked += 1
+        self.forward_count += 1
         request = decode_request(payload, defer_forwarded_body)
         request.lead = int(header.get(TERM_FIELD, "0"))
-        first, self.first = self.first, None
-        if first is None:
-            return pack_response(encode_response(request.id, await self.carry_out(request)), request.index)
-        await first(request)
+        before_crash, self.before_crash = self.before_crash, None
+        if before_crash is None:
+            return pack_response(encode_response(request.id, await self.execute(request)), request.index)
+        await before_crash(request)
         self.traceable_term += 1
-        self._node.store.traces.on_new_leader(self.traceable_term)  # by the first entry of the next leader
+        self._node.store.traces.on_new_leader(self.traceable_term)  # as the first entry of the next leader does
         raise ForwardOutcomeUnknown("the connection was lost")
 
-    async def carry_out(self, request: Request):
+    async def execute(self, request: Request):
         return await self._node.core.cluster.gateway.handle_forwarded(request)
 
     async def request(self, operation: str, path: str, data, token: str = ""):
@@ -83,96 +84,97 @@ class Standby:
             Operation(operation), path, {}, id=random_uuid(), token=token or self._node.token,
             remote_address="127.0.0.1", body=body, unread=defer_forwarded_body(body),
         )  # fmt: skip
-        answer = encode_response(request.id, await self.gateway.handle(request))
-        return answer.status, msgspec.json.decode(answer.body)["data"] if answer.body else {}, request.index
+        response = encode_response(request.id, await self.gateway.handle(request))
+        return response.status, msgspec.json.decode(response.body)["data"] if response.body else {}, request.index
 
 
 @pytest.fixture
 async def node(tmp_path):
-    async with running_raft_node(tmp_path / "n0") as made:
-        await made.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
-        await made.request("update", "sys/mounts/plain", type="kv")
-        await made.request("update", "sys/mounts/ssh", type="ssh")
-        await made.request("update", "ssh/roles/other", key_type="otp", default_user="ann")
-        await made.request("update", "plain/other", v=1)
-        yield made
+    async with running_raft_node(tmp_path / "n0") as raft_node:
+        await raft_node.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+        await raft_node.request("update", "sys/mounts/plain", type="kv")
+        await raft_node.request("update", "sys/mounts/ssh", type="ssh")
+        await raft_node.request("update", "ssh/roles/other", key_type="otp", default_user="ann")
+        await raft_node.request("update", "plain/other", v=1)
+        yield raft_node
 
 
-async def nothing(_request: Request) -> None:
-    """The node was gone before it had read the request."""
+async def drop_request(_request: Request) -> None:
+    """Simulate a node that crashes before it reads the request."""
 
 
-async def state(node) -> list[object]:
-    """What is left of a change, without times."""
-    found = {"versions": {}}
+async def read_state(node) -> list[object]:
+    """Return the state that a change affects, without timestamps."""
+    metadata = {"versions": {}}
     with suppress(NotFound):
-        found = (await node.request("read", "kv/metadata/x")).data
-    kept = [
-        (number, bool(version["deletion_time"]), version["destroyed"]) for number, version in found["versions"].items()
+        metadata = (await node.request("read", "kv/metadata/x")).data
+    versions = [
+        (number, bool(version["deletion_time"]), version["destroyed"])
+        for number, version in metadata["versions"].items()
     ]
-    rest = [found.get("custom_metadata"), found.get("max_versions")]
-    return [kept, rest, await node.request("list", "plain/"), await node.request("list", "ssh/roles/")]
+    settings = [metadata.get("custom_metadata"), metadata.get("max_versions")]
+    return [versions, settings, await node.request("list", "plain/"), await node.request("list", "ssh/roles/")]
 
 
-async def test_a_change_of_a_secret_is_made_once_and_answered(node) -> None:
-    for change in CHANGES:  # on one node, which takes longer to start than all of them
-        answered, done, lost = await ends(node, change)
-        assert answered == done == lost, change
+async def test_change_is_applied_once_with_the_same_response_whenever_the_active_node_crashes(node) -> None:
+    for change in CHANGES:  # share one node, whose startup takes longer than all cases
+        normal, response_lost, request_lost = await run_crash_scenarios(node, change)
+        assert normal == response_lost == request_lost, change
 
 
-async def ends(node, change: str) -> list[object]:
-    """The answer and what is in the store after it, for each fate of the first active node."""
+async def run_crash_scenarios(node, change: str) -> list[object]:
+    """Return the response and the resulting state for each point at which the first active node can crash."""
     operation, path, data = CHANGES[change]
-    seen = []
-    for fate in ("answered", "done and lost", "lost"):
+    results = []
+    for scenario in ("answered", "done and lost", "lost"):
         for number in (1, 2):
             await node.request("update", "kv/data/x", data={"v": number})
         if change == "a version brought back":
             await node.request("delete", "kv/data/x")
         await node.request("update", "plain/x", v=1)
         await node.request("update", "ssh/roles/x", key_type="otp", default_user="bob")
-        standby = Standby(node, nothing)
-        if fate == "answered":
-            standby.first = None
-        elif fate == "done and lost":
-            standby.first = standby.carry_out
-        status, answer, index = await standby.request(operation, path, data)
-        assert standby.asked == (2 if fate == "lost" else 1)
+        standby = Standby(node, drop_request)
+        if scenario == "answered":
+            standby.before_crash = None
+        elif scenario == "done and lost":
+            standby.before_crash = standby.execute
+        status, response_data, index = await standby.request(operation, path, data)
+        assert standby.forward_count == (2 if scenario == "lost" else 1)
         assert index == node.store.applied_index
-        seen.append((status, {**answer, "created_time": ""}, await state(node)))
+        results.append((status, {**response_data, "created_time": ""}, await read_state(node)))
         await node.request("delete", "kv/metadata/x")
-    return seen
+    return results
 
 
-async def test_what_has_happened_in_part_only_is_unknown(node) -> None:
-    """A use of the token is counted, and then the node is gone."""
+async def test_partially_executed_request_has_an_unknown_outcome(node) -> None:
+    """The node crashes after it has counted a use of the token."""
     policy = 'path "kv/data/*" { capabilities = ["create", "update"] }'
     await node.request("update", "sys/policies/acl/writer", policy=policy)
-    made = await node.request("update", "auth/token/create", policies=["writer"], num_uses=5)
-    standby = Standby(node, nothing)
+    created = await node.request("update", "auth/token/create", policies=["writer"], num_uses=5)
+    standby = Standby(node, drop_request)
 
-    async def count(request: Request) -> None:
+    async def consume_token_use(request: Request) -> None:
         request.path = "kv/config"  # which the policy denies
         with pytest.raises(RequestError):
-            await standby.carry_out(request)
+            await standby.execute(request)
 
-    standby.first = count
+    standby.before_crash = consume_token_use
     with pytest.raises(CommitUnknown):
-        await standby.request("update", "kv/data/x", {"data": {}}, made.auth.client_token)
-    assert standby.asked == 1
+        await standby.request("update", "kv/data/x", {"data": {}}, created.auth.client_token)
+    assert standby.forward_count == 1
     assert standby.gateway.unknown == 1
 
 
-async def test_without_another_leader_nobody_knows(node, monkeypatch) -> None:
+async def test_outcome_is_unknown_without_a_new_leader(node, monkeypatch) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.05)
-    standby = Standby(node, nothing)
+    standby = Standby(node, drop_request)
     monkeypatch.setattr(node.store.traces, "on_new_leader", lambda _term: None)
     with pytest.raises(CommitUnknown):
         await standby.request("update", "kv/data/x", {"data": {}})
 
 
-async def test_other_requests_are_not_made_again(node) -> None:
-    standby = Standby(node, nothing)
+async def test_non_replayable_request_is_not_retried(node) -> None:
+    standby = Standby(node, drop_request)
     with pytest.raises(CommitUnknown):
         await standby.request("update", "auth/token/create", {})
-    assert standby.asked == 1
+    assert standby.forward_count == 1

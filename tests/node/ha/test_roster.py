@@ -1,4 +1,4 @@
-"""What nodes tell of themselves is written down once, and an operator's decision stays."""
+"""The roster stores each node's record when it changes, and preserves an operator's non-voter setting."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def roster(store, clock):
     return Roster(store.barrier, lambda: clock[0])
 
 
-async def test_only_news_is_written(store, roster) -> None:
+async def test_only_a_changed_record_is_written(store, roster) -> None:
     assert roster.find("a") == NodeRecord()
     await roster.store_record("a", RECORD)
     assert roster.find("a") == RECORD
@@ -29,7 +29,7 @@ async def test_only_news_is_written(store, roster) -> None:
     assert roster.find("a") == moved
 
 
-async def test_an_operators_decision_is_not_undone_by_an_echo(roster) -> None:
+async def test_echo_does_not_override_an_operators_non_voter_setting(roster) -> None:
     await roster.store_record("a", RECORD)
     await roster.set_non_voter("a", non_voter=True)
     await roster.store_record("a", build_own_record("http://c:8200", "https://c:8201", "1.3"))
@@ -40,7 +40,7 @@ async def test_an_operators_decision_is_not_undone_by_an_echo(roster) -> None:
     assert roster.find("unheard").non_voter
 
 
-async def test_silence_is_counted_since_this_node_is_active(roster, clock) -> None:
+async def test_silence_is_measured_only_since_this_node_became_active(roster, clock) -> None:
     assert roster.silence_seconds("a") is None
     await roster.store_record("a", RECORD)
     clock[0] += 7
@@ -49,7 +49,7 @@ async def test_silence_is_counted_since_this_node_is_active(roster, clock) -> No
     assert roster.silence_seconds("a") is None
 
 
-async def test_a_node_that_left_is_forgotten(roster) -> None:
+async def test_deleting_a_record_also_clears_its_echo_time(roster) -> None:
     await roster.store_record("a", RECORD)
     await roster.delete_record("a")
     assert roster.find("a") == NodeRecord()
@@ -58,6 +58,6 @@ async def test_a_node_that_left_is_forgotten(roster) -> None:
 
 @pytest.mark.parametrize("field", ["api_address", "cluster_address", "hostname", "version"])
 @pytest.mark.parametrize("text", ["x" * 513, "a\nb", "\x1b[31m"])
-def test_what_no_node_would_tell(field, text) -> None:
+def test_record_with_overlong_or_control_characters_is_invalid(field, text) -> None:
     assert is_valid_record(RECORD)
     assert not is_valid_record(NodeRecord(**{field: text}))

@@ -1,7 +1,7 @@
-"""What is computed over writes whose fate nobody knows yet is told when they are decided, and never if they did not happen.
+"""A response that depends on writes in flight is sent only after they commit, and never if they fail.
 
-A request sees in its transaction what others have written before it, on its way or not. The log here is that of a real node; the test
-holds back what is proposed to it, as a network does that lets heartbeats through and no entries, and then says how it ends.
+A transaction sees earlier writes, including those in flight. These tests hold back the proposals of a real node, like a
+network that passes heartbeats but no entries, and then decide their outcome.
 """
 
 import asyncio
@@ -21,8 +21,8 @@ pytestmark = pytest.mark.integration
 MISMATCH = "check-and-set parameter did not match the current version"
 
 
-class Held:
-    """The proposals of a node, while they are held back. `decide` lets one happen, or ends it with an error."""
+class HeldProposals:
+    """Holds back a node's proposals. `decide` commits the oldest one, or fails it with an error."""
 
     def __init__(self, log) -> None:
         self._propose = log.propose
@@ -52,83 +52,83 @@ class Held:
 
 @pytest.fixture
 async def node(tmp_path):
-    async with running_raft_node(tmp_path / "n0") as made:
-        await made.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
-        await made.request("update", "kv/data/x", data={"v": 1})
-        yield made
+    async with running_raft_node(tmp_path / "n0") as raft_node:
+        await raft_node.request("update", "sys/mounts/kv", type="kv", options={"version": "2"})
+        await raft_node.request("update", "kv/data/x", data={"v": 1})
+        yield raft_node
 
 
 @pytest.fixture
 async def held(node):
-    made = Held(node.store.log)
-    yield made
-    made.is_holding = False
-    while made.waiting:
-        await made.decide()
+    proposals = HeldProposals(node.store.log)
+    yield proposals
+    proposals.is_holding = False
+    while proposals.waiting:
+        await proposals.decide()
 
 
-def replace(node, version: int, value: int = 0):
-    """Begin to replace exactly that version."""
+def start_cas_write(node, version: int, value: int = 0):
+    """Start a check-and-set write that replaces `version`."""
     return asyncio.ensure_future(node.request("update", "kv/data/x", options={"cas": version}, data={"v": value}))
 
 
-async def outcome(asked) -> str:
-    """What a client would be told."""
+async def describe_outcome(pending) -> str:
+    """Wait for a request, and describe the result that its client would see."""
     async with asyncio.timeout(60):
         try:
-            answer = await asked
+            response = await pending
         except (RequestError, StorageError) as error:
             return "; ".join(getattr(error, "messages", ())) or type(error).__name__
-    return "done" if answer is None or answer.data is None else f"version {answer.data.get('version')}"
+    return "done" if response is None or response.data is None else f"version {response.data.get('version')}"
 
 
-async def test_a_refusal_waits_until_what_it_rests_on_is_decided(node, held):
+async def test_cas_mismatch_waits_until_the_conflicting_write_commits(node, held):
     held.is_holding = True
-    first = replace(node, 1)
+    first = start_cas_write(node, 1)
     await held.until()
-    second = replace(node, 1)
+    second = start_cas_write(node, 1)
     done, _ = await asyncio.wait([second], timeout=0.2)
     assert not done
     held.is_holding = False
     await held.decide()
-    assert [await outcome(first), await outcome(second)] == ["version 2", MISMATCH]
+    assert [await describe_outcome(first), await describe_outcome(second)] == ["version 2", MISMATCH]
 
 
 @pytest.mark.parametrize("error", [ProposalRejected("no"), ProposalTimedOut("who knows")], ids=["refused", "undecided"])
-async def test_what_rests_on_a_write_that_never_happened_is_computed_again(node, held, error):
+async def test_request_that_depended_on_a_failed_write_is_retried(node, held, error):
     held.is_holding = True
-    first = replace(node, 1)
+    first = start_cas_write(node, 1)
     await held.until()
-    second = replace(node, 1)
+    second = start_cas_write(node, 1)
     await asyncio.sleep(0)
     held.is_holding = False
     await held.decide(error)
-    assert await outcome(first) in {"LogBusy", "CommitUnknown"}
-    assert await outcome(second) == "version 2"
+    assert await describe_outcome(first) in {"LogBusy", "CommitUnknown"}
+    assert await describe_outcome(second) == "version 2"
 
 
-async def test_without_space_the_refusal_is_the_same_503(node, held):
+async def test_dependent_request_also_fails_with_log_full(node, held):
     held.is_holding = True
-    first = replace(node, 1)
+    first = start_cas_write(node, 1)
     await held.until()
-    second = replace(node, 1)
+    second = start_cas_write(node, 1)
     await asyncio.sleep(0)
     await held.decide(ProposalDiskFull("no space"))
-    assert [await outcome(first), await outcome(second)] == [LogFull.__name__] * 2
+    assert [await describe_outcome(first), await describe_outcome(second)] == [LogFull.__name__] * 2
 
 
-async def test_a_node_without_others_does_the_same():
-    async with running_node() as alone:
-        await alone.request("update", "secret/data/x", data={"v": 1})
-        held = Held(alone.core.store.log)
+async def test_dependent_request_on_local_storage_also_fails_with_log_full():
+    async with running_node() as local_node:
+        await local_node.request("update", "secret/data/x", data={"v": 1})
+        held = HeldProposals(local_node.core.store.log)
         held.is_holding = True
-        again = {"options": {"cas": 1}, "data": {}}
-        asked = [asyncio.ensure_future(alone.request("update", "secret/data/x", **again)) for _ in range(2)]
+        body = {"options": {"cas": 1}, "data": {}}
+        pending = [asyncio.ensure_future(local_node.request("update", "secret/data/x", **body)) for _ in range(2)]
         await held.until()
-        assert not (await asyncio.wait(asked, timeout=0.1))[0]
+        assert not (await asyncio.wait(pending, timeout=0.1))[0]
         held.is_holding = False
         await held.decide(ProposalDiskFull("no space"))
-        assert [await outcome(one) for one in asked] == [LogFull.__name__] * 2
+        assert [await describe_outcome(request) for request in pending] == [LogFull.__name__] * 2
 
 
 NEW = {"options": {"cas": 0}, "data": {}}
@@ -140,33 +140,33 @@ SIBLINGS = {
 
 
 @pytest.mark.parametrize("case", SIBLINGS)
-async def test_every_refusal_does(node, held, case):
-    first, path, one, second, other, expected = SIBLINGS[case]
+async def test_any_error_that_depended_on_a_failed_write_is_retried(node, held, case):
+    first_operation, path, first_body, second_operation, second_body, expected = SIBLINGS[case]
     held.is_holding = True
-    lost = asyncio.ensure_future(node.request(first, path, **one))
+    lost = asyncio.ensure_future(node.request(first_operation, path, **first_body))
     await held.until()
-    asked = asyncio.ensure_future(node.request(second, path, **other))
+    pending = asyncio.ensure_future(node.request(second_operation, path, **second_body))
     await asyncio.sleep(0.01)
     held.is_holding = False
     await held.decide(ProposalRejected("no"))
-    assert await outcome(lost) == "LogBusy"
-    assert await outcome(asked) == expected
+    assert await describe_outcome(lost) == "LogBusy"
+    assert await describe_outcome(pending) == expected
 
 
 async def test_plain_reads_do_not_wait(node, held):
     held.is_holding = True
-    first = replace(node, 1)
+    first = start_cas_write(node, 1)
     await held.until()
     async with asyncio.timeout(60):
         assert (await node.request("read", "kv/data/x")).data["metadata"]["version"] == 1
     held.is_holding = False
     await held.decide()
-    await outcome(first)
+    await describe_outcome(first)
 
 
 @dataclass
-class Refusal:
-    """A client was told that `version` is not the newest, by an answer to what it asked at `began`."""
+class Mismatch:
+    """A CAS mismatch on `version`, for a request that ran between the positions `began` and `ended` of the history."""
 
     version: int
     began: int
@@ -174,39 +174,39 @@ class Refusal:
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_what_clients_see_of_one_key_is_linearizable(node, held, seed):
-    """A refusal is right if at some moment of the request another version was the newest. The test knows when each began."""
-    chance = random.Random(seed)
-    newest = [1]  # versions that were decided, by the moment
-    refusals: list[Refusal] = []
+async def test_concurrent_cas_writes_to_one_key_are_linearizable(node, held, seed):
+    """A mismatch is correct if another version was current at some point during the request."""
+    rng = random.Random(seed)
+    history = [1]  # the current version after each decided proposal
+    mismatches: list[Mismatch] = []
     replaced: list[int] = []
 
-    async def client() -> None:
+    async def run_client() -> None:
         for _ in range(12):
-            await asyncio.sleep(chance.random() / 500)
-            version, began = newest[-1], len(newest) - 1
-            told = await outcome(replace(node, version))
-            if told == MISMATCH:
-                refusals.append(Refusal(version, began, len(newest)))
-            elif told.startswith("version"):
-                replaced.append(int(told.split()[1]))
+            await asyncio.sleep(rng.random() / 500)
+            version, began = history[-1], len(history) - 1
+            result = await describe_outcome(start_cas_write(node, version))
+            if result == MISMATCH:
+                mismatches.append(Mismatch(version, began, len(history)))
+            elif result.startswith("version"):
+                replaced.append(int(result.split()[1]))
 
-    async def network() -> None:
+    async def run_network() -> None:
         while True:
             await held.until()
-            await asyncio.sleep(chance.random() / 300)
-            fate = chance.choice([None, None, ProposalRejected("no"), ProposalTimedOut("who knows")])
-            await held.decide(fate)
-            newest.append((await node.request("read", "kv/data/x")).data["metadata"]["version"])
+            await asyncio.sleep(rng.random() / 300)
+            error = rng.choice([None, None, ProposalRejected("no"), ProposalTimedOut("who knows")])
+            await held.decide(error)
+            history.append((await node.request("read", "kv/data/x")).data["metadata"]["version"])
 
     held.is_holding = True
-    deciding = asyncio.ensure_future(network())
-    await asyncio.gather(*(client() for _ in range(6)))
-    deciding.cancel()
-    await asyncio.gather(deciding, return_exceptions=True)
+    network_task = asyncio.ensure_future(run_network())
+    await asyncio.gather(*(run_client() for _ in range(6)))
+    network_task.cancel()
+    await asyncio.gather(network_task, return_exceptions=True)
     held.is_holding = False
     assert sorted(replaced) == sorted(set(replaced))
-    assert refusals
+    assert mismatches
     assert replaced
-    for refusal in refusals:
-        assert set(newest[refusal.began : refusal.ended + 1]) != {refusal.version}, refusal
+    for mismatch in mismatches:
+        assert set(history[mismatch.began : mismatch.ended + 1]) != {mismatch.version}, mismatch

@@ -1,4 +1,4 @@
-"""A request that one node hands to another comes back as it was, and nothing else comes in."""
+"""Forwarded requests and responses round-trip, and malformed ones are rejected."""
 
 import contextlib
 
@@ -30,13 +30,13 @@ VALUES = st.recursive(
 )
 
 
-def made(**given: object) -> Request:
-    """The same as the class, whose types hypothesis cannot read."""
-    return Request(**given)
+def build_request(**fields: object) -> Request:
+    """Wrap the constructor, whose type annotations Hypothesis cannot resolve."""
+    return Request(**fields)
 
 
 REQUESTS = st.builds(
-    made,
+    build_request,
     operation=st.sampled_from([operation for operation in Operation if operation is not Operation.CREATE]),
     path=PLAIN,
     data=st.dictionaries(PLAIN, VALUES, max_size=4),
@@ -55,32 +55,32 @@ REQUESTS = st.builds(
 )
 
 
-def shown(request: Request) -> dict[str, tuple[type, object]]:
+def describe_fields(request: Request) -> dict[str, tuple[type, object]]:
     return {name: (type(getattr(request, name)), getattr(request, name)) for name in Request.__struct_fields__}
 
 
 @pytest.mark.integration
 @given(REQUESTS)
 @settings(max_examples=100)
-def test_a_request_comes_back_as_it_was(request_in) -> None:
-    out = decode_request(encode_request(request_in))
-    assert list(out.headers.items()) == list(request_in.headers.items())
-    out.headers = request_in.headers
-    assert shown(out) == shown(request_in)
+def test_request_round_trips(request_in) -> None:
+    decoded = decode_request(encode_request(request_in))
+    assert list(decoded.headers.items()) == list(request_in.headers.items())
+    decoded.headers = request_in.headers
+    assert describe_fields(decoded) == describe_fields(request_in)
 
 
-def test_a_body_without_fields_is_left_with_its_type() -> None:
+def test_non_json_body_is_deferred_with_its_content_type() -> None:
     headers = CIMultiDictProxy(CIMultiDict([("Content-Type", "application/ocsp-request")]))
     request = Request(
         Operation.UPDATE, "pki/ocsp", {}, headers=headers, body=b"0\x03", unread=defer_forwarded_body(b"0\x03")
     )
-    assert decode_request(encode_request(request), lambda *given: given).unread == (
+    assert decode_request(encode_request(request), lambda *arguments: arguments).unread == (
         b"0\x03",
         "application/ocsp-request",
     )
 
 
-def test_nodes_of_the_first_release_read_and_send_the_same_bytes() -> None:
+def test_encoding_is_byte_identical_to_the_first_release() -> None:
     sender = {
         "id": "id",
         "token": "t",
@@ -106,45 +106,45 @@ def test_nodes_of_the_first_release_read_and_send_the_same_bytes() -> None:
     }
     for text, request in recorded.items():
         assert encode_request(request).hex() == text
-        assert shown(decode_request(bytes.fromhex(text))) == shown(request)
+        assert describe_fields(decode_request(bytes.fromhex(text))) == describe_fields(request)
 
 
-def test_header_names_keep_their_indifference_to_case() -> None:
+def test_decoded_header_names_are_case_insensitive() -> None:
     headers = CIMultiDictProxy(CIMultiDict([("X-One", "1"), ("x-one", "2")]))
-    out = decode_request(encode_request(Request(Operation.READ, "a", headers=headers)))
-    assert out.headers["x-ONE"] == "1"
-    assert len(out.headers) == 2
+    decoded = decode_request(encode_request(Request(Operation.READ, "a", headers=headers)))
+    assert decoded.headers["x-ONE"] == "1"
+    assert len(decoded.headers) == 2
 
 
-def test_fields_of_a_json_body_travel_once() -> None:
+def test_json_body_is_not_encoded_twice() -> None:
     body = b' {"a": 1, "b": [2.50, 12345678901234567890123]}'
     data = msgspec.json.decode(body)
     for operation in (Operation.UPDATE, Operation.CREATE, Operation.PATCH):
         packed = encode_request(Request(operation, "p", data, body=body))
         assert packed.count(b'"a"') == 1
         assert len(packed) < len(body) + 60
-        out = decode_request(packed)
-        assert (out.data, out.body) == (data, body)
-    # A read has its fields from the query, whatever its body.
-    out = decode_request(encode_request(Request(Operation.READ, "p", {"q": "1"}, body=body)))
-    assert out.data == {"q": "1"}
+        decoded = decode_request(packed)
+        assert (decoded.data, decoded.body) == (data, body)
+    # The fields of a read come from the query, not the body.
+    decoded = decode_request(encode_request(Request(Operation.READ, "p", {"q": "1"}, body=body)))
+    assert decoded.data == {"q": "1"}
 
 
-def test_who_writes_decides_whether_something_is_created() -> None:
+def test_create_is_forwarded_as_update_without_pipeline_state() -> None:
     request = Request(Operation.CREATE, "p", {"a": 1})
     request.relative, request.fields, request.index = "x", {"a": 1}, 7
-    out = decode_request(encode_request(request))
-    assert out.operation is Operation.UPDATE
-    assert (out.relative, out.fields, out.auth, out.index) == ("", {}, None, 0)
+    decoded = decode_request(encode_request(request))
+    assert decoded.operation is Operation.UPDATE
+    assert (decoded.relative, decoded.fields, decoded.auth, decoded.index) == ("", {}, None, 0)
 
 
-def test_a_later_node_may_send_more() -> None:
+def test_extra_fields_of_a_newer_node_are_ignored() -> None:
     sent = msgpack.unpackb(encode_request(Request(Operation.READ, "p", id="i")))
-    for more in (1, 300):
-        assert decode_request(msgpack.packb([*sent, *["new"] * more])) == Request(Operation.READ, "p", id="i")
+    for extra_count in (1, 300):
+        assert decode_request(msgpack.packb([*sent, *["new"] * extra_count])) == Request(Operation.READ, "p", id="i")
 
 
-def test_nothing_secret_is_printed() -> None:
+def test_repr_hides_secrets() -> None:
     request = Request(Operation.UPDATE, "p", {"a": "secret"}, token="secret", body=b"secret", headers={"a": "secret"})
     request.fields = request.secret_data = request.data
     assert "secret" not in f"{request} {request!r} {[request]}"
@@ -153,25 +153,25 @@ def test_nothing_secret_is_printed() -> None:
 @pytest.mark.integration
 @given(st.binary(max_size=80))
 @settings(max_examples=200)
-def test_garbage_is_refused(data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_wire_invalid(data: bytes) -> None:
     with contextlib.suppress(WireInvalid):
         decode_request(data)
 
 
-def test_wrong_requests_are_refused() -> None:
-    good = msgpack.unpackb(encode_request(Request(Operation.READ, "p")))
-    for at in range(len(good)):
+def test_request_with_wrong_field_types_is_rejected() -> None:
+    fields = msgpack.unpackb(encode_request(Request(Operation.READ, "p")))
+    for position in range(len(fields)):
         with pytest.raises(WireInvalid):
-            decode_request(msgpack.packb([*good[:at], [[[1]], {"a": 1}], *good[at + 1 :]]))
+            decode_request(msgpack.packb([*fields[:position], [[[1]], {"a": 1}], *fields[position + 1 :]]))
     with pytest.raises(WireInvalid):
-        decode_request(msgpack.packb(good[:-1]))
-    bad_body = [*good]
+        decode_request(msgpack.packb(fields[:-1]))
+    bad_body = [*fields]
     bad_body[2], bad_body[10] = None, b"[1]"
     with pytest.raises(WireInvalid):
         decode_request(msgpack.packb(bad_body))
 
 
-def test_what_cannot_be_sent_is_refused(monkeypatch) -> None:
+def test_unencodable_or_oversized_request_is_rejected(monkeypatch) -> None:
     deep: list = []
     for _ in range(5000):
         deep = [deep]
@@ -185,19 +185,19 @@ def test_what_cannot_be_sent_is_refused(monkeypatch) -> None:
         decode_request(bytes(201))
 
 
-def test_a_node_of_the_first_release_is_told_of_ceremonies_as_it_knows_them():
-    begun = Request(Operation.UPDATE, "sys/rekey/init", {"secret_shares": 1}, token="t")
-    assert msgspec.msgpack.decode(convert_to_legacy_ceremony(encode_request(begun))) == [
+def test_ceremony_requests_are_converted_to_the_first_releases_format():
+    rekey_request = Request(Operation.UPDATE, "sys/rekey/init", {"secret_shares": 1}, token="t")
+    assert msgspec.msgpack.decode(convert_to_legacy_ceremony(encode_request(rekey_request))) == [
         "POST",
         "sys/rekey/init",
         {"secret_shares": 1},
     ]
     for operation, method in ((Operation.READ, "GET"), (Operation.DELETE, "DELETE"), (Operation.LIST, "LIST")):
-        told = convert_to_legacy_ceremony(encode_request(Request(operation, "sys/generate-root/attempt")))
-        assert msgspec.msgpack.decode(told) == [method, "sys/generate-root/attempt", {}]
+        converted = convert_to_legacy_ceremony(encode_request(Request(operation, "sys/generate-root/attempt")))
+        assert msgspec.msgpack.decode(converted) == [method, "sys/generate-root/attempt", {}]
     assert convert_to_legacy_ceremony(encode_request(Request(Operation.READ, "sys/rekey/backup"))) is None
     unread = Request(Operation.UPDATE, "secret/data/x", body=b'{"no": json}')
-    assert convert_to_legacy_ceremony(encode_request(unread)) is None  # who answers it says what is wrong
+    assert convert_to_legacy_ceremony(encode_request(unread)) is None  # the handling node reports the invalid JSON
 
 
 @pytest.mark.integration
@@ -209,9 +209,9 @@ def test_a_node_of_the_first_release_is_told_of_ceremonies_as_it_knows_them():
     st.integers(0, 1 << 64),
 )
 @settings(max_examples=50)
-def test_an_answer_comes_back_as_it_was(status, body, kind, headers, index) -> None:
-    answer = EncodedResponse(status, body, kind, headers or None)
-    assert unpack_response(pack_response(answer, index)) == (answer, index)
+def test_response_round_trips(status, body, content_type, headers, index) -> None:
+    response = EncodedResponse(status, body, content_type, headers or None)
+    assert unpack_response(pack_response(response, index)) == (response, index)
 
 
 BAD_HEADERS = (
@@ -222,6 +222,6 @@ BAD_HEADERS = (
 
 
 @pytest.mark.parametrize("header", BAD_HEADERS)
-def test_an_answer_without_a_status_is_none(header) -> None:
+def test_response_with_an_invalid_status_or_index_is_rejected(header) -> None:
     with pytest.raises(WireInvalid):
         unpack_response(ForwardedResponse(header, b""))

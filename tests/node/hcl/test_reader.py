@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from strongroom_node.hcl import HCLError, Kind, Limits, ListValue, Literal, ObjectValue, blocks, parse, to_plain
 
-# --- what is read ---------------------------------------------------------------------------------
+# --- valid input
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ from strongroom_node.hcl import HCLError, Kind, Limits, ListValue, Literal, Obje
         ("# old Mac\ra = 1\rb = 2\r", {"a": 1, "b": 2}),
     ],
 )  # fmt: skip
-def test_reads(text, expected):
+def test_text_is_parsed_to_the_expected_values(text, expected):
     if expected is None:
         with pytest.raises(HCLError):
             parse(text)
@@ -49,7 +49,7 @@ def test_reads(text, expected):
         assert to_plain(parse(text)) == expected
 
 
-def test_positions_and_kinds():
+def test_nodes_record_their_position_and_kind():
     tree = parse('a = "x"\n\n  block "l" {\n    n = 0x10\n    h = <<E\nz\nE\n    l = [ true ]\n  }\n')
     assert tree.items[0].position == (1, 1)
     assert tree.items[0].value.position == (1, 5)
@@ -71,7 +71,7 @@ def test_values_do_not_show_in_repr():
     assert "hunter2" not in repr(parse('token = "hunter2"'))
 
 
-# --- what is refused ------------------------------------------------------------------------------
+# --- invalid input
 
 
 @pytest.mark.parametrize(
@@ -117,10 +117,10 @@ def test_values_do_not_show_in_repr():
         ("{", "At 1:2: expected: STRING got: EOF"),
     ],
 )
-def test_refuses_with_position(text, message):
-    with pytest.raises(HCLError) as caught:
+def test_syntax_error_is_reported_with_its_position(text, message):
+    with pytest.raises(HCLError) as raised:
         parse(text)
-    assert str(caught.value) == message
+    assert str(raised.value) == message
 
 
 @pytest.mark.parametrize(
@@ -146,10 +146,10 @@ def test_refuses_with_position(text, message):
         ("a = 08", ""),
     ],
 )
-def test_a_hint_tells_what_may_have_been_meant(text, hint):
-    with pytest.raises(HCLError) as caught:
+def test_common_mistake_gets_a_hint(text, hint):
+    with pytest.raises(HCLError) as raised:
         parse(text, Limits(depth_max=2))
-    assert caught.value.hint == (hint and f"; {hint}")
+    assert raised.value.hint == (hint and f"; {hint}")
 
 
 @pytest.mark.parametrize(
@@ -175,13 +175,13 @@ def test_a_hint_tells_what_may_have_been_meant(text, hint):
         " " * 2_000_000,
     ],
 )
-def test_bad_input_costs_linear_work(text):
+def test_pathological_input_is_rejected_in_linear_time(text):
     with pytest.raises(HCLError):
         parse(text)
 
 
-def test_reading_takes_few_steps():
-    """Counted as calls of functions, which other load does not change. A policy of 1 MiB has 200,000 marks."""
+def test_parser_makes_few_function_calls_per_token():
+    """Counts function calls, which do not depend on machine load. A 1 MiB policy has 200,000 tokens."""
     text = 'path "secret/data/x/*" {\n  capabilities = ["read", "list"]\n}\n' * 100
     calls = 0
 
@@ -195,7 +195,7 @@ def test_reading_takes_few_steps():
         parse(text)
     finally:
         sys.setprofile(before)
-    assert calls < 100 * 11 * 8  # 11 marks a rule
+    assert calls < 100 * 11 * 8  # 11 tokens per rule
 
 
 @pytest.mark.integration
@@ -204,7 +204,7 @@ def test_a_position_of_each_of_many_lines_is_found_quickly():
     assert [item.position.line for item in tree.items] == list(range(1, 60_001))
 
 
-def test_limits():
+def test_depth_token_and_size_limits_are_enforced():
     with pytest.raises(HCLError, match="nested too deeply"):
         parse("a = [[[]]]", Limits(depth_max=2))
     with pytest.raises(HCLError, match="too many tokens"):
@@ -230,28 +230,28 @@ VALUE = st.recursive(
 TREE = st.dictionaries(NAME, VALUE, max_size=5)
 
 
-def written(value, indent=" "):
+def format_value(value, indent=" "):
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
         escaped = value.replace("\\", "\\\\").replace('"', '\\"')
         return f'"{escaped}"'
     if isinstance(value, list):
-        return "[" + ", ".join(written(part) for part in value) + "]"
+        return "[" + ", ".join(format_value(part) for part in value) + "]"
     if isinstance(value, dict):
-        return "{\n" + "".join(f"{indent}{k} = {written(v)}\n" for k, v in value.items()) + "}"
+        return "{\n" + "".join(f"{indent}{k} = {format_value(v)}\n" for k, v in value.items()) + "}"
     return str(value)
 
 
-def document(tree):
-    return "".join(f"{key} = {written(value)}\n" for key, value in tree.items())
+def format_document(tree):
+    return "".join(f"{key} = {format_value(value)}\n" for key, value in tree.items())
 
 
 @pytest.mark.integration
 @settings(max_examples=200)
 @given(TREE)
-def test_what_is_written_is_read(tree):
-    assert to_plain(parse(document(tree))) == tree
+def test_generated_document_round_trips(tree):
+    assert to_plain(parse(format_document(tree))) == tree
 
 
 @pytest.mark.integration
@@ -262,7 +262,7 @@ def test_json_is_read_as_the_json_module_reads_it(tree):
     assert to_plain(parse(json.dumps(tree, indent=2, ensure_ascii=False))) == tree
 
 
-# pyhcl knows neither booleans nor numbers in lists.
+# pyhcl supports neither booleans nor numbers in lists.
 PYHCL_LISTED = st.text(string.ascii_letters + string.digits + " /*+._-:", max_size=12)
 PYHCL_SCALAR = st.one_of(PYHCL_LISTED, st.booleans(), st.integers(0, 1 << 31))
 PYHCL_TREE = st.dictionaries(
@@ -277,18 +277,18 @@ LABELLED = st.lists(st.tuples(NAME, NAME, PYHCL_TREE), max_size=3, unique_by=lam
 @pytest.mark.integration
 @settings(max_examples=30, deadline=None)
 @given(PYHCL_TREE, LABELLED)
-def test_equals_pyhcl(tree, labelled):
+def test_parser_agrees_with_pyhcl(tree, labelled):
     tree = {f"k_{key}": value for key, value in tree.items()}
-    text = document(tree) + "".join(
-        f'b_{name} "{label}" {{ # why\n{document(body)}}}\n' for name, label, body in labelled
+    text = format_document(tree) + "".join(
+        f'b_{name} "{label}" {{ # why\n{format_document(body)}}}\n' for name, label, body in labelled
     )
-    mine = parse(text)
-    theirs = pyhcl.loads(text)
+    parsed = parse(text)
+    reference = pyhcl.loads(text)
     for key in tree:
-        assert to_plain(mine)[key] == theirs[key]
+        assert to_plain(parsed)[key] == reference[key]
     for name, label, _ in labelled:
-        (block,) = (block for block in blocks(mine, f"b_{name}") if block.labels == (label,))
-        assert to_plain(block.body) == theirs[f"b_{name}"][label]
+        (block,) = (block for block in blocks(parsed, f"b_{name}") if block.labels == (label,))
+        assert to_plain(block.body) == reference[f"b_{name}"][label]
 
 
 # --- blocks ---------------------------------------------------------------------------------------
@@ -306,12 +306,12 @@ def test_equals_pyhcl(tree, labelled):
         '{"listener": [{"tcp": [{"address": "a"}]}, {"unix": {"address": "b"}}]}',
     ],
 )
-def test_blocks_however_they_are_written(text):
-    found = [(block.labels, to_plain(block.body)) for block in blocks(parse(text), "listener")]
-    assert found == [(("tcp",), {"address": "a"}), (("unix",), {"address": "b"})]
+def test_blocks_are_found_in_every_equivalent_syntax(text):
+    listeners = [(block.labels, to_plain(block.body)) for block in blocks(parse(text), "listener")]
+    assert listeners == [(("tcp",), {"address": "a"}), (("unix",), {"address": "b"})]
 
 
-def test_blocks_without_labels():
+def test_blocks_without_labels_or_without_a_body_are_found():
     (block,) = blocks(parse('listener { type = "tcp" telemetry { a = 1 } }'), "listener")
     assert block.labels == ()
     assert [block.labels for block in blocks(parse("telemetry { a = 1 } telemetry = 5"), "telemetry", labels=0)] == [()]

@@ -1,4 +1,4 @@
-"""The loop that the server runs on."""
+"""Run these tests on uvloop, as the server does."""
 
 import uvloop
 

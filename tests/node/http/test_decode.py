@@ -1,4 +1,4 @@
-"""Targets, queries and bodies: what is taken, what is refused, and in what time."""
+"""Decoding of request targets, queries and bodies: valid input, invalid input and time bounds."""
 
 import time
 
@@ -19,10 +19,10 @@ LIMITS = JSONLimits()
 FORM = "application/x-www-form-urlencoded"
 
 
-def refused(call, *arguments):
-    with pytest.raises(WireError) as caught:
+def get_error_status(call, *arguments):
+    with pytest.raises(WireError) as raised:
         call(*arguments)
-    return caught.value.status
+    return raised.value.status
 
 
 @pytest.mark.parametrize(
@@ -36,11 +36,11 @@ def refused(call, *arguments):
         ("/v1/%252e%252e/a", "/v1/%2e%2e/a"),
         ("/v1/...", "/v1/..."),
         ("/v1/.a/b.", "/v1/.a/b."),
-        ("/v1//a", "/v1//a"),  # the core refuses it, in the words of the API
+        ("/v1//a", "/v1//a"),  # the core rejects it with the API's own message
         ("/v1/%zz", "/v1/%zz"),
     ],
 )
-def test_paths(target, path):
+def test_target_is_split_and_its_path_is_percent_decoded(target, path):
     assert split_target(target) == (path, "")
     assert split_target(target + "?a=%2F?b") == (path, "a=%2F?b")
 
@@ -52,7 +52,7 @@ def test_paths(target, path):
         "*",
         "v1/a",
         "http://n",
-        "http://n/v1/a",  # the head has none that begins so
+        "http://n/v1/a",  # the head parser has already stripped such a prefix
         "http:///v1/a",
         "ftp://n/v1/a",
         "/v1/..",
@@ -78,19 +78,19 @@ def test_paths(target, path):
         "/v1/" + "%" * 60_000,
     ],
 )
-def test_refused_paths(target):
-    assert refused(split_target, target) == 400
+def test_invalid_target_is_rejected(target):
+    assert get_error_status(split_target, target) == 400
 
 
-def test_query():
+def test_query_is_parsed_and_bounded():
     assert parse_query("a=1&b=&a=2&c&a=3&d=%2F+x") == {"a": ["1", "2", "3"], "b": "", "c": "", "d": "/ x"}
     assert parse_query("") == {}
     for query in ("a=%ff", "&".join(f"a{n}=1" for n in range(300)), "&" * 300):
-        assert refused(parse_query, query) == 400
+        assert get_error_status(parse_query, query) == 400
 
 
 @pytest.mark.parametrize("body", [b"", b"null", b"{}", b" {} ", b"\n"[:0]])
-def test_empty_bodies(body):
+def test_empty_body_decodes_to_no_fields(body):
     assert decode_body(body, "", LIMITS) == {}
 
 
@@ -125,18 +125,18 @@ def test_empty_bodies(body):
         b"[" * 10_000_000,
     ],
 )
-def test_refused_bodies(body):
-    assert refused(decode_body, body, "", LIMITS) == 400
+def test_invalid_json_body_is_rejected(body):
+    assert get_error_status(decode_body, body, "", LIMITS) == 400
 
 
-def test_refusals_do_not_quote_the_body():
+def test_errors_do_not_quote_the_body():
     for body in (b'{"password":"hunter2"', b'{"password":hunter2}', b'["hunter2"]', b'{"a":"hunter2\xff"}'):
-        with pytest.raises(WireError) as caught:
+        with pytest.raises(WireError) as raised:
             decode_body(body, "", LIMITS)
-        assert "hunter2" not in str(caught.value)
+        assert "hunter2" not in str(raised.value)
 
 
-def test_bodies():
+def test_json_and_form_bodies_are_decoded():
     assert decode_body(b'{"a":1,"a":2}', "", LIMITS) == {"a": 2}
     assert decode_body(b'{"a":123456789012345678901234567890}', "", LIMITS) == {"a": 123456789012345678901234567890}
     assert decode_body(b'{"a":1}', "text/plain", LIMITS) == {"a": 1}
@@ -145,35 +145,35 @@ def test_bodies():
 
 
 @pytest.mark.parametrize("body", [b"a=%ff", b"\xff=1", b"&".join(b"a=1" for _ in range(300))])
-def test_refused_forms(body):
-    assert refused(decode_body, body, FORM, LIMITS) == 400
+def test_invalid_form_is_rejected(body):
+    assert get_error_status(decode_body, body, FORM, LIMITS) == 400
 
 
-def test_large_forms():
-    assert refused(decode_body, b"a=" + b"x" * FORM_BYTES_MAX, FORM, LIMITS) == 413
+def test_oversized_form_is_rejected_with_413():
+    assert get_error_status(decode_body, b"a=" + b"x" * FORM_BYTES_MAX, FORM, LIMITS) == 413
 
 
-def nested(depth, mark=b"["):
+def build_nested_body(depth, mark=b"["):
     closing = {b"[": b"]", b'{"a":': b"}"}[mark]
     return b'{"a":' + mark * (depth - 1) + b"1" + closing * (depth - 1) + b"}"
 
 
 @pytest.mark.parametrize("mark", [b"[", b'{"a":'])
-def test_depth(mark):
-    decode_body(nested(300, mark), "", LIMITS)
-    assert refused(decode_body, nested(301, mark), "", LIMITS) == 400
+def test_json_nesting_is_limited_to_300_levels(mark):
+    decode_body(build_nested_body(300, mark), "", LIMITS)
+    assert get_error_status(decode_body, build_nested_body(301, mark), "", LIMITS) == 400
     text = b'{"a":"' + b"[{" * 5000 + b'\\"[[","b":' + b"[],{}," * 0 + b"1}"
-    assert len(decode_body(text, "", LIMITS)["a"]) > 10_000  # brackets in a string are none
+    assert len(decode_body(text, "", LIMITS)["a"]) > 10_000  # brackets in a string do not count
 
 
-def test_strings_and_entries():
-    few = JSONLimits(depth=10, strings=5, entries=5)
-    decode_body(b'{"a":"1","b":"2"}', "", few)
-    assert refused(decode_body, b'{"a":"1","b":"2","c":"3"}', "", few) == 400
-    assert refused(decode_body, b'{"a":[1,2,3,4,5,6,7]}', "", few) == 400
-    assert refused(decode_body, b'{"a":[[],[],[],[],[],[]]}', "", few) == 400
-    assert decode_body(b'{"a":",,,,,,,,,,,,,,,,,,"}', "", few)  # commas and quotes in a string are none
-    assert decode_body(b'{"a":"' + b'\\"' * 50 + b'"}', "", few)
+def test_json_string_and_entry_counts_are_limited():
+    limits = JSONLimits(depth=10, strings=5, entries=5)
+    decode_body(b'{"a":"1","b":"2"}', "", limits)
+    assert get_error_status(decode_body, b'{"a":"1","b":"2","c":"3"}', "", limits) == 400
+    assert get_error_status(decode_body, b'{"a":[1,2,3,4,5,6,7]}', "", limits) == 400
+    assert get_error_status(decode_body, b'{"a":[[],[],[],[],[],[]]}', "", limits) == 400
+    assert decode_body(b'{"a":",,,,,,,,,,,,,,,,,,"}', "", limits)  # commas and quotes in a string do not count
+    assert decode_body(b'{"a":"' + b'\\"' * 50 + b'"}', "", limits)
     assert decode_body(b'{"a":[1,2,3,4,5,6,7],"b":["","","","","",""]}', "", JSONLimits(10, 0, 0))
 
 
@@ -194,44 +194,44 @@ HOSTILE = {
 
 
 @pytest.mark.parametrize("body", HOSTILE.values(), ids=HOSTILE)
-def test_bad_bodies_take_linear_time(body):
+def test_pathological_bodies_are_rejected_in_linear_time(body):
     """8 MiB in well under a second of CPU; anything quadratic would take hours."""
     before = time.process_time()
-    assert refused(decode_body, body, "", LIMITS) == 400
+    assert get_error_status(decode_body, body, "", LIMITS) == 400
     assert time.process_time() - before < 2
 
 
 @pytest.mark.parametrize(
     "path", ["/v1/" + "a" * 65_000, "/v1/" + "a/" * 32_000, "/v1/" + "%61" * 21_000, "/v1" + "/" * 65_000]
 )
-async def test_a_64_kib_path_is_refused(path):
+async def test_path_of_64_kib_is_rejected_quickly(path):
     async with edge() as node:
         client = await node.connect()
         before = time.process_time()
-        answer = await client.get(path)
+        response = await client.get(path)
         assert time.process_time() - before < 0.5
-        assert answer.status == 400
-        assert answer.errors[0].startswith("path too long")
+        assert response.status == 400
+        assert response.errors[0].startswith("path too long")
         assert await client.is_alive()
 
 
-def head(method, *headers):
+def build_head(method, *headers):
     return RequestHead(method, "/", CIMultiDictProxy(CIMultiDict(headers)), 0, keeps_alive=True)
 
 
-def request_of(method, path="a/b", query="", body=b"", headers=()):
-    return build_request(head(method, *headers), body, path, query, ListenerSettings(), ("10.0.0.1", 5))
+def parse_request(method, path="a/b", query="", body=b"", headers=()):
+    return build_request(build_head(method, *headers), body, path, query, ListenerSettings(), ("10.0.0.1", 5))
 
 
-def test_tokens():
-    def of(*headers):
-        return extract_token(head("GET", *headers).headers)
+def test_token_is_taken_from_the_vault_header_before_the_bearer_header():
+    def extract(*headers):
+        return extract_token(build_head("GET", *headers).headers)
 
-    assert of() == ""
-    assert of(("x-vault-token", "a"), ("Authorization", "Bearer b")) == "a"
-    assert of(("X-Vault-Token", ""), ("Authorization", "bearer  b ")) == "b"
-    assert of(("Authorization", "Basic b")) == ""
-    assert of(("Authorization", "Bearer")) == ""
+    assert extract() == ""
+    assert extract(("x-vault-token", "a"), ("Authorization", "Bearer b")) == "a"
+    assert extract(("X-Vault-Token", ""), ("Authorization", "bearer  b ")) == "b"
+    assert extract(("Authorization", "Basic b")) == ""
+    assert extract(("Authorization", "Bearer")) == ""
 
 
 @pytest.mark.parametrize(
@@ -254,10 +254,10 @@ def test_tokens():
         ("PUT", "", "update", "a/b", {}),
     ],
 )
-def test_operations(method, query, operation, path, data):
-    made = request_of(method, query=query)
-    assert (made.operation, made.path, made.data) == (operation, path, data)
-    assert (made.remote_address, made.remote_port) == ("10.0.0.1", 5)
+def test_method_and_query_select_the_operation(method, query, operation, path, data):
+    request = parse_request(method, query=query)
+    assert (request.operation, request.path, request.data) == (operation, path, data)
+    assert (request.remote_address, request.remote_port) == ("10.0.0.1", 5)
 
 
 @pytest.mark.parametrize(
@@ -273,34 +273,34 @@ def test_operations(method, query, operation, path, data):
         ("GET", "a", "", (("X-Vault-Wrap-TTL", "9" * 5000),), 400),
     ],
 )
-def test_refused_requests(method, path, query, headers, status):
-    assert refused(request_of, method, path, query, b"", headers) == status
+def test_invalid_request_is_rejected_with_its_status(method, path, query, headers, status):
+    assert get_error_status(parse_request, method, path, query, b"", headers) == status
 
 
-async def test_headers():
-    made = request_of(
+async def test_content_type_wrapping_and_namespace_headers_are_parsed():
+    request = parse_request(
         "PATCH", headers=[("Content-Type", "application/merge-patch+json; charset=utf-8")], body=b'{"a":1}'
     )
-    assert (made.operation, made.data, made.body) == ("patch", {}, b'{"a":1}')
-    assert await made.unread.read(is_known=True) == {"a": 1}
-    made = request_of("GET", headers=[("X-Vault-Wrap-TTL", "5m"), ("X-Vault-Wrap-Format", "jwt")])
-    assert (made.wrap_ttl, made.wrap_format) == (300, "jwt")
-    assert request_of("GET", headers=[("X-Vault-Namespace", "/root/")]).namespace == ""
-    assert request_of("GET", headers=[("X-Vault-Namespace", "/n/m/")]).namespace == "n/m"
-    assert request_of("GET", headers=[("X-Vault-Namespace", "n//m///o/")]).namespace == "n/m/o"
+    assert (request.operation, request.data, request.body) == ("patch", {}, b'{"a":1}')
+    assert await request.unread.read(is_known=True) == {"a": 1}
+    request = parse_request("GET", headers=[("X-Vault-Wrap-TTL", "5m"), ("X-Vault-Wrap-Format", "jwt")])
+    assert (request.wrap_ttl, request.wrap_format) == (300, "jwt")
+    assert parse_request("GET", headers=[("X-Vault-Namespace", "/root/")]).namespace == ""
+    assert parse_request("GET", headers=[("X-Vault-Namespace", "/n/m/")]).namespace == "n/m"
+    assert parse_request("GET", headers=[("X-Vault-Namespace", "n//m///o/")]).namespace == "n/m/o"
 
 
-def expect_400(refusal):
-    assert refusal.status == 400
+def expect_400(error):
+    assert error.status == 400
 
 
 @pytest.mark.integration
 @given(st.text(max_size=60).map(lambda text: "/" + text) | st.text("/.%2eEfF?a\x00é", max_size=60))
-def test_any_target(target):
+def test_arbitrary_target_gives_a_safe_path_or_400(target):
     try:
         path, _ = split_target(target)
-    except WireError as refusal:
-        expect_400(refusal)
+    except WireError as error:
+        expect_400(error)
         return
     assert path.startswith("/")
     assert not {".", ".."} & set(path.split("/"))
@@ -308,15 +308,15 @@ def test_any_target(target):
 
 
 @given(st.binary(max_size=200) | st.text('{}[]",:\\ue8d0', max_size=200).map(str.encode), st.sampled_from(["", FORM]))
-def test_any_body(body, kind):
+def test_arbitrary_body_gives_a_dict_or_400(body, content_type):
     try:
-        assert isinstance(decode_body(body, kind, JSONLimits(3, 5, 5)), dict)
-    except WireError as refusal:
-        expect_400(refusal)
+        assert isinstance(decode_body(body, content_type, JSONLimits(3, 5, 5)), dict)
+    except WireError as error:
+        expect_400(error)
 
 
-async def test_invalid_text_never_fails_inside():
-    """What the edge lets through, the core must be able to read: headers, paths and bodies."""
+async def test_invalid_text_never_causes_a_500():
+    """The core must be able to handle any header, path and body that the HTTP layer accepts."""
     async with running_node() as real, edge(real.core) as node:
         for data in (
             message("GET", "/v1/secret/data/a").replace(b"Host: node", b"Host: node\r\nX-Vault-Token: \xff"),
@@ -327,7 +327,7 @@ async def test_invalid_text_never_fails_inside():
             message(
                 "POST", "/v1/secret/data/a", "X-Vault-Token: root", body=b'{"data":[' + b"[" * 290 + b"]" * 290 + b"]}"
             ),
-            message("POST", "/v1/secret/data/a", "X-Vault-Token: root", body=nested(300)),
+            message("POST", "/v1/secret/data/a", "X-Vault-Token: root", body=build_nested_body(300)),
         ):
             client = await node.connect()
             assert (await client.request(data)).status < 500

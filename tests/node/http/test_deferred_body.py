@@ -1,4 +1,4 @@
-"""Bodies that are decoded when it is known who has sent them."""
+"""Bodies whose decoding is deferred until the caller is authenticated."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ FORM = "application/x-www-form-urlencoded"
 LARGE = b'{"a":"' + b"x" * UNAUTHENTICATED_BYTES_MAX + b'"}'
 
 
-async def test_only_who_is_known_may_send_much():
+async def test_only_an_authenticated_caller_may_send_a_large_body():
     body = DeferredBody(LARGE, "", JSONLimits())
     assert await body.read(is_known=True)
     with pytest.raises(RequestTooLarge):
@@ -24,32 +24,32 @@ async def test_only_who_is_known_may_send_much():
         await DeferredBody(b'{"a":[1,2,3,4]}', "", JSONLimits(9, 9, 2)).read(is_known=True)
 
 
-async def test_others_have_their_turn_while_a_large_body_is_looked_at():
-    turns, ends = 0, False
+async def test_checking_a_large_body_yields_to_the_event_loop():
+    loop_iterations, is_done = 0, False
 
     async def count():
-        nonlocal turns
-        while not ends:
-            turns += 1
+        nonlocal loop_iterations
+        while not is_done:
+            loop_iterations += 1
             await asyncio.sleep(0)
 
-    counting = asyncio.ensure_future(count())
+    counter_task = asyncio.ensure_future(count())
     await DeferredBody(LARGE * 16, "", JSONLimits()).pass_on()
-    ends = True
-    await counting
-    assert turns > 3
+    is_done = True
+    await counter_task
+    assert loop_iterations > 3
 
 
-async def test_what_goes_to_another_node():
-    """An object is read there; whatever else gives fields is read here."""
+async def test_forwarding_decodes_only_bodies_that_are_not_plain_json_objects():
+    """The receiving node decodes a JSON object. This node decodes any other body that has fields."""
     assert await DeferredBody(b'{"a":1}', "", JSONLimits()).pass_on() == {}
     assert await DeferredBody(b"a=1", FORM, JSONLimits()).pass_on() == {"a": "1"}
     assert await DeferredBody(b" " * 70 + b'{"a":1}', "", JSONLimits()).pass_on() == {"a": 1}
     assert await defer_forwarded_body(b'{"a":[1,2]}').read(is_known=True) == {"a": [1, 2]}
     assert await DeferredBody(b"0\x03", "application/ocsp-request", JSONLimits()).pass_on() == {}
-    for wrong in (b"[1]", b'{"a":[[1]]}'):
+    for invalid in (b"[1]", b'{"a":[[1]]}'):
         with pytest.raises(BadRequest):
-            await DeferredBody(wrong, "", JSONLimits(depth=2)).pass_on()
+            await DeferredBody(invalid, "", JSONLimits(depth=2)).pass_on()
 
 
 NUMBERS = b'{"a":[' + b",".join([b"9" * 400] * 500) + b"]}"
@@ -59,8 +59,8 @@ NUMBERS = b'{"a":[' + b",".join([b"9" * 400] * 500) + b"]}"
     "body", [b"{}", b'{"a":[{"b":1.5}]}', b'{"a":"' + b"[{" * 200 + b'"}', b' {"a":1}', b'{"a":', NUMBERS]
 )
 @pytest.mark.parametrize("limits", [JSONLimits(), JSONLimits(0, 0, 0), JSONLimits(2, 1, 1)])
-async def test_short_objects_mean_what_others_do(body, limits):
-    """The short way is taken only where the bounds cannot be passed."""
-    quick = decode_short_object(body, limits)
-    if quick is not None:
-        assert quick == decode_body(body, "", limits)
+async def test_fast_path_for_short_objects_matches_the_full_decoder(body, limits):
+    """The fast path applies only where the limits cannot be exceeded."""
+    decoded = decode_short_object(body, limits)
+    if decoded is not None:
+        assert decoded == decode_body(body, "", limits)

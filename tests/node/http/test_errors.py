@@ -1,4 +1,4 @@
-"""What failures of the core become."""
+"""Mapping of the core's exceptions to HTTP responses."""
 
 import pytest
 from support.harness.edge import FakeCore, edge, message
@@ -44,38 +44,38 @@ SECRET = "hvs.supersecret"
         (sdk.RequestError("bare"), 500, ["bare"]),
     ],
 )
-async def test_errors_of_the_core(error, status, messages, capfd):
-    async def answer(_request):
+async def test_exception_maps_to_its_status_without_leaking_secrets(error, status, messages, capfd):
+    async def handle(_request):
         raise error
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect()
-        got = await client.get("/v1/a", f"X-Vault-Token: {SECRET}")
-        assert (got.status, got.errors) == (status, messages)
+        response = await client.get("/v1/a", f"X-Vault-Token: {SECRET}")
+        assert (response.status, response.errors) == (status, messages)
         assert (await client.get("/v1/sys/health")).status == 200
-    written = "".join(capfd.readouterr())
-    assert SECRET not in written
-    assert "Traceback" not in written
+    output = "".join(capfd.readouterr())
+    assert SECRET not in output
+    assert "Traceback" not in output
     if messages == ["internal error"]:
-        assert node.core.requests[0].id in written
+        assert node.core.requests[0].id in output
 
 
-async def test_errors_with_data_and_headers():
-    async def answer(request):
+async def test_error_data_and_headers_are_included_in_the_response():
+    async def handle(request):
         if request.path == "quota":
             raise sdk.TooManyRequests("slow down", {"Retry-After": "7"})
         raise sdk.BadRequest("some failed", data={"results": [1]})
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect()
-        got = await client.get("/v1/quota")
-        assert (got.status, got.errors, got["Retry-After"]) == (429, ["slow down"], "7")
-        got = await client.get("/v1/batch")
-        assert (got.status, got.json) == (400, {"errors": ["some failed"], "data": {"results": [1]}})
+        response = await client.get("/v1/quota")
+        assert (response.status, response.errors, response["Retry-After"]) == (429, ["slow down"], "7")
+        response = await client.get("/v1/batch")
+        assert (response.status, response.json) == (400, {"errors": ["some failed"], "data": {"results": [1]}})
 
 
-async def test_answers_cannot_inject_headers():
-    async def answer(request):
+async def test_response_cannot_inject_headers():
+    async def handle(request):
         if request.path == "type":
             return Response(raw=EncodedResponse(200, b"x", "text/plain\r\nX-Evil: 1"))
         headers = {
@@ -88,12 +88,12 @@ async def test_answers_cannot_inject_headers():
         }
         return Response(data={}, headers=headers)
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect()
-        got = await client.get("/v1/a")
-        assert got.status == 200
-        assert not {"X-Evil", "X-A", "X-C"} & {name for name, _ in got.headers}
-        assert got["X-Ok"] == "é"
+        response = await client.get("/v1/a")
+        assert response.status == 200
+        assert not {"X-Evil", "X-A", "X-C"} & {name for name, _ in response.headers}
+        assert response["X-Ok"] == "é"
         assert "X-Evil" not in await client.get("/v1/type")
         assert await client.is_alive()
 
@@ -111,9 +111,9 @@ async def test_answers_cannot_inject_headers():
         ("MOVE", "secret/data/x", "DELETE, GET, HEAD, HELP, LIST, OPTIONS, PATCH, POST, PUT, SCAN"),
     ],
 )
-async def test_a_refused_verb_is_told_with_those_that_there_are(method, path, allowed):
+async def test_status_405_lists_the_allowed_methods(method, path, allowed):
     """RFC 9110, section 15.5.6."""
-    async with running_node() as node, edge(node.core) as served:
-        client = await served.connect()
-        answer = await client.request(message(method, f"/v1/{path}", "X-Vault-Token: root"))
-        assert (answer.status, answer["Allow"]) == (405, allowed)
+    async with running_node() as node, edge(node.core) as server:
+        client = await server.connect()
+        response = await client.request(message(method, f"/v1/{path}", "X-Vault-Token: root"))
+        assert (response.status, response["Allow"]) == (405, allowed)

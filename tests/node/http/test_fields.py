@@ -1,4 +1,4 @@
-"""Bodies that need no token: what they may hold, and for how long they hold the event loop."""
+"""Limits on unauthenticated bodies, and on the time that decoding them blocks the event loop."""
 
 import time
 
@@ -12,37 +12,37 @@ from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
 
 FORM = "application/x-www-form-urlencoded"
-MOST = UNAUTHENTICATED_BYTES_MAX - 100
+BODY_BYTES = UNAUTHENTICATED_BYTES_MAX - 100
 
 
-def text(piece):
-    return b'{"a":"' + piece * (MOST // len(piece)) + b'"}'
+def build_string_body(item):
+    return b'{"a":"' + item * (BODY_BYTES // len(item)) + b'"}'
 
 
-def listed(piece, count=24_000):
-    return b'{"a":[' + b",".join([piece] * min(count, MOST // (len(piece) + 1))) + b"]}"
+def build_list_body(item, count=24_000):
+    return b'{"a":[' + b",".join([item] * min(count, BODY_BYTES // (len(item) + 1))) + b"]}"
 
 
 WORST = {
-    "letters": text(b"x"),
-    "short escapes": text(b"\\n"),
-    "long escapes": text(b"\\u4e2d"),
-    "pairs of escapes": text(b"\\ud83d\\ude00"),
-    "four bytes a letter": text("😀".encode()),
-    "blanks": b'{"a":' + b" " * MOST + b"1}",
-    "digits": b'{"a":1.' + b"9" * MOST + b"}",
-    "many digits": listed(b"9" * 80, 11_990),
-    "most digits": listed(b"9" * 4290),
-    "just not too many digits": listed(b"9" * 319),
-    "short numbers": listed(b"9" * 9),
-    "fractions": listed(b"1." + b"9" * 70 + b"e-300", 11_990),
-    "strings": listed(b'""', 12_000),
+    "letters": build_string_body(b"x"),
+    "short escapes": build_string_body(b"\\n"),
+    "long escapes": build_string_body(b"\\u4e2d"),
+    "pairs of escapes": build_string_body(b"\\ud83d\\ude00"),
+    "four bytes a letter": build_string_body("😀".encode()),
+    "blanks": b'{"a":' + b" " * BODY_BYTES + b"1}",
+    "digits": b'{"a":1.' + b"9" * BODY_BYTES + b"}",
+    "many digits": build_list_body(b"9" * 80, 11_990),
+    "most digits": build_list_body(b"9" * 4290),
+    "just not too many digits": build_list_body(b"9" * 319),
+    "short numbers": build_list_body(b"9" * 9),
+    "fractions": build_list_body(b"1." + b"9" * 70 + b"e-300", 11_990),
+    "strings": build_list_body(b'""', 12_000),
     "names": b"{" + b",".join(b'"%d":1' % number for number in range(12_000)) + b"}",
-    "objects": listed(b"{}", 290),
-    "quotes": b'"' * MOST,
-    "lists": b"[" * MOST,
-    "commas": b"," * MOST,
-    "nothing": b" " * MOST,
+    "objects": build_list_body(b"{}", 290),
+    "quotes": b'"' * BODY_BYTES,
+    "lists": b"[" * BODY_BYTES,
+    "commas": b"," * BODY_BYTES,
+    "nothing": b" " * BODY_BYTES,
 }
 WORST_FORMS = {
     "escapes": b"a=" + b"%41" * (FORM_BYTES_MAX // 3 - 1),
@@ -53,47 +53,47 @@ WORST_FORMS = {
 }
 
 
-def seconds(body, kind):
-    """Processor time of the fastest of some tries."""
-    found = []
+def measure_decoding(body, content_type):
+    """Return the CPU time of the fastest of several attempts."""
+    durations = []
     for _ in range(9):
         before = time.thread_time()
         try:
-            decode_small_body(body, kind)
+            decode_small_body(body, content_type)
         except WireError as error:
             assert error.status == 400  # noqa: PT017  -- some are taken, some refused, none too slowly
-        found.append(time.thread_time() - before)
-    return min(found)
+        durations.append(time.thread_time() - before)
+    return min(durations)
 
 
 @pytest.mark.parametrize(
-    ("body", "kind"),
+    ("body", "content_type"),
     [*((body, "") for body in WORST.values()), *((body, FORM) for body in WORST_FORMS.values())],
     ids=[*WORST, *(f"form of {name}" for name in WORST_FORMS)],
 )
-def test_the_worst_bodies_without_a_token_take_milliseconds(body, kind):
-    """Some 5 ms at most; three times that for a machine whose processors are shared."""
-    assert seconds(body, kind) < 0.015
+def test_worst_case_unauthenticated_bodies_decode_in_milliseconds(body, content_type):
+    """The target is 5 ms. The limit is three times that, for machines with shared CPUs."""
+    assert measure_decoding(body, content_type) < 0.015
 
 
-def test_many_entries_are_short():
-    assert decode_small_body(listed(b"9" * 9), "")
+def test_large_unauthenticated_body_cannot_have_many_entries():
+    assert decode_small_body(build_list_body(b"9" * 9), "")
     with pytest.raises(WireError, match="entries in a large body"):
-        decode_small_body(listed(b"9" * 20), "")
+        decode_small_body(build_list_body(b"9" * 20), "")
 
 
-def test_what_is_too_large_without_a_token():
-    for body, kind in (
+def test_oversized_body_is_rejected_only_without_a_token():
+    for body, content_type in (
         (b'{"a":"' + b"x" * UNAUTHENTICATED_BYTES_MAX + b'"}', ""),
         (b"a=" + b"x" * FORM_BYTES_MAX, FORM),
     ):
-        with pytest.raises(WireError) as caught:
-            decode_small_body(body, kind)
-        assert caught.value.status == 413
-        assert decode_body(body, kind, JSONLimits())["a"]
+        with pytest.raises(WireError) as raised:
+            decode_small_body(body, content_type)
+        assert raised.value.status == 413
+        assert decode_body(body, content_type, JSONLimits())["a"]
 
 
-def test_fractions():
+def test_fractions_decode_as_floats_or_as_strings_without_a_token():
     assert decode_body(b'{"a":[1.5,-0.0,1e3,1.9999999999999999999999e-300]}', "", JSONLimits())["a"] == [
         1.5, -0.0, 1000.0, 1.9999999999999999999999e-300,
     ]  # fmt: skip
@@ -109,12 +109,12 @@ def test_fractions():
         (b" " * 70 + b'{"a"', "unexpected EOF"),
     ],
 )
-def test_reasons(body, reason):
-    with pytest.raises(WireError) as caught:
+def test_invalid_json_is_rejected_with_its_reason(body, reason):
+    with pytest.raises(WireError) as raised:
         decode_body(body, "", JSONLimits())
-    assert caught.value.messages == (f"failed to decode JSON input: {reason}",)
+    assert raised.value.messages == (f"failed to decode JSON input: {reason}",)
 
 
-def test_an_object_after_many_blanks():
+def test_json_after_long_leading_whitespace_is_decoded():
     assert decode_body(b" " * 70 + b'{"a":1}', "", JSONLimits()) == {"a": 1}
     assert decode_body(b" " * 70 + b"null \n", "", JSONLimits()) == {}

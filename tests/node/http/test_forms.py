@@ -1,4 +1,4 @@
-"""Forms against the standard library's way of reading them, which is a loop over all escapes."""
+"""The form parser, compared with the standard library's slower `parse_qsl`."""
 
 from urllib.parse import parse_qsl
 
@@ -36,7 +36,7 @@ PIECES = st.sampled_from(
 @pytest.mark.integration
 @settings(max_examples=1000)
 @given(st.lists(PIECES, max_size=12).map("".join))
-def test_reads_what_the_standard_library_reads(text):
+def test_form_parser_matches_parse_qsl(text):
     try:
         expected = parse_qsl(text, keep_blank_values=True, errors="strict")
     except ValueError:
@@ -47,6 +47,6 @@ def test_reads_what_the_standard_library_reads(text):
 
 
 @pytest.mark.parametrize("text", [b"&" * FIELDS_MAX, b"a=%ff", b"a=\xff", b"a=" + b"%zz" * 5000])
-def test_refuses(text):
+def test_form_with_too_many_fields_or_invalid_escapes_is_rejected(text):
     with pytest.raises(ValueError, match=r"."):
         parse_form_pairs(text)

@@ -1,4 +1,4 @@
-"""Whose address a request comes from, behind proxies."""
+"""The client address of a request behind proxies."""
 
 from ipaddress import ip_network
 
@@ -37,24 +37,24 @@ ELSEWHERE = (ip_network("192.0.2.0/24"),)
         (ForwardedFor(ELSEWHERE), [], None),
     ],
 )
-async def test_forwarded_for(rule, lines, address):
+async def test_x_forwarded_for_sets_the_remote_address_or_is_rejected(rule, lines, address):
     async with edge(forwarded_for=rule) as node:
         client = await node.connect()
-        answer = await client.get("/v1/a", *(f"X-Forwarded-For: {line}" for line in lines))
+        response = await client.get("/v1/a", *(f"X-Forwarded-For: {line}" for line in lines))
         if address is None:
-            assert (answer.status, node.core.requests) == (400, [])
-            assert answer.errors
+            assert (response.status, node.core.requests) == (400, [])
+            assert response.errors
         else:
             assert node.core.requests[0].remote_address == address
         assert node.listener.connections
 
 
-async def test_nobody_elsewhere_tells_a_node_without_keys_whom_to_ask():
+async def test_uninitialized_node_rejects_a_join_request_from_a_remote_client():
     join = b'{"leader_api_addr": "http://192.0.2.9:8200"}'
     async with edge(forwarded_for=ForwardedFor(HERE)) as node:
         for address, is_initialized, status in (("1.1.1.1", False, 403), ("::1", False, 400), ("1.1.1.1", True, 400)):
             node.core.seal_manager.is_initialized = is_initialized
             client = await node.connect()
             forwarded = f"X-Forwarded-For: {address}"
-            answer = await client.request(message("POST", "/v1/sys/storage/raft/join", forwarded, body=join))
-            assert (answer.status, "192.0.2.9" in answer.errors[0]) == (status, False)
+            response = await client.request(message("POST", "/v1/sys/storage/raft/join", forwarded, body=join))
+            assert (response.status, "192.0.2.9" in response.errors[0]) == (status, False)

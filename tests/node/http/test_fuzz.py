@@ -1,4 +1,4 @@
-"""Any stream of bytes, in any pieces: always an answer or an end, never a 500, and a sane state behind it."""
+"""Any byte stream, split anywhere, leads to a response or a close: never a 500 or an inconsistent connection."""
 
 import asyncio
 import re
@@ -35,11 +35,11 @@ WORDS = [
     message("GET", "/v1/a"), message("LIST", "/v1/sys/health"), message("POST", "/v1/a", body=b"{}"),
 ]  # fmt: skip
 STREAMS = st.lists(st.sampled_from(WORDS) | st.binary(max_size=5), max_size=40).map(b"".join)
-ANSWER = re.compile(rb"HTTP/1\.1 (\d{3}) [A-Za-z '-]+\r\n((?:[!-9;-~]+: [^\r\n\x00]*\r\n)*)\r\n")
+RESPONSE_HEAD = re.compile(rb"HTTP/1\.1 (\d{3}) [A-Za-z '-]+\r\n((?:[!-9;-~]+: [^\r\n\x00]*\r\n)*)\r\n")
 
 
-class Wire:
-    """A transport that keeps what is written."""
+class RecordingTransport:
+    """A transport that records what is written."""
 
     def __init__(self, listener):
         self.written, self.is_over, self.is_half = b"", False, False
@@ -69,78 +69,78 @@ class Wire:
     abort = close
 
 
-def answers(written):
-    """Statuses of well-formed answers; whatever is left over fails."""
-    found, at = [], 0
-    while at < len(written):
-        match = ANSWER.match(written, at)
-        assert match, written[at : at + 200]
-        at = match.end()
+def parse_statuses(written):
+    """Return the statuses of the responses, and fail on anything malformed."""
+    statuses, offset = [], 0
+    while offset < len(written):
+        match = RESPONSE_HEAD.match(written, offset)
+        assert match, written[offset : offset + 200]
+        offset = match.end()
         status = int(match[1])
         if status == 100:
             continue
-        found.append(status)
+        statuses.append(status)
         length = re.search(rb"Content-Length: (\d+)\r\n", match[2])
         size = int(length[1]) if length else 0
-        body = written[at : at + size]
-        if body.startswith(b"{") and body.endswith(b"}"):  # the answer to HEAD has none
-            at += size
-    assert at == len(written)
-    return found
+        body = written[offset : offset + size]
+        if body.startswith(b"{") and body.endswith(b"}"):  # a response to HEAD has no body
+            offset += size
+    assert offset == len(written)
+    return statuses
 
 
-async def feed(pieces):
+async def feed(chunks):
     listener = Listener(CoreResponder(FakeCore(), SETTINGS))
-    wire = Wire(listener)
-    served = wire.connection
-    for piece in pieces:
+    wire = RecordingTransport(listener)
+    connection = wire.connection
+    for chunk in chunks:
         if wire.is_over:
             break
-        served.data_received(piece)
+        connection.data_received(chunk)
         async with asyncio.timeout(60):
             before = None
-            while served.is_busy or served.buffered_bytes != before:
-                before = served.buffered_bytes
+            while connection.is_busy or connection.buffered_bytes != before:
+                before = connection.buffered_bytes
                 await asyncio.sleep(0)
-    return listener, wire, served
+    return listener, wire, connection
 
 
 @settings(max_examples=300)
 @given(STREAMS, st.lists(st.integers(0, 400), max_size=6))
-def test_any_stream(stream, cuts):
+def test_arbitrary_stream_gets_the_same_responses_however_it_is_split(stream, cuts):
     async def run():
-        at = sorted({min(cut, len(stream)) for cut in cuts} | {0, len(stream)})
-        pieces = [stream[a:b] for a, b in pairwise(at)]
-        listener, wire, served = await feed(pieces)
-        other, whole, _ = await feed([stream] if stream else [])
-        found = answers(wire.written)
-        assert not [status for status in found if status >= 500 and status != 505]
-        # 100 Continue depends on whether the body was there already; nothing else may depend on the pieces
-        assert found == answers(whole.written)
+        offsets = sorted({min(cut, len(stream)) for cut in cuts} | {0, len(stream)})
+        chunks = [stream[a:b] for a, b in pairwise(offsets)]
+        listener, wire, connection = await feed(chunks)
+        other, unsplit_wire, _ = await feed([stream] if stream else [])
+        statuses = parse_statuses(wire.written)
+        assert not [status for status in statuses if status >= 500 and status != 505]
+        # Only 100 Continue may depend on how the stream is split.
+        assert statuses == parse_statuses(unsplit_wire.written)
         assert [r.path for r in listener.responder.core.requests] == [r.path for r in other.responder.core.requests]
-        check(listener, wire, served)
+        assert_closes_cleanly(listener, wire, connection)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(run())
 
 
-def check(listener, wire, served):
-    """What is left of a connection that has taken a stream ends in an orderly way."""
-    if served.state >= states.RELAYING:
-        assert served.state is states.LINGERING or wire.is_over
+def assert_closes_cleanly(listener, wire, connection):
+    """Assert that the connection has a deadline and closes cleanly."""
+    if connection.state >= states.RELAYING:
+        assert connection.state is states.LINGERING or wire.is_over
     else:
-        assert served.deadline > 0
-        assert served.buffered_bytes < SETTINGS.head_bytes_max
+        assert connection.deadline > 0
+        assert connection.buffered_bytes < SETTINGS.head_bytes_max
     for _ in range(3):
-        served.handle_timeout()
+        connection.handle_timeout()
     assert wire.is_over
-    served.connection_lost(None)
+    connection.connection_lost(None)
     assert not listener.connections
 
 
 @settings(max_examples=50)
 @given(STREAMS)
-def test_a_clean_message_before_any_stream_is_answered(stream):
+def test_valid_request_before_an_arbitrary_stream_gets_its_response(stream):
     async def run():
         _, wire, _ = await feed([message("GET", "/v1/a") + stream])
         assert wire.written.startswith(b"HTTP/1.1 200")

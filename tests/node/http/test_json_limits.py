@@ -1,4 +1,4 @@
-"""What a body may have too much of, against a loop over its marks."""
+"""JSON limits, compared with a simple loop over all tokens."""
 
 import re
 
@@ -18,8 +18,8 @@ from strongroom_node.http.settings import JSONLimits
 MARK = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"?|[\[\]{},]', re.DOTALL)
 
 
-def is_too_much(body, limits):
-    """Mark by mark."""
+def exceeds_limits(body, limits):
+    """Check the limits one token at a time, as the reference implementation."""
     depth = strings = containers = commas = 0
     for match in MARK.finditer(body):
         mark = match[0][:1]
@@ -32,7 +32,7 @@ def is_too_much(body, limits):
     return False
 
 
-def refuses(body, limits):
+def is_rejected(body, limits):
     try:
         for _ in check_json_limits(body, limits):
             pass
@@ -59,41 +59,41 @@ DOCUMENT = st.recursive(
 @pytest.mark.integration
 @settings(max_examples=300)
 @given(DOCUMENT, st.integers(1, 4), st.integers(0, 9), st.integers(0, 9), st.integers(1, 9))
-def test_counts_what_a_loop_over_all_marks_counts(document, depth, strings, entries, size):
+def test_limit_check_matches_the_reference_implementation(document, depth, strings, entries, size):
     limits, body = JSONLimits(depth, strings, entries), document.encode()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(json_limits, "_SPLIT_CHUNK_BYTES", size)
         patch.setattr(json_limits, "_COUNT_CHUNK_BYTES", size)
-        assert refuses(body, limits) == is_too_much(body, limits)
+        assert is_rejected(body, limits) == exceeds_limits(body, limits)
 
 
 @pytest.mark.integration
-def test_too_many_escapes():
-    assert refuses(b'{"a":"' + b"\\n" * (ESCAPES_MAX + 1) + b'"}', JSONLimits())
-    assert not refuses(b'{"a":"' + b"\\n" * (ESCAPES_MAX - 1) + b'"}', JSONLimits())
+def test_too_many_escapes_are_rejected():
+    assert is_rejected(b'{"a":"' + b"\\n" * (ESCAPES_MAX + 1) + b'"}', JSONLimits())
+    assert not is_rejected(b'{"a":"' + b"\\n" * (ESCAPES_MAX - 1) + b'"}', JSONLimits())
 
 
 @pytest.mark.integration
-def test_long_bodies_are_looked_at_with_pauses():
+def test_long_body_is_checked_in_steps():
     assert len(list(check_json_limits(b'{"a":"' + b"x" * (32 << 20) + b'"}', JSONLimits()))) > 10
 
 
 @pytest.mark.parametrize("mark", [b"[", b"{", b",", b'"'])
-def test_what_needs_no_token_has_few_marks(mark):
+def test_unauthenticated_body_has_a_limited_number_of_tokens(mark):
     check_unauthenticated_limits(b'{"jwt":"' + b"x" * 100_000 + b'"}')
     with pytest.raises(JSONLimitExceeded):
         check_unauthenticated_limits(mark * 51_000)
 
 
-def test_few_numbers_have_hundreds_of_digits():
-    modulus = b"9" * 1233  # of an RSA key with 4096 bits
-    assert not refuses(b'{"a":[' + b",".join([modulus] * 100) + b"]}", JSONLimits())
-    assert not refuses(b'{"a":"' + b"9" * 4_000_000 + b'"}', JSONLimits())
-    assert refuses(b'{"a":[' + b",".join([modulus] * 2000) + b"]}", JSONLimits())
+def test_number_of_very_long_integers_is_limited():
+    modulus = b"9" * 1233  # the length of a 4096-bit RSA modulus
+    assert not is_rejected(b'{"a":[' + b",".join([modulus] * 100) + b"]}", JSONLimits())
+    assert not is_rejected(b'{"a":"' + b"9" * 4_000_000 + b'"}', JSONLimits())
+    assert is_rejected(b'{"a":[' + b",".join([modulus] * 2000) + b"]}", JSONLimits())
 
 
 @pytest.mark.parametrize("offset", range(32))
-def test_a_long_number_is_found_wherever_it_begins(offset):
+def test_overlong_number_is_detected_at_any_offset(offset):
     check_unauthenticated_limits(b"x" * offset + b"9" * 319 + b"x" * 99)
     with pytest.raises(JSONLimitExceeded):
         check_unauthenticated_limits(b"x" * offset + b"9" * 320 + b"x" * 99)

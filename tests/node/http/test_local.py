@@ -1,4 +1,4 @@
-"""What a node answers for itself, with its keys or without."""
+"""Endpoints that a node serves itself, sealed or not."""
 
 import pytest
 from support.harness.edge import edge, message
@@ -8,15 +8,15 @@ JOIN = message("POST", "/v1/sys/storage/raft/join", body=b'{"leader_api_addr": "
 
 
 @pytest.mark.integration
-async def test_a_member_that_is_to_join_says_that_it_stays(tmp_path):
-    async with running_raft_node(tmp_path) as node, edge(node.core) as served:
-        answer = await (await served.connect()).request(JOIN)
-        assert (answer.status, answer.json) == (200, {"joined": True})
-        assert "already a member of a cluster, and nothing was changed" in answer["X-Strongroom-Warning"]
+async def test_join_request_to_a_member_succeeds_with_a_warning(tmp_path):
+    async with running_raft_node(tmp_path) as node, edge(node.core) as server:
+        response = await (await server.connect()).request(JOIN)
+        assert (response.status, response.json) == (200, {"joined": True})
+        assert "already a member of a cluster, and nothing was changed" in response["X-Strongroom-Warning"]
 
 
-async def test_a_status_for_health_has_three_digits():
-    """Zeros before it are no reason to take more of them: an answer with another status is none."""
+async def test_health_status_override_must_be_a_valid_three_digit_code():
+    """A leading zero is accepted, but further digits would make the status line invalid."""
     async with edge() as node:
         client = await node.connect()
         assert (await client.get("/v1/sys/health?activecode=0299")).status == 299

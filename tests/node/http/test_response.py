@@ -1,4 +1,4 @@
-"""Answers as bytes."""
+"""Serialization of responses."""
 
 from strongroom_node.http.response import DateLine, serialize_response
 from strongroom_node.http.settings import ListenerSettings
@@ -14,17 +14,17 @@ def test_the_date_changes_with_the_second():
     assert line() is line()
     now[0] += 0.2
     assert line() == b"Date: Sun, 06 Nov 1994 08:49:38 GMT\r\n"
-    now[0] -= 3600  # a clock that was put right
+    now[0] -= 3600  # the clock was set back
     assert line() == b"Date: Sun, 06 Nov 1994 07:49:38 GMT\r\n"
 
 
-def test_nobody_else_dates_an_answer():
+def test_date_header_cannot_be_overridden():
     date = b"Date: Sun, 06 Nov 1994 08:49:37 GMT\r\n"
-    answer = EncodedResponse(200, b"{}", headers={"Date": "yesterday", "date": "tomorrow", "X-One": "1"})
-    fixed = StaticHeaderCache(ListenerSettings(custom_headers={"default": {"DATE": "never"}}))
+    response = EncodedResponse(200, b"{}", headers={"Date": "yesterday", "date": "tomorrow", "X-One": "1"})
+    static_headers = StaticHeaderCache(ListenerSettings(custom_headers={"default": {"DATE": "never"}}))
     for is_head in (False, True):
-        made = serialize_response(answer, fixed[200], date, is_head=is_head)
-        assert made.lower().count(b"date:") == 1
-        assert date in made
-        assert b"X-One: 1\r\n" in made
-    assert date in serialize_response(EncodedResponse(204), fixed[204], date)
+        serialized = serialize_response(response, static_headers[200], date, is_head=is_head)
+        assert serialized.lower().count(b"date:") == 1
+        assert date in serialized
+        assert b"X-One: 1\r\n" in serialized
+    assert date in serialize_response(EncodedResponse(204), static_headers[204], date)

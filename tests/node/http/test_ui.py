@@ -45,7 +45,7 @@ def test_no_file_parses_markup_runs_text_stores_data_or_names_another_host():
 
 
 def collect_imports(module, *, has_dynamic=False, loaded=frozenset()):
-    """Return the files that a browser fetches for a module, besides those that it has `loaded`."""
+    """Return the files that a browser fetches for a module, excluding those that it has `loaded`."""
     pattern = r'(?:from |import\()"(\.[^"]+)"' if has_dynamic else r'from "(\.[^"]+)"'
     files, pending = set(), [module]
     while pending:
@@ -118,7 +118,7 @@ async def test_custom_headers_apply_to_the_ui_while_unsealed():
         assert (response.status, "X-UI" in response) == (200, False)
 
 
-async def test_a_custom_policy_is_enforced_besides_ours():
+async def test_custom_content_security_policy_is_added_to_the_built_in_one():
     async with running_node() as real, edge(real.core, ui=True) as node:
         await real.request("update", "sys/config/ui/headers/content-security-policy", values=["img-src 'none'"])
         client = await node.connect()

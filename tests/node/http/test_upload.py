@@ -1,4 +1,4 @@
-"""Bodies of any size: nobody's before whoever sends it was let in, and never more of it in memory than a little."""
+"""Streamed uploads: the body is read only after authorization, and little of it is held in memory."""
 
 import asyncio
 
@@ -14,28 +14,28 @@ from strongroom_node.sdk.response import Response
 PATH = "/v1/sys/storage/raft/snapshot"
 
 
-def head(length, *more, path=PATH, method="PUT"):
+def build_head(length, *headers, path=PATH, method="PUT"):
     framing = "Transfer-Encoding: chunked" if length is None else f"Content-Length: {length}"
-    return "\r\n".join([f"{method} {path} HTTP/1.1", "Host: a", framing, *more, "", ""]).encode()
+    return "\r\n".join([f"{method} {path} HTTP/1.1", "Host: a", framing, *headers, "", ""]).encode()
 
 
-class Taker:
-    """A core that reads uploads as a test says."""
+class UploadReader:
+    """A core that reads uploads at the pace that the test sets."""
 
-    def __init__(self, *, refuses=False):
+    def __init__(self, *, rejects=False):
         self.gate = asyncio.Event()
         self.gate.set()
-        self.refuses = refuses
+        self.rejects = rejects
         self.read = bytearray()
-        self.begun = 0
+        self.upload_count = 0
         self.error = None
-        self.core = FakeCore(self.answer)
+        self.core = FakeCore(self.handle)
 
-    async def answer(self, request):
+    async def handle(self, request):
         if request.upload is None:
             return Response(data={"size": len(request.body)})
-        self.begun += 1
-        if self.refuses:
+        self.upload_count += 1
+        if self.rejects:
             raise PermissionDenied
         await self.gate.wait()
         try:
@@ -48,23 +48,23 @@ class Taker:
         return Response(data={"size": len(self.read), "length": request.upload.length})
 
 
-async def test_a_body_larger_than_any_request_is_handed_on():
-    taker = Taker()
-    async with edge(taker.core, request_bytes_max=1000) as node:
+async def test_upload_may_exceed_the_request_size_limit():
+    reader = UploadReader()
+    async with edge(reader.core, request_bytes_max=1000) as node:
         client = await node.connect()
         body = bytes(range(256)) * 40_000
-        client.send(head(len(body)) + body)
-        answer = await client.reply()
-        assert answer.data == {"size": len(body), "length": len(body)}
-        assert taker.read == body
+        client.send(build_head(len(body)) + body)
+        response = await client.reply()
+        assert response.data == {"size": len(body), "length": len(body)}
+        assert reader.read == body
         assert (await client.get("/v1/sys/health")).status == 200
 
 
-async def test_chunks_are_handed_on():
-    taker = Taker()
-    async with edge(taker.core, request_bytes_max=1000) as node:
+async def test_chunked_upload_is_streamed():
+    reader = UploadReader()
+    async with edge(reader.core, request_bytes_max=1000) as node:
         client = await node.connect()
-        client.send(head(None))
+        client.send(build_head(None))
         for _ in range(200):
             client.send(b"4e20\r\n" + b"x" * 20_000 + b"\r\n")
         client.send(b"0\r\n\r\n" + message("GET", "/v1/sys/health"))
@@ -72,19 +72,19 @@ async def test_chunks_are_handed_on():
         assert (await client.reply()).json["initialized"] is True
 
 
-async def test_byte_by_byte():
-    taker = Taker()
-    async with edge(taker.core) as node:
+async def test_upload_received_byte_by_byte_is_streamed():
+    reader = UploadReader()
+    async with edge(reader.core) as node:
         client = await node.connect()
-        for data in head(None) + b"3\r\nabc\r\n0\r\n\r\n":
+        for data in build_head(None) + b"3\r\nabc\r\n0\r\n\r\n":
             client.send(bytes([data]))
             await asyncio.sleep(0)
         assert (await client.reply()).data["size"] == 3
 
 
-async def test_other_paths_stay_bounded():
-    taker = Taker()
-    async with edge(taker.core, request_bytes_max=1000) as node:
+async def test_other_paths_keep_the_request_size_limit():
+    reader = UploadReader()
+    async with edge(reader.core, request_bytes_max=1000) as node:
         for path in (
             PATH + "-auto/config/a",
             PATH + "/",
@@ -92,24 +92,24 @@ async def test_other_paths_stay_bounded():
             "/v1/sys/storage/raft/%73napshot",
         ):
             client = await node.connect()
-            client.send(head(2000, path=path))
+            client.send(build_head(2000, path=path))
             assert (await client.reply()).status == 413, path
         client = await node.connect()
-        client.send(head(2000, method="PATCH"))
+        client.send(build_head(2000, method="PATCH"))
         assert (await client.reply()).status == 413
-        assert taker.begun == 0
+        assert reader.upload_count == 0
 
 
-async def test_who_is_refused_is_told_before_the_body_comes():
-    taker = Taker(refuses=True)
-    async with edge(taker.core) as node:
+async def test_denied_upload_gets_its_response_before_the_body():
+    reader = UploadReader(rejects=True)
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(1 << 40))
-        answer = await client.reply()
-        assert answer.status == 403
-        assert answer["Connection"] == "close"
+        client.send(build_head(1 << 40))
+        response = await client.reply()
+        assert response.status == 403
+        assert response["Connection"] == "close"
         connection = await node.connection()
-        for _ in range(20):  # what is still sent is read over
+        for _ in range(20):  # the remaining body is discarded
             client.send(bytes(100_000))
             await client.writer.drain()
         assert connection.state is states.LINGERING
@@ -117,57 +117,57 @@ async def test_who_is_refused_is_told_before_the_body_comes():
         await node.until(lambda: not node.listener.connections)
 
 
-async def test_a_refused_body_that_was_sent_already_is_no_next_request():
-    taker = Taker(refuses=True)
-    async with edge(taker.core) as node:
+async def test_body_of_a_denied_upload_is_not_parsed_as_a_request():
+    reader = UploadReader(rejects=True)
+    async with edge(reader.core) as node:
         client = await node.connect()
         smuggled = message("GET", "/v1/secret")
-        client.send(head(len(smuggled)) + smuggled)
+        client.send(build_head(len(smuggled)) + smuggled)
         assert (await client.reply()).status == 403
         assert (await client.get("/v1/sys/health")).status == 200
-        assert [request.path for request in taker.core.requests] == ["sys/storage/raft/snapshot"]
+        assert [request.path for request in reader.core.requests] == ["sys/storage/raft/snapshot"]
 
 
-async def test_the_invitation_to_continue_comes_after_the_check():
-    taker = Taker(refuses=True)
-    async with edge(taker.core) as node:
+async def test_status_100_continue_is_sent_only_after_authorization():
+    reader = UploadReader(rejects=True)
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(5, "Expect: 100-continue"))
+        client.send(build_head(5, "Expect: 100-continue"))
         assert (await client.reply()).status == 403
-        taker.refuses = False
-        taker.gate.clear()
+        reader.rejects = False
+        reader.gate.clear()
         client = await node.connect()
-        client.send(head(5, "Expect: 100-continue"))
-        await node.until(lambda: taker.begun == 2)
-        invited = asyncio.ensure_future(client.reader.readuntil(b"\r\n\r\n"))
+        client.send(build_head(5, "Expect: 100-continue"))
+        await node.until(lambda: reader.upload_count == 2)
+        interim_response = asyncio.ensure_future(client.reader.readuntil(b"\r\n\r\n"))
         for _ in range(20):
             await asyncio.sleep(0)
-        assert not invited.done()
-        taker.gate.set()
-        assert await invited == b"HTTP/1.1 100 Continue\r\n\r\n"
+        assert not interim_response.done()
+        reader.gate.set()
+        assert await interim_response == b"HTTP/1.1 100 Continue\r\n\r\n"
         client.send(b"12345")
         assert (await client.reply()).data["size"] == 5
 
 
 @pytest.mark.integration
-async def test_a_reader_that_is_slow_slows_the_sender():
-    taker = Taker()
-    taker.gate.clear()
-    async with edge(taker.core) as node:
+async def test_slow_reader_applies_backpressure_to_the_client():
+    reader = UploadReader()
+    reader.gate.clear()
+    async with edge(reader.core) as node:
         client = await node.connect()
         size = 64 << 20
-        client.send(head(size))
+        client.send(build_head(size))
         connection = await node.connection()
-        sending = asyncio.ensure_future(_send(client, size))
+        send_task = asyncio.ensure_future(_send(client, size))
         await node.until(lambda: not connection.transport.is_reading())
         for _ in range(100):
             await asyncio.sleep(0)
         assert connection.buffered_bytes < 1 << 20
-        assert connection.deadline == 0.0  # it is not the client's fault
-        assert not sending.done()
-        taker.gate.set()
+        assert connection.deadline == 0.0  # the client is not the cause of the delay
+        assert not send_task.done()
+        reader.gate.set()
         assert (await client.reply()).data["size"] == size
-        await sending
+        await send_task
 
 
 async def _send(client, size):
@@ -176,101 +176,101 @@ async def _send(client, size):
         await client.writer.drain()
 
 
-async def test_a_client_that_sends_next_to_nothing_is_given_up(monkeypatch):
-    taker = Taker()
-    async with edge(taker.core) as node:
+async def test_upload_below_the_minimum_rate_times_out(monkeypatch):
+    reader = UploadReader()
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(1000) + b"x")
-        await node.until(lambda: taker.read == b"x")
+        client.send(build_head(1000) + b"x")
+        await node.until(lambda: reader.read == b"x")
         connection = await node.connection()
         first = connection.deadline
         assert 0 < first <= node.listener.loop.time() + node.listener.settings.timeouts.body
         monkeypatch.setattr("strongroom_node.http.server.transfer_rate.GRACE_SECONDS", -1.0)
         client.send(b"x")
-        await node.until(lambda: taker.read == b"xx")
+        await node.until(lambda: reader.read == b"xx")
         assert 0 < connection.deadline < node.listener.loop.time()
         node.sweep()
         assert (await client.reply()).status == 408
         assert await client.rest() == b""
-        assert taker.error.status == 408
+        assert reader.error.status == 408
 
 
-@pytest.mark.parametrize("how", ["abort", "half"])
-async def test_a_client_that_goes_amid_its_body_breaks_the_reading(how):
-    taker = Taker()
-    async with edge(taker.core) as node:
+@pytest.mark.parametrize("disconnect", ["abort", "half"])
+async def test_client_disconnect_during_the_body_fails_the_reader(disconnect):
+    reader = UploadReader()
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(1000) + b"some")
-        await node.until(lambda: taker.read == b"some")
-        if how == "abort":
+        client.send(build_head(1000) + b"some")
+        await node.until(lambda: reader.read == b"some")
+        if disconnect == "abort":
             client.writer.transport.abort()
         else:
             client.writer.write_eof()
-        await node.until(lambda: taker.error is not None)
-        assert taker.error.status == 400
+        await node.until(lambda: reader.error is not None)
+        assert reader.error.status == 400
         await node.until(lambda: not node.listener.connections)
 
 
 @pytest.mark.parametrize("chunk", [b"zz\r\n", b"5\r\nabcdefg", b"1\r\nx\r\n" * 20_000])
-async def test_bad_chunks_break_the_reading(chunk):
-    taker = Taker()
-    async with edge(taker.core) as node:
+async def test_malformed_chunks_fail_the_upload(chunk):
+    reader = UploadReader()
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(None) + chunk)
+        client.send(build_head(None) + chunk)
         assert (await client.reply()).status == 400
         assert await client.rest() == b""
 
 
-async def test_what_follows_a_whole_body_is_the_next_request():
-    taker = Taker()
-    taker.gate.clear()
-    async with edge(taker.core) as node:
+async def test_request_after_a_complete_upload_is_served():
+    reader = UploadReader()
+    reader.gate.clear()
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(3) + b"abc" + message("GET", "/v1/sys/health"))
-        await node.until(lambda: taker.begun == 1)
-        taker.gate.set()
+        client.send(build_head(3) + b"abc" + message("GET", "/v1/sys/health"))
+        await node.until(lambda: reader.upload_count == 1)
+        reader.gate.set()
         assert (await client.reply()).data["size"] == 3
         assert (await client.reply()).json["initialized"] is True
 
 
-async def test_a_small_body_that_nobody_reads_ends_the_connection_only_if_it_is_not_whole():
-    taker = Taker(refuses=True)
-    async with edge(taker.core) as node:
+async def test_connection_stays_open_after_a_denied_upload_whose_body_is_complete():
+    reader = UploadReader(rejects=True)
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(3) + b"abc")
+        client.send(build_head(3) + b"abc")
         assert (await client.reply()).status == 403
         assert (await client.get("/v1/sys/health")).status == 200
 
 
-async def test_a_listener_that_ends_lets_go_of_an_upload():
-    taker = Taker()
-    async with edge(taker.core) as node:
+async def test_drain_closes_an_unfinished_upload():
+    reader = UploadReader()
+    async with edge(reader.core) as node:
         client = await node.connect()
-        client.send(head(1000) + b"some")
-        await node.until(lambda: taker.read == b"some")
+        client.send(build_head(1000) + b"some")
+        await node.until(lambda: reader.read == b"some")
         await node.listener.drain(0)
         assert not node.listener.connections
 
 
-def test_which_messages_are_uploads():
-    def made(method, target, length):
+def test_only_snapshot_writes_with_a_body_are_uploads():
+    def build_request_head(method, target, length):
         return RequestHead(method, target, {}, length, keeps_alive=True)
 
-    assert is_upload(made("POST", PATH, None))
-    assert is_upload(made("PUT", PATH + "-force?x=1", 5))
+    assert is_upload(build_request_head("POST", PATH, None))
+    assert is_upload(build_request_head("PUT", PATH + "-force?x=1", 5))
     for method, target, length in (("GET", PATH, 5), ("PUT", PATH, 0), ("PUT", PATH + "s", 5), ("PUT", PATH[1:], 5)):
-        assert not is_upload(made(method, target, length))
+        assert not is_upload(build_request_head(method, target, length))
 
 
 @pytest.mark.parametrize("end", [b"0\r\n\r\n", b""], ids=["whole", "cut short"])
-async def test_tiny_chunks_of_a_client_that_half_closes(end):
-    taker = Taker()
-    async with edge(taker.core) as node:
+async def test_half_closed_upload_of_tiny_chunks_succeeds_only_if_complete(end):
+    reader = UploadReader()
+    async with edge(reader.core) as node:
         client = await node.connect()
-        served = await node.connection()
+        connection = await node.connection()
         chunks = b"1\r\nx\r\n" * 10_000
-        served.data_received(head(None) + chunks + end)
-        served.eof_received()
-        assert served.buffered_bytes > len(chunks) * 3 // 4
+        connection.data_received(build_head(None) + chunks + end)
+        connection.eof_received()
+        assert connection.buffered_bytes > len(chunks) * 3 // 4
         assert (await client.reply()).status == (200 if end else 400)
-        assert (taker.read == b"x" * 10_000) == (taker.error is None) == bool(end)
+        assert (reader.read == b"x" * 10_000) == (reader.error is None) == bool(end)

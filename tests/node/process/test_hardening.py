@@ -11,38 +11,38 @@ from strongroom_storage import process_memory
 pytestmark = pytest.mark.integration
 
 
-def in_child(code):
-    """The output of code that changes its own process for good."""
+def run_in_child(code):
+    """Run code that permanently changes its process in a child, and return the output."""
     imports = "from strongroom_node.server import hardening\nfrom strongroom_storage import process_memory"
     command = [sys.executable, "-c", f"{imports}\n{code}"]
     return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout.strip()
 
 
-def test_nobody_gets_a_dump():
+def test_core_dumps_are_disabled():
     code = (
         "import resource, ctypes\nprocess_memory.disable_core_dumps()\n"
         "print(ctypes.CDLL(None).prctl(3, 0, 0, 0, 0), resource.getrlimit(resource.RLIMIT_CORE))"
     )
-    assert in_child(code) == "0 (0, 0)"
+    assert run_in_child(code) == "0 (0, 0)"
 
 
-def test_a_limit_is_told_before_anything_is_locked(monkeypatch):
+def test_low_memlock_limit_is_reported_before_locking(monkeypatch):
     monkeypatch.setattr(process_memory, "_has_capability", lambda _number: False)
     monkeypatch.setattr(resource, "getrlimit", lambda _name: (65536, 65536))
     with pytest.raises(process_memory.MemoryLockFailed, match="CAP_IPC_LOCK"):
         process_memory.lock_memory()
 
 
-def test_locking_works_or_says_why():
+def test_lock_memory_succeeds_or_reports_the_reason():
     code = (
         "try:\n    process_memory.lock_memory()\nexcept process_memory.MemoryLockFailed as error:\n    print('refused', error)\n"
         "else:\n    print([l for l in open('/proc/self/status') if l.startswith('VmLck')][0].split()[1] != '0')"
     )
-    said = in_child(code)
-    assert said == "True" or said.startswith("refused ")
+    output = run_in_child(code)
+    assert output == "True" or output.startswith("refused ")
 
 
-def test_maps_of_the_store_are_found_by_their_folder(tmp_path):
+def test_file_mappings_are_unlocked_by_directory(tmp_path):
     path = tmp_path / "data.mdb"
     path.write_bytes(b"x" * 8192)
     with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ):
@@ -50,17 +50,17 @@ def test_maps_of_the_store_are_found_by_their_folder(tmp_path):
         assert hardening.unlock_file_mappings(tmp_path / "other") == 0
 
 
-def test_connections_may_not_take_the_descriptors_that_the_journal_needs():
+def test_connection_limit_leaves_reserved_file_descriptors():
     code = (
         "import resource\nname = resource.RLIMIT_NOFILE\nresource.setrlimit(name, (256, 900))\n"
         "left = hardening.raise_file_limit()\nprint(resource.getrlimit(name), left)"
     )
-    assert in_child(code) == f"(900, 900) {900 - hardening.FILES_RESERVED}"
+    assert run_in_child(code) == f"(900, 900) {900 - hardening.FILES_RESERVED}"
 
 
-def test_however_low_the_limit_somebody_is_served():
+def test_very_low_file_limit_still_allows_connections():
     code = (
         "import resource\nresource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))\n"
         "print(hardening.raise_file_limit() >= 16)"
     )
-    assert in_child(code) == "True"
+    assert run_in_child(code) == "True"

@@ -5,7 +5,7 @@ import pytest
 from strongroom_node.process.pid_file import PidFile
 
 
-def test_it_holds_the_number_and_goes(tmp_path):
+def test_pid_file_is_written_and_removed(tmp_path):
     path = tmp_path / "pid"
     file = PidFile(str(path))
     file.write()
@@ -15,7 +15,7 @@ def test_it_holds_the_number_and_goes(tmp_path):
     file.remove()
 
 
-def test_another_processs_file_stays(tmp_path):
+def test_pid_file_of_another_process_is_not_removed(tmp_path):
     path = tmp_path / "pid"
     file = PidFile(str(path))
     file.write()
@@ -24,12 +24,14 @@ def test_another_processs_file_stays(tmp_path):
     assert path.exists()
 
 
-def test_no_path_is_no_file():
+def test_empty_path_writes_no_file(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     PidFile("").write()
+    assert not list(tmp_path.iterdir())
     PidFile("").remove()
 
 
-def test_a_link_in_its_place_is_not_followed(tmp_path):
+def test_symlink_in_place_of_the_pid_file_is_not_followed(tmp_path):
     victim, path = tmp_path / "shadow", tmp_path / "pid"
     victim.write_text("root:x")
     victim.chmod(0o600)
@@ -40,14 +42,14 @@ def test_a_link_in_its_place_is_not_followed(tmp_path):
     assert victim.stat().st_mode & 0o777 == 0o600
 
 
-def test_what_is_no_file_does_not_hold_up_the_start(tmp_path):
+def test_fifo_in_place_of_the_pid_file_fails_without_blocking(tmp_path):
     path = tmp_path / "pid"
     os.mkfifo(path)
     with pytest.raises(OSError, match="pid"):
         PidFile(str(path)).write()
 
 
-def test_a_stale_file_is_written_over(tmp_path):
+def test_stale_pid_file_is_overwritten(tmp_path):
     path = tmp_path / "pid"
     path.write_text("123456789012\n")
     PidFile(str(path)).write()

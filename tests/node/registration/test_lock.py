@@ -1,4 +1,4 @@
-"""The lock in Consul, against an agent that keeps the contract of its documents."""
+"""The HA lock in Consul, against a fake agent that follows Consul's documentation."""
 
 import asyncio
 import time
@@ -16,7 +16,7 @@ KEY = "vault/core/lock"
 
 
 class Contender:
-    """A node that leads as soon as it may, unless its log is away."""
+    """A node that becomes the leader once it holds the lock, if `can_lead` is set."""
 
     def __init__(self, fake, name):
         self.leads, self.can_lead = False, True
@@ -43,80 +43,83 @@ async def until(condition):
             await asyncio.sleep(0.005)
 
 
-async def test_one_at_a_time_and_the_next_one_at_once(consul):
-    one, two = Contender(consul, "one"), Contender(consul, "two")
-    one.lock.start()
-    one.lock.start()
-    await until(lambda: one.leads)
-    two.lock.start()
-    await until(lambda: len(consul.sessions) == 2 and any("index=" in asked.path for asked in consul.asked))
-    assert not two.lock.is_held
+async def test_lock_has_one_holder_and_passes_on_after_a_step_down(consul):
+    first, second = Contender(consul, "one"), Contender(consul, "two")
+    first.lock.start()
+    first.lock.start()
+    await until(lambda: first.leads)
+    second.lock.start()
+    await until(lambda: len(consul.sessions) == 2 and any("index=" in request.path for request in consul.asked))
+    assert not second.lock.is_held
     assert consul.keys[KEY].value == b'{"holder":"one"}'
-    one.leads = one.can_lead = False  # as when it steps down
-    await until(lambda: two.leads)
-    assert not one.lock.is_held
-    await two.lock.stop()
-    await one.lock.stop()
+    first.leads = first.can_lead = False  # as when it steps down
+    await until(lambda: second.leads)
+    assert not first.lock.is_held
+    await second.lock.stop()
+    await first.lock.stop()
     assert consul.sessions == {}
 
 
 async def test_the_key_always_has_the_flags_that_vault_requires(consul):
-    one = Contender(consul, "one")
-    one.lock.start()
-    await until(lambda: one.leads)
+    first = Contender(consul, "one")
+    first.lock.start()
+    await until(lambda: first.leads)
     assert consul.keys[KEY].flags == 3304740253564472344
-    one.leads = one.can_lead = False
+    first.leads = first.can_lead = False
     await until(lambda: not consul.keys[KEY].session)
     assert consul.keys[KEY].flags == 3304740253564472344
-    await one.lock.stop()
+    await first.lock.stop()
 
 
-async def test_who_cannot_lead_lets_another_one_try(consul, monkeypatch):
+async def test_holder_that_cannot_lead_releases_the_lock(consul, monkeypatch):
     monkeypatch.setattr(lock, "LEADERSHIP_TIMEOUT_SECONDS", 0.05)
-    cut_off, well = Contender(consul, "cut off"), Contender(consul, "well")
+    cut_off, healthy = Contender(consul, "cut off"), Contender(consul, "well")
     cut_off.can_lead = False
     cut_off.lock.start()
     await until(lambda: cut_off.lock.is_held)
-    well.lock.start()
-    await until(lambda: well.leads)
-    for each in (well, cut_off):
-        await each.lock.stop()
+    healthy.lock.start()
+    await until(lambda: healthy.leads)
+    for contender in (healthy, cut_off):
+        await contender.lock.stop()
 
 
-async def test_a_session_that_ended_is_replaced_and_an_agent_that_is_away_asked_again(consul):
-    one = Contender(consul, "one")
-    one.lock.start()
-    await until(lambda: one.leads)
-    (before,) = consul.sessions
-    consul.end(before)
-    one.leads = one.can_lead = False
-    await until(lambda: consul.sessions and before not in consul.sessions)
-    one.can_lead = True
-    await until(lambda: one.leads)
-    await one.lock.stop()
+async def test_invalidated_session_is_replaced(consul):
+    first = Contender(consul, "one")
+    first.lock.start()
+    await until(lambda: first.leads)
+    (old_session,) = consul.sessions
+    consul.end(old_session)
+    first.leads = first.can_lead = False
+    await until(lambda: consul.sessions and old_session not in consul.sessions)
+    first.can_lead = True
+    await until(lambda: first.leads)
+    await first.lock.stop()
 
 
-def test_a_holder_gives_up_when_it_leads_no_more_or_never_could():
-    for has_led, is_leading, late in product((False, True), repeat=3):
-        found = should_release_lock(
-            lock.LEADERSHIP_TIMEOUT_SECONDS + (0.1 if late else -0.1), has_led=has_led, is_leading=is_leading
+def test_lock_is_released_after_losing_leadership_or_a_timeout():
+    for has_led, is_leading, is_timed_out in product((False, True), repeat=3):
+        should_release = should_release_lock(
+            lock.LEADERSHIP_TIMEOUT_SECONDS + (0.1 if is_timed_out else -0.1), has_led=has_led, is_leading=is_leading
         )
-        assert found == (not is_leading and (has_led or late))
+        assert should_release == (not is_leading and (has_led or is_timed_out))
 
 
-async def test_an_answer_that_is_not_consul_s_keeps_nobody_from_trying_again(consul, monkeypatch):
-    pages, ask = {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]}, ConsulAgent._send_request
+async def test_malformed_consul_response_is_retried(consul, monkeypatch):
+    responses, send_request = (
+        {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]},
+        ConsulAgent._send_request,
+    )
 
-    async def through_a_proxy(agent, method, path, *more):
-        return pages[path].pop() if pages.get(path) else await ask(agent, method, path, *more)
+    async def send_through_proxy(agent, method, path, *arguments):
+        return responses[path].pop() if responses.get(path) else await send_request(agent, method, path, *arguments)
 
-    monkeypatch.setattr(ConsulAgent, "_send_request", through_a_proxy)
-    one, two = Contender(consul, "one"), Contender(consul, "two")
-    one.lock.start()
-    await until(lambda: one.leads)
-    two.lock.start()
-    await until(lambda: not any(pages.values()))
-    one.leads = one.can_lead = False
-    await until(lambda: two.leads)
-    await two.lock.stop()
-    await one.lock.stop()
+    monkeypatch.setattr(ConsulAgent, "_send_request", send_through_proxy)
+    first, second = Contender(consul, "one"), Contender(consul, "two")
+    first.lock.start()
+    await until(lambda: first.leads)
+    second.lock.start()
+    await until(lambda: not any(responses.values()))
+    first.leads = first.can_lead = False
+    await until(lambda: second.leads)
+    await second.lock.stop()
+    await first.lock.stop()

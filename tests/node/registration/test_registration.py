@@ -1,4 +1,4 @@
-"""What others learn of a node: against a Consul agent and an API of Kubernetes that keep the contract of their documents."""
+"""Service registration, against fakes that follow the documentation of Consul and Kubernetes."""
 
 import asyncio
 import json
@@ -16,7 +16,7 @@ from strongroom_node.registration.publisher import StatePublisher
 from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState, create_registration
 from strongroom_node.server import registrations
 
-PLACE = ServiceEndpoint("one.example.com", 8200, "1.2.3+x y")
+ENDPOINT = ServiceEndpoint("one.example.com", 8200, "1.2.3+x y")
 ACTIVE = ServiceState(is_active=True, is_sealed=False, is_initialized=True)
 STANDBY = ServiceState(is_active=False, is_sealed=False, is_initialized=True)
 ID = "vault:one.example.com:8200"
@@ -32,63 +32,63 @@ def consul():
         yield fake
 
 
-def registered(fake, **settings):
-    return create_registration("consul", {"address": fake.address, "token": "c-token", **settings}, PLACE, {})
+def create_consul_registration(fake, **settings):
+    return create_registration("consul", {"address": fake.address, "token": "c-token", **settings}, ENDPOINT, {})
 
 
-async def test_consul_knows_who_is_active_and_who_is_sealed(consul):
-    made = registered(consul, service_tags=("a", "b"), service_meta={"zone": "x"})
-    await made.publish(ServiceState())
+async def test_consul_tags_and_check_reflect_the_active_and_sealed_state(consul):
+    registration = create_consul_registration(consul, service_tags=("a", "b"), service_meta={"zone": "x"})
+    await registration.publish(ServiceState())
     assert consul.services[ID]["Tags"] == ["a", "b", "standby"]
     assert consul.status(CHECK) == "critical"
-    await made.publish(ACTIVE)
+    await registration.publish(ACTIVE)
     service = consul.services[ID]
     assert service["Tags"] == ["a", "b", "active", "initialized"]
     assert (service["Name"], service["Address"], service["Port"]) == ("vault", "one.example.com", 8200)
-    assert service["Meta"] == {"zone": "x", "version": PLACE.version}
+    assert service["Meta"] == {"zone": "x", "version": ENDPOINT.version}
     assert consul.status(CHECK) == "passing"
-    await made.withdraw()
+    await registration.withdraw()
     assert consul.services == consul.checks == {}
 
 
-async def test_a_node_that_is_gone_is_critical_and_a_renewal_is_small(consul):
-    made = registered(consul, check_timeout=6.0)
-    await made.publish(ACTIVE)
-    asked = len(consul.asked)
+async def test_renewal_is_one_request_and_the_check_turns_critical_without_it(consul):
+    registration = create_consul_registration(consul, check_timeout=6.0)
+    await registration.publish(ACTIVE)
+    request_count = len(consul.asked)
     for _ in range(5):
-        consul.clock[0] += made.renew_seconds
-        await made.publish(ACTIVE)
+        consul.clock[0] += registration.renew_seconds
+        await registration.publish(ACTIVE)
         assert consul.status(CHECK) == "passing"
-    assert len(consul.asked) == asked + 5
+    assert len(consul.asked) == request_count + 5
     consul.clock[0] += 6.1
     assert consul.status(CHECK) == "critical"
 
 
-async def test_an_agent_that_forgot_the_service_gets_it_again(consul):
-    made = registered(consul)
-    await made.publish(ACTIVE)
+async def test_service_is_registered_again_after_the_agent_loses_it(consul):
+    registration = create_consul_registration(consul)
+    await registration.publish(ACTIVE)
     consul.services.clear()
     consul.checks.clear()
     with pytest.raises(PublishFailed, match="status 500"):
-        await made.publish(ACTIVE)
-    await made.publish(ACTIVE)
+        await registration.publish(ACTIVE)
+    await registration.publish(ACTIVE)
     assert ID in consul.services
 
 
-async def test_consul_s_own_variables_count_and_no_token_is_shown(consul):
+async def test_consul_environment_overrides_the_stanza_and_the_token_is_hidden(consul):
     environ = {"CONSUL_HTTP_ADDR": consul.address, "CONSUL_HTTP_TOKEN": "wrong-token"}
-    made = create_registration("consul", {"address": "nowhere:1", "token": "c-token"}, PLACE, environ)
+    registration = create_registration("consul", {"address": "nowhere:1", "token": "c-token"}, ENDPOINT, environ)
     with pytest.raises(PublishFailed, match="Permission denied") as raised:
-        await made.publish(ACTIVE)
+        await registration.publish(ACTIVE)
     assert "token" not in str(raised.value)
     assert "wrong-token" not in repr(create_consul_agent({}, environ))
 
 
-async def test_a_unix_socket_and_a_token_file_that_is_replaced(tmp_path, monkeypatch):
+async def test_consul_is_reached_over_a_unix_socket_with_a_rotating_token_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)  # the path of a socket has at most 107 bytes
     fake, token_file = FakeConsul(token="first"), tmp_path / "token"
     environ = {"CONSUL_HTTP_TOKEN_FILE": str(token_file)}
-    registration = create_registration("consul", {"address": "unix://consul.sock"}, PLACE, environ)
+    registration = create_registration("consul", {"address": "unix://consul.sock"}, ENDPOINT, environ)
     with running_fake(ThreadingUnixStreamServer, fake, server_address="consul.sock"):
         with pytest.raises(PublishFailed, match="cannot read CONSUL_HTTP_TOKEN_FILE"):
             await registration.publish(ACTIVE)
@@ -102,7 +102,7 @@ async def test_a_unix_socket_and_a_token_file_that_is_replaced(tmp_path, monkeyp
 
 
 async def test_an_empty_service_address_leaves_the_address_to_consul(consul):
-    await registered(consul, service_address="").publish(ACTIVE)
+    await create_consul_registration(consul, service_address="").publish(ACTIVE)
     assert consul.services[ID]["Address"] == ""
 
 
@@ -118,14 +118,14 @@ class Pods(FakeVault):
         super().__init__()
         self.labels, self.allowed = {"app": "vault"}, True
 
-    def respond(self, asked):
-        if asked.headers["Authorization"] != "Bearer pod-token" or not self.allowed:
+    def respond(self, request):
+        if request.headers["Authorization"] != "Bearer pod-token" or not self.allowed:
             return Answer(403, b"{}")
-        if asked.method != "PATCH" or asked.path != "/api/v1/namespaces/prod/pods/vault-0":
+        if request.method != "PATCH" or request.path != "/api/v1/namespaces/prod/pods/vault-0":
             return Answer(404, b"{}")
-        if asked.headers["Content-Type"] != "application/merge-patch+json":
+        if request.headers["Content-Type"] != "application/merge-patch+json":
             return Answer(415, b"{}")
-        for name, value in asked.json["metadata"]["labels"].items():
+        for name, value in request.json["metadata"]["labels"].items():
             assert re.fullmatch(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?", value)
             self.labels[name] = value
         return Answer(200, json.dumps({"metadata": {"labels": self.labels}}).encode())
@@ -141,19 +141,19 @@ def pods():
 async def test_kubernetes_selects_the_active_pod_by_labels(pods, tmp_path):
     (tmp_path / "token").write_text("pod-token\n")
     (tmp_path / "ca.crt").write_text("")
-    made = kubernetes.KubernetesRegistration(
+    registration = kubernetes.KubernetesRegistration(
         pods.address, "/api/v1/namespaces/prod/pods/vault-0", "1.2.3+x y", tmp_path
     )
-    await made.publish(ACTIVE)
+    await registration.publish(ACTIVE)
     assert pods.labels == {
         "app": "vault", "vault-active": "true", "vault-sealed": "false", "vault-initialized": "true",
         "vault-perf-standby": "false", "vault-version": "1.2.3-x-y",
     }  # fmt: skip
-    await made.withdraw()
+    await registration.withdraw()
     assert (pods.labels["vault-active"], pods.labels["vault-sealed"]) == ("false", "true")
     pods.allowed = False
     with pytest.raises(PublishFailed, match="may not patch its pod"):
-        await made.publish(ACTIVE)
+        await registration.publish(ACTIVE)
 
 
 @pytest.mark.parametrize(
@@ -167,22 +167,22 @@ async def test_kubernetes_selects_the_active_pod_by_labels(pods, tmp_path):
         ({"VAULT_K8S_NAMESPACE": "a", "VAULT_K8S_POD_NAME": "b"}, "this is no pod"),
     ],
 )
-def test_what_cannot_be_published_stops_the_start(environ, reason):
+def test_incomplete_kubernetes_environment_is_rejected(environ, reason):
     with pytest.raises(ValueError, match=reason):
-        create_registration("kubernetes", {}, PLACE, environ)
+        create_registration("kubernetes", {}, ENDPOINT, environ)
 
 
-class Listener:
-    """A registration that remembers what was published, and may fail."""
+class RecordingRegistration:
+    """A registration that records what is published, and can be set to fail."""
 
     renew_seconds = 60.0
 
     def __init__(self):
-        self.heard, self.fails = asyncio.Queue(), False
+        self.published, self.fails = asyncio.Queue(), False
         self.is_withdrawn = False
 
     async def publish(self, state):
-        self.heard.put_nowait((state, self.fails))
+        self.published.put_nowait((state, self.fails))
         if self.fails:
             raise PublishFailed("away")
 
@@ -190,23 +190,23 @@ class Listener:
         self.is_withdrawn = True
 
 
-async def test_each_change_is_published_once_and_failures_are_tried_again(monkeypatch):
+async def test_each_change_is_published_once_and_failures_are_retried(monkeypatch):
     monkeypatch.setattr(publisher, "POLL_INTERVAL_SECONDS", 0.001)
     monkeypatch.setattr(publisher, "RETRY_SECONDS", 0.002)
-    place, states = Listener(), [ServiceState()]
-    task = asyncio.create_task(StatePublisher("consul", place, lambda: states[0]).run())
-    assert await place.heard.get() == (ServiceState(), False)
+    registration, states = RecordingRegistration(), [ServiceState()]
+    task = asyncio.create_task(StatePublisher("consul", registration, lambda: states[0]).run())
+    assert await registration.published.get() == (ServiceState(), False)
     with capture_logs() as logs:
-        place.fails, states[0] = True, ACTIVE
+        registration.fails, states[0] = True, ACTIVE
         for _ in range(3):
-            assert await place.heard.get() == (ACTIVE, True)
-        place.fails = False
-        while (await place.heard.get())[1]:
+            assert await registration.published.get() == (ACTIVE, True)
+        registration.fails = False
+        while (await registration.published.get())[1]:
             pass
         states[0] = STANDBY
-        assert await place.heard.get() == (STANDBY, False)
+        assert await registration.published.get() == (STANDBY, False)
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-    assert place.heard.empty()
-    assert place.is_withdrawn
+    assert registration.published.empty()
+    assert registration.is_withdrawn
     assert [line["event"] for line in logs] == ["service registration failed", "service registration recovered"]

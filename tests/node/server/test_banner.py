@@ -25,7 +25,7 @@ def test_the_settings_are_shown_without_values_of_the_environment():
     )
 
 
-def test_scripts_find_key_and_token():
+def test_dev_banner_has_the_lines_that_scripts_parse():
     lines = format_dev_banner("https://127.0.0.1:1", "share=", "hvs.x", "/t/ca.pem").splitlines()
     assert "Unseal Key: share=" in lines
     assert "Root Token: hvs.x" in lines

@@ -37,12 +37,12 @@ from strongroom_node.server.plan import load_server_plan
 MINUTE = 60.0
 
 
-def certificate(*names, issuer="CA", begins=0.0, ends=3 * MINUTE, signer=None):
+def build_certificate(*names, issuer="CA", not_before=0.0, not_after=3 * MINUTE, signer=None):
     key = ec.generate_private_key(ec.SECP256R1())
     name, other = (x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text)]) for text in ("node", issuer))
     builder = create_certificate_builder(name, other, key, key, dt.datetime.now(dt.UTC), is_ca=False)
     builder._not_valid_before, builder._not_valid_after = (
-        dt.datetime.fromtimestamp(moment, dt.UTC).replace(tzinfo=None) for moment in (begins, ends)
+        dt.datetime.fromtimestamp(timestamp, dt.UTC).replace(tzinfo=None) for timestamp in (not_before, not_after)
     )
     if names:
         alternatives = x509.SubjectAlternativeName([build_san(name) for name in names])
@@ -50,24 +50,24 @@ def certificate(*names, issuer="CA", begins=0.0, ends=3 * MINUTE, signer=None):
     return builder.sign(signer or key, hashes.SHA256())
 
 
-def test_when_another_certificate_is_wanted():
-    held = certificate("a.example.com", "127.0.0.1")
-    own = ["127.0.0.1", "a.example.com"]
-    assert not is_renewal_due(held, own, 2 * MINUTE - 1)
-    assert is_renewal_due(held, own, 2 * MINUTE)
-    assert is_renewal_due(held, own, 9 * MINUTE)
-    assert is_renewal_due(held, ["a.example.com"], 0.0)
-    assert not is_renewal_due(held, [], 0.0)
-    assert is_renewal_due(certificate(issuer="node"), [], 0.0)
-    namesake = ec.generate_private_key(ec.SECP256R1())
-    assert not is_renewal_due(certificate(issuer="node", signer=namesake), [], 0.0)
-    assert is_renewal_due(certificate(), own, 0.0)
-    assert compute_check_delay(held) == 3.0
-    assert compute_check_delay(certificate(ends=6.0)) == 0.25
-    assert compute_check_delay(certificate(ends=1e6)) == MINUTE
+def test_renewal_is_due_after_two_thirds_of_the_validity_or_for_other_names():
+    current = build_certificate("a.example.com", "127.0.0.1")
+    names = ["127.0.0.1", "a.example.com"]
+    assert not is_renewal_due(current, names, 2 * MINUTE - 1)
+    assert is_renewal_due(current, names, 2 * MINUTE)
+    assert is_renewal_due(current, names, 9 * MINUTE)
+    assert is_renewal_due(current, ["a.example.com"], 0.0)
+    assert not is_renewal_due(current, [], 0.0)
+    assert is_renewal_due(build_certificate(issuer="node"), [], 0.0)
+    other_key = ec.generate_private_key(ec.SECP256R1())
+    assert not is_renewal_due(build_certificate(issuer="node", signer=other_key), [], 0.0)
+    assert is_renewal_due(build_certificate(), names, 0.0)
+    assert compute_check_delay(current) == 3.0
+    assert compute_check_delay(build_certificate(not_after=6.0)) == 0.25
+    assert compute_check_delay(build_certificate(not_after=1e6)) == MINUTE
 
 
-def test_without_a_folder_there_is_no_place_for_the_key(tmp_path):
+def test_tls_pki_path_requires_a_storage_with_a_path(tmp_path):
     file = tmp_path / "server.hcl"
     file.write_text(
         'storage "inmem" {}\nlistener "tcp" { tls_pki_path = "pki/sign/node" tls_pki_names = ["a.example.com"] }'
@@ -96,8 +96,8 @@ def config(tmp_path):
     )  # fmt: skip
 
 
-async def renewed(core, *configs):
-    """Wait until a certificate was renewed; that of the last listener."""
+async def wait_for_renewal(core, *configs):
+    """Wait until a certificate is renewed, and return that of the last listener."""
     done = asyncio.Event()
     task = asyncio.create_task(
         ListenerCertificateRenewer(core, lambda: done.set() or True, core.now).run(lambda: configs)
@@ -110,23 +110,23 @@ async def renewed(core, *configs):
     return x509.load_pem_x509_certificate(Path(configs[-1].tls_cert_file).read_bytes())
 
 
-@pytest.mark.parametrize("kept", [None, slice(0), slice(300), slice(300, None)])
-async def test_a_file_that_was_deleted_or_damaged_is_made_anew(core, config, tmp_path, kept):
+@pytest.mark.parametrize("remaining_slice", [None, slice(0), slice(300), slice(300, None)])
+async def test_deleted_or_corrupt_certificate_file_is_recreated(core, config, tmp_path, remaining_slice):
     file = tmp_path / "data" / "listener.pem"
     file.parent.mkdir()
 
-    def damage():
-        if kept is None:
+    def corrupt_file():
+        if remaining_slice is None:
             file.unlink()
         else:
-            file.write_bytes(file.read_bytes()[kept])
+            file.write_bytes(file.read_bytes()[remaining_slice])
 
     create_bootstrap_certificate(config)
-    damage()
-    create_bootstrap_certificate(config)  # as at a start
+    corrupt_file()
+    create_bootstrap_certificate(config)  # as at startup
     assert b"KEY-----\n-----BEGIN CERTIFICATE" in file.read_bytes()
-    damage()
-    assert (await renewed(core, config)).issuer.rfc4514_string() == "CN=Root"
+    corrupt_file()
+    assert (await wait_for_renewal(core, config)).issuer.rfc4514_string() == "CN=Root"
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
@@ -141,42 +141,42 @@ async def test_the_listener_gets_the_chain_of_any_kind_of_issuer(config, tmp_pat
         issuer = x509.load_pem_x509_certificate((await create_issuer(write, hierarchy)).encode())
         await write("roles/node", {"allow_any_name": True, "key_type": "ec", "ttl": "24h"})
         await node.policy("listener", 'path "pki/sign/node" { capabilities = ["update"] }')
-        await renewed(node.core, config)
+        await wait_for_renewal(node.core, config)
         chain = x509.load_pem_x509_certificates((tmp_path / "data" / "listener.pem").read_bytes())
         assert not is_renewal_due(chain[0], config.tls_pki_names, node.core.now())
     chain[0].verify_directly_issued_by(issuer)
     assert chain[1:] == ([] if hierarchy == "root" else [issuer]), "clients have the root already"
 
 
-async def test_one_that_cannot_be_renewed_leaves_the_others_theirs(core, config, tmp_path):
+async def test_failed_renewal_does_not_block_other_listeners(core, config, tmp_path):
     (tmp_path / "data").mkdir()
-    lost = replace(config, address="lost", tls_cert_file=str(tmp_path / "gone" / "listener.pem"))
-    wrong = replace(config, address="wrong", tls_pki_path="secret/sign/node")
+    missing_directory = replace(config, address="lost", tls_cert_file=str(tmp_path / "gone" / "listener.pem"))
+    wrong_path = replace(config, address="wrong", tls_pki_path="secret/sign/node")
     with capture_logs() as logs:
-        await renewed(core, lost, wrong, config)
-    refused = {entry["listener"]: entry["reason"] for entry in logs if entry["event"] == "certificate was not renewed"}
-    assert refused == {
-        "lost": f"[Errno 2] No such file or directory: '{lost.tls_cert_file}.new'",
+        await wait_for_renewal(core, missing_directory, wrong_path, config)
+    failures = {entry["listener"]: entry["reason"] for entry in logs if entry["event"] == "certificate was not renewed"}
+    assert failures == {
+        "lost": f"[Errno 2] No such file or directory: '{missing_directory.tls_cert_file}.new'",
         "wrong": "secret/sign/node returned no certificate",
     }
 
 
-@pytest.mark.parametrize("turns", range(4))
-async def test_a_node_that_is_told_to_reload_and_to_stop_at_once_stops(core, turns):
+@pytest.mark.parametrize("loop_iterations", range(4))
+async def test_renewer_stops_when_cancelled_right_after_a_wakeup(core, loop_iterations):
     renewal = ListenerCertificateRenewer(core, lambda: True)
-    running = asyncio.create_task(renewal.run(list))
+    task = asyncio.create_task(renewal.run(list))
     await asyncio.sleep(0)
     renewal.wake()
-    for _ in range(turns):
+    for _ in range(loop_iterations):
         await asyncio.sleep(0)
-    running.cancel()
-    done, _ = await asyncio.wait([running], timeout=10)
-    running.cancel()
+    task.cancel()
+    done, _ = await asyncio.wait([task], timeout=10)
+    task.cancel()
     assert done
 
 
-def shown(port, context):
-    """The certificate that a new connection gets, in DER. Raises SSLError if it is not trusted."""
+def fetch_certificate(port, context):
+    """Return the DER certificate that a new connection receives. Raise `SSLError` if it is not trusted."""
     with (
         socket.create_connection(("127.0.0.1", port), timeout=60) as plain,
         context.wrap_socket(plain, server_hostname="localhost") as secured,
@@ -187,7 +187,7 @@ def shown(port, context):
 
 
 @pytest.mark.integration
-def test_it_is_signed_renewed_under_load_and_kept_for_a_sealed_node(tmp_path):
+def test_certificate_is_issued_renewed_under_load_and_reused_while_sealed(tmp_path):
     port = free_port()
     listener = f"""
 listener "tcp" {{
@@ -197,7 +197,7 @@ listener "tcp" {{
 }}
 disable_mlock = true
 """
-    trusting = ssl._create_unverified_context()
+    unverified = ssl._create_unverified_context()
     file = tmp_path / "data" / f"listener-127.0.0.1-{port}.pem"
     with running_production(tmp_path, listener) as server:
         token = ""
@@ -206,38 +206,38 @@ disable_mlock = true
             request = urllib.request.Request(
                 f"{server.address}/v1/{path}", json.dumps(fields).encode(), {"X-Vault-Token": token}, method="PUT"
             )
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return json.loads(answer.read() or b"{}")
+            with urllib.request.urlopen(request, timeout=60) as response:
+                return json.loads(response.read() or b"{}")
 
-        first = shown(port, trusting)
-        made = write("sys/init", secret_shares=1, secret_threshold=1)
-        write("sys/unseal", key=made["keys_base64"][0])
-        token = made["root_token"]
+        first = fetch_certificate(port, unverified)
+        init_result = write("sys/init", secret_shares=1, secret_threshold=1)
+        write("sys/unseal", key=init_result["keys_base64"][0])
+        token = init_result["root_token"]
         write("sys/mounts/pki", type="pki")
         root = write("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="700h")["data"]["certificate"]
         write(
             "pki/roles/node", allowed_domains="localhost", allow_bare_domains=True, key_type="ec", ttl=20,
-            not_before_duration=60,  # in the last third of their lives from the beginning, but for long enough
+            not_before_duration=60,  # so that each certificate is due for renewal at once, but stays valid long enough
         )  # fmt: skip
         write("sys/policies/acl/listener", policy='path "pki/sign/node" { capabilities = ["update"] }')
-        server.process.send_signal(signal.SIGHUP)  # else it looks again within a minute
+        server.process.send_signal(signal.SIGHUP)  # otherwise the next check could take a minute
         deadline = time.monotonic() + START_SECONDS_MAX
-        while shown(port, trusting) == first:
+        while fetch_certificate(port, unverified) == first:
             assert time.monotonic() < deadline, server.log
 
         verifying = ssl.create_default_context(cadata=root)
 
-        def call(_number):
-            seen = set()
-            while time.monotonic() < deadline and len(seen) < 2:
-                seen.add(shown(port, verifying))
-            return seen
+        def collect_certificates(_number):
+            certificates = set()
+            while time.monotonic() < deadline and len(certificates) < 2:
+                certificates.add(fetch_certificate(port, verifying))
+            return certificates
 
         with ThreadPoolExecutor(2) as clients:
-            seen = set.union(*clients.map(call, range(2)))
-        assert len(seen) >= 2
+            certificates = set.union(*clients.map(collect_certificates, range(2)))
+        assert len(certificates) >= 2
         assert "certificate was not renewed" not in server.log.split("configuration reloaded")[-1]
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     last = x509.load_pem_x509_certificate(file.read_bytes())
     with running_production(tmp_path, listener):
-        assert x509.load_der_x509_certificate(shown(port, trusting)) == last
+        assert x509.load_der_x509_certificate(fetch_certificate(port, unverified)) == last

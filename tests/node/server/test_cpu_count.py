@@ -1,4 +1,4 @@
-"""What a container or a systemd unit may use of the machine."""
+"""The number of usable cores in a container or a systemd unit."""
 
 import os
 from pathlib import Path
@@ -9,8 +9,8 @@ from strongroom_node.server import cpu_count
 
 
 @pytest.fixture
-def groups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A machine with 16 cores, whose control groups are in a folder."""
+def cgroups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Simulate a machine with 16 cores, whose cgroup files are in a temporary directory."""
     monkeypatch.setattr(cpu_count, "_GROUPS", tmp_path)
     monkeypatch.setattr(cpu_count, "_OWN", tmp_path / "own")
     monkeypatch.setattr(os, "sched_getaffinity", lambda _pid: set(range(16)))
@@ -28,30 +28,32 @@ def groups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("", 16, cpu_count.WORKERS_MAX),
     ],
 )
-def test_a_container_counts_the_cores_it_has_the_time_of(quota: str, usable: int, workers: int, groups: Path) -> None:
-    (groups / "cpu.max").write_text(quota)
-    for own in ("0::/\n", "0::/outside/of/it\n", "", "nonsense\n"):
-        (groups / "own").write_text(own)
+def test_usable_cores_follow_the_containers_cpu_quota(quota: str, usable: int, workers: int, cgroups: Path) -> None:
+    (cgroups / "cpu.max").write_text(quota)
+    for membership in ("0::/\n", "0::/outside/of/it\n", "", "nonsense\n"):
+        (cgroups / "own").write_text(membership)
         assert cpu_count.count_usable_cores() == usable
         assert cpu_count.count_spare_cores() == workers
 
 
 @pytest.mark.parametrize(
-    ("unit", "above", "usable"), [("100000", "max", 1), ("max", "200000", 2), ("900000", "300000", 3)]
+    ("unit_quota", "parent_quota", "usable"), [("100000", "max", 1), ("max", "200000", 2), ("900000", "300000", 3)]
 )
-def test_a_unit_has_the_least_of_its_quota_and_those_above(unit: str, above: str, usable: int, groups: Path) -> None:
-    """`CPUQuota=` of systemd: the root group has no such file on a machine."""
-    (groups / "own").write_text("0::/system.slice/strongroom.service\n")
-    service = groups / "system.slice" / "strongroom.service"
+def test_lowest_quota_of_the_unit_and_its_ancestors_applies(
+    unit_quota: str, parent_quota: str, usable: int, cgroups: Path
+) -> None:
+    """Models systemd's `CPUQuota=`. On a host, the root cgroup has no `cpu.max`."""
+    (cgroups / "own").write_text("0::/system.slice/strongroom.service\n")
+    service = cgroups / "system.slice" / "strongroom.service"
     service.mkdir(parents=True)
-    (service / "cpu.max").write_text(f"{unit} 100000\n")
-    (groups / "system.slice" / "cpu.max").write_text(f"{above} 100000\n")
+    (service / "cpu.max").write_text(f"{unit_quota} 100000\n")
+    (cgroups / "system.slice" / "cpu.max").write_text(f"{parent_quota} 100000\n")
     assert cpu_count.count_usable_cores() == usable
 
 
-def test_the_first_version_of_control_groups(groups: Path) -> None:
-    (groups / "own").write_text("5:cpu,cpuacct:/system.slice/strongroom.service\n1:name=systemd:/x\n")
-    service = groups / "cpu" / "system.slice" / "strongroom.service"
+def test_cgroup_v1_quota_is_read(cgroups: Path) -> None:
+    (cgroups / "own").write_text("5:cpu,cpuacct:/system.slice/strongroom.service\n1:name=systemd:/x\n")
+    service = cgroups / "cpu" / "system.slice" / "strongroom.service"
     service.mkdir(parents=True)
     (service / "cpu.cfs_quota_us").write_text("400000\n")
     (service / "cpu.cfs_period_us").write_text("100000\n")

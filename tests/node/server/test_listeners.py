@@ -17,7 +17,7 @@ from strongroom_node.server.listeners import (
 from strongroom_node.telemetry.metrics import MetricReading
 
 
-def test_a_plain_listener_gets_the_usual_limits():
+def test_plain_listener_gets_the_default_limits():
     settings = build_listener_settings(ListenerConfig(address="127.0.0.1:8200", tls_disable=True), 90.0)
     assert (settings.host, settings.port, settings.path, settings.tls) == ("127.0.0.1", 8200, None, None)
     assert settings.timeouts == Timeouts()
@@ -27,7 +27,7 @@ def test_a_plain_listener_gets_the_usual_limits():
     assert settings.cors is None
 
 
-def test_tls_proxies_and_limits_arrive():
+def test_tls_proxy_and_limit_settings_reach_the_listener():
     settings = build_listener_settings(
         ListenerConfig(
             address="[::1]:1",
@@ -72,65 +72,67 @@ def test_tls_proxies_and_limits_arrive():
     assert settings.requires_request_header
 
 
-def test_a_socket_has_no_tls_and_keeps_its_mode():
+def test_unix_socket_listener_has_no_tls_and_keeps_its_mode():
     settings = build_listener_settings(ListenerConfig(type="unix", address="/run/s.sock", socket_mode=0o660), 90.0)
     assert (settings.path, settings.socket_mode, settings.tls) == (Path("/run/s.sock"), 0o660, None)
 
 
-def test_every_time_out_can_be_configured():
+def test_every_http_timeout_is_configurable():
     names = {field.name for field in fields(ListenerConfig)}
     assert {"http_read_timeout", "http_read_header_timeout", "http_write_timeout", "http_idle_timeout"} <= names
 
 
-def test_the_life_of_a_certificate_is_known_and_follows_a_reload(tmp_path):
-    def put(days):
+def test_certificate_validity_metrics_follow_a_reload(tmp_path):
+    def write_certificate(days):
         issued = Authority(days=400).issue(days=days)
         (tmp_path / "crt").write_text(issued.pem)
         (tmp_path / "key").write_text(issued.key_pem)
-        begins, ends = issued.certificate.not_valid_before_utc, issued.certificate.not_valid_after_utc
-        return begins.timestamp(), ends.timestamp()
+        not_before, not_after = issued.certificate.not_valid_before_utc, issued.certificate.not_valid_after_utc
+        return not_before.timestamp(), not_after.timestamp()
 
-    first = put(30)
+    first = write_certificate(30)
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
     settings = build_listener_settings(config, 90.0)
-    shown, plain = (
+    tls_listener, plain = (
         SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
         SimpleNamespace(context=None),
     )
     label = (("listener", "127.0.0.1:8200"),)
-    assert list(collect_certificate_metrics([shown, plain])) == [
+    assert list(collect_certificate_metrics([tls_listener, plain])) == [
         MetricReading("listener.certificate.begins", first[0], label),
         MetricReading("listener.certificate.ends", first[1], label),
     ]
-    second = put(60)
-    load_certificates(shown.context, settings.tls)
-    assert [reading.value for reading in collect_certificate_metrics([shown])] == list(second)
+    second = write_certificate(60)
+    load_certificates(tls_listener.context, settings.tls)
+    assert [reading.value for reading in collect_certificate_metrics([tls_listener])] == list(second)
     assert second[1] >= first[1] + 29 * DAY.total_seconds()
 
 
-def test_a_certificate_that_clients_refuse_is_in_the_log(tmp_path):
+def test_expired_or_not_yet_valid_certificate_is_logged(tmp_path):
     issued = Authority(days=400).issue(days=30)
     (tmp_path / "crt").write_text(issued.pem)
     (tmp_path / "key").write_text(issued.key_pem)
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
     settings = build_listener_settings(config, 90.0)
-    shown = [
+    listeners = [
         SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
         SimpleNamespace(context=None),
     ]
-    begins, ends = (getattr(issued.certificate, f"not_valid_{at}_utc") for at in ("before", "after"))
+    not_before, not_after = (
+        getattr(issued.certificate, f"not_valid_{time_point}_utc") for time_point in ("before", "after")
+    )
     events = {}
-    for at in (begins - DAY, begins + DAY, ends + DAY):
+    for time_point in (not_before - DAY, not_before + DAY, not_after + DAY):
         with capture_logs() as logs:
-            log_unusable_certificates(shown, at.timestamp())
-        events[at] = logs
-    assert events[begins + DAY] == []
-    ((early,), (late,)) = events[begins - DAY], events[ends + DAY]
+            log_unusable_certificates(listeners, time_point.timestamp())
+        events[time_point] = logs
+    assert events[not_before + DAY] == []
+    ((early,), (late,)) = events[not_before - DAY], events[not_after + DAY]
     assert (early["event"], early["not_before"]) == (
         "listener certificate is not valid yet according to the system clock",
-        begins.isoformat(),
+        not_before.isoformat(),
     )
     assert (late["event"], late["not_after"]) == (
         "listener certificate has expired; clients cannot connect",
-        ends.isoformat(),
+        not_after.isoformat(),
     )

@@ -1,4 +1,4 @@
-"""`operator migrate` between all storages, with the keys that there were."""
+"""`operator migrate` between all storage types, preserving the keys."""
 
 import asyncio
 import hashlib
@@ -24,8 +24,8 @@ from strongroom_node.storages.database import build_dialect
 from strongroom_node.storages.transfers import TRANSFERS
 
 
-def sums(file) -> str:
-    """Of all records of the source that a file names."""
+def hash_source_records(file) -> str:
+    """Return a digest of all records of the `storage_source` in a configuration file."""
 
     async def read() -> str:
         kind, config = read_storage_stanza([str(file)], {}, "storage_source")
@@ -38,11 +38,11 @@ def sums(file) -> str:
     return asyncio.run(read())
 
 
-def test_data_passes_through_every_storage(tmp_path, postgres, mariadb):
+def test_data_is_unchanged_by_migration_through_every_storage(tmp_path, postgres, mariadb):
     cluster = Cluster(tmp_path, 1, SHAMIR)
     node = cluster["n0"]
     table = f"migrated_{uuid4().hex}"
-    places = [
+    stanzas = [
         f'"raft" {{ path = "{node.folder}/data"\n node_id = "n0" }}',
         format_stanza(mariadb.url, "from_raft"),
         format_stanza(postgres.url, table),
@@ -57,38 +57,40 @@ def test_data_passes_through_every_storage(tmp_path, postgres, mariadb):
         cluster.root(node, "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.root(node, "POST", "secret/a", {"v": "kept"})
         assert cluster.stop(node) == 0
-        found = []
-        for source, destination in pairwise(places):
+        digests = []
+        for source, destination in pairwise(stanzas):
             file = tmp_path / "migrate.hcl"
             address = f'cluster_addr = "https://127.0.0.1:{node.cluster_port}"\n'
             file.write_text(f"storage_source {source}\nstorage_destination {destination}\n{address}")
-            found.append(sums(file))
+            digests.append(hash_source_records(file))
             assert "Everything up to entry" in migrate([str(file)], {})
             with pytest.raises(MigrationFailed, match=r"not empty|in use"):
                 migrate([str(file)], {})
-        file.write_text(f"storage_source {places[-1]}\n{address}")
-        assert {*found, sums(file)} == {found[0]}
-        # The same shares open all of them.
+        file.write_text(f"storage_source {stanzas[-1]}\n{address}")
+        assert {*digests, hash_source_records(file)} == {digests[0]}
+        # The same key shares unseal every copy.
         (node.folder / "data").rename(tmp_path / "old")
         (tmp_path / "second").rename(node.folder / "data")
         others = [
             DatabaseCluster(tmp_path / str(server.port), server.url, 1, SHAMIR, table) for server in (postgres, mariadb)
         ]
         try:
-            for each in (cluster, *others):
-                each.token, each.shares = cluster.token, cluster.shares
-                each.start(each["n0"], joins=False)
-                each.unseal(each["n0"])
-                each.wait(lambda each=each: each.health(each["n0"]) == 200, "it is active")
-                assert each.root(each["n0"], "GET", "secret/a").data == {"v": "kept"}
-                each.root(each["n0"], "POST", "secret/b", {"v": "new"})
-                each.wait(
-                    lambda each=each: len(each.root(each["n0"], "GET", "sys/ha-status").data["nodes"]) == 1,
+            for migrated in (cluster, *others):
+                migrated.token, migrated.shares = cluster.token, cluster.shares
+                migrated.start(migrated["n0"], joins=False)
+                migrated.unseal(migrated["n0"])
+                migrated.wait(lambda migrated=migrated: migrated.health(migrated["n0"]) == 200, "it is active")
+                assert migrated.root(migrated["n0"], "GET", "secret/a").data == {"v": "kept"}
+                migrated.root(migrated["n0"], "POST", "secret/b", {"v": "new"})
+                migrated.wait(
+                    lambda migrated=migrated: (
+                        len(migrated.root(migrated["n0"], "GET", "sys/ha-status").data["nodes"]) == 1
+                    ),
                     "the source's node is not listed",
                 )
         finally:
-            for each in others:
-                each.close()
+            for migrated in others:
+                migrated.close()
     finally:
         cluster.close()
 
@@ -105,7 +107,7 @@ def test_data_passes_through_every_storage(tmp_path, postgres, mariadb):
         ('storage_source "file" { path = "PLACE" }\n storage_destination "file" { path = "PLACE/b" }', "the source is empty"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_copied_is_named(tmp_path, text, reason):
+def test_invalid_migration_configuration_is_rejected(tmp_path, text, reason):
     file = tmp_path / "migrate.hcl"
     file.write_text(text.replace("PLACE", str(tmp_path)))
     with pytest.raises(MigrationFailed, match=reason):
@@ -126,7 +128,7 @@ def test_a_terminal_shows_the_steps_and_the_number_of_records(tmp_path):
     )
 
 
-def test_a_database_without_data_is_no_source(tmp_path, database_server, capsys):
+def test_empty_database_is_rejected_as_a_source(tmp_path, database_server, capsys):
     stanza = format_stanza(database_server.url, f"mistyped_{uuid4().hex}", table_name="vault")
     file = tmp_path / "migrate.hcl"
     file.write_text(f'storage_source {stanza}\nstorage_destination "file" {{ path = "{tmp_path}/file" }}')
@@ -148,13 +150,13 @@ def test_a_database_without_data_is_no_source(tmp_path, database_server, capsys)
 
 
 @pytest.mark.integration
-def test_the_command_names_what_is_wrong(tmp_path):
+def test_migrate_command_reports_a_missing_configuration_or_source(tmp_path):
     command = [BINARY, "operator", "migrate"]
     environment = clean_environment(tmp_path)
     assert subprocess.run(command, env=environment, capture_output=True, check=False).returncode == 1
     (tmp_path / "m.hcl").write_text("")
-    done = subprocess.run(
+    process = subprocess.run(
         [*command, f"-config={tmp_path}/m.hcl"], env=environment, capture_output=True, text=True, check=False
     )
-    assert done.returncode == 2
-    assert "no storage_source" in done.stderr
+    assert process.returncode == 2
+    assert "no storage_source" in process.stderr

@@ -19,7 +19,7 @@ from strongroom_node.telemetry.metrics import get_hostname
 
 
 @asynccontextmanager
-async def running(options):
+async def running_server_node(options):
     plan = load_server_plan(options, {})
     stream = io.StringIO()
     log = ServerLog(build_log_settings(plan.config), stream)
@@ -38,24 +38,24 @@ async def running(options):
 @pytest.fixture
 async def dev():
     options = ServerOptions(dev=True, dev_root_token_id="root", dev_listen_address="127.0.0.1:0")
-    async with running(options) as node:
+    async with running_server_node(options) as node:
         yield node
 
 
 async def get(url, token="", context=None):
-    def ask():
+    def send():
         request = urllib.request.Request(url, headers={"X-Vault-Token": token} if token else {})
         try:
-            with urllib.request.urlopen(request, timeout=60, context=context) as answer:
-                return answer.status, answer.read().decode()
+            with urllib.request.urlopen(request, timeout=60, context=context) as response:
+                return response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             with error:
                 return error.code, error.read().decode()
 
-    return await asyncio.to_thread(ask)
+    return await asyncio.to_thread(send)
 
 
-async def test_a_development_server_answers_unsealed(dev):
+async def test_dev_server_is_unsealed_and_serves_metrics(dev):
     assert dev.share
     status, body = await get(f"{dev.address}/v1/sys/health")
     assert status == 200
@@ -72,7 +72,7 @@ async def test_a_development_server_answers_unsealed(dev):
     )
 
 
-async def test_levels_change_while_it_runs(dev):
+async def test_log_level_can_be_changed_at_runtime(dev):
     dev.core.host.set_log_level("trace", "http")
     assert dev.core.host.log_levels()["http"] == "trace"
 
@@ -85,21 +85,21 @@ async def test_no_secret_is_logged(dev):
     assert dev.share not in text
 
 
-async def test_without_kv_if_so_wanted():
+async def test_dev_no_kv_mounts_no_kv_engine():
     options = ServerOptions(
         dev=True, dev_root_token_id="root", dev_listen_address="127.0.0.1:0", dev_no_kv=True, dev_kv_v1=True
     )
-    async with running(options) as node:
+    async with running_server_node(options) as node:
         assert "secret/" not in node.core.components.mounts.all()
 
 
-async def test_a_wildcard_is_shown_as_an_address_that_can_be_called():
-    async with running(ServerOptions(dev=True, dev_listen_address="[::]:0")) as node:
+async def test_wildcard_listen_address_is_shown_as_loopback():
+    async with running_server_node(ServerOptions(dev=True, dev_listen_address="[::]:0")) as node:
         assert node.address == f"http://127.0.0.1:{node.listeners[0].port}"
         assert (await get(f"{node.address}/v1/sys/health"))[0] == 200
 
 
-async def headers_told(tmp_path, more):
+async def fetch_node_headers(tmp_path, extra_config):
     file = tmp_path / "server.hcl"
     file.write_text(f"""
 storage "raft" {{
@@ -112,26 +112,26 @@ listener "tcp" {{
 }}
 cluster_addr  = "https://127.0.0.1:8201"
 disable_mlock = true
-{more}
+{extra_config}
 """)
-    async with running(ServerOptions(config_paths=(str(file),))) as node:
+    async with running_server_node(ServerOptions(config_paths=(str(file),))) as node:
 
-        def ask():
-            with urllib.request.urlopen(f"{node.address}/v1/sys/seal-status", timeout=60) as answer:
-                return {name: answer.headers[name] for name in ("X-Vault-Hostname", "X-Vault-Raft-Node-ID")}
+        def send():
+            with urllib.request.urlopen(f"{node.address}/v1/sys/seal-status", timeout=60) as response:
+                return {name: response.headers[name] for name in ("X-Vault-Hostname", "X-Vault-Raft-Node-ID")}
 
-        return await asyncio.to_thread(ask)
+        return await asyncio.to_thread(send)
 
 
 @pytest.mark.integration
-async def test_answers_tell_the_node_only_if_so_wanted(tmp_path):
-    wanted = "enable_response_header_hostname = true\nenable_response_header_raft_node_id = true"
-    told = await headers_told(tmp_path, wanted)
-    assert told == {"X-Vault-Hostname": get_hostname(), "X-Vault-Raft-Node-ID": "one"}
-    assert await headers_told(tmp_path, "") == {"X-Vault-Hostname": None, "X-Vault-Raft-Node-ID": None}
+async def test_node_headers_are_sent_only_if_enabled(tmp_path):
+    config = "enable_response_header_hostname = true\nenable_response_header_raft_node_id = true"
+    headers = await fetch_node_headers(tmp_path, config)
+    assert headers == {"X-Vault-Hostname": get_hostname(), "X-Vault-Raft-Node-ID": "one"}
+    assert await fetch_node_headers(tmp_path, "") == {"X-Vault-Hostname": None, "X-Vault-Raft-Node-ID": None}
 
 
-async def test_a_failed_log_ends_the_node(dev):
+async def test_first_log_failure_stops_the_node(dev):
     dev.fail(JournalCorrupt("the disk is gone"))
     dev.fail(OSError("later"))
     assert dev.ended.is_set()
@@ -152,7 +152,7 @@ max_lease_ttl = "{ttl}"
 
 
 @pytest.mark.integration
-async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_path):
+async def test_reload_applies_log_levels_and_certificates_and_rejects_invalid_files(tmp_path):
     file = tmp_path / "server.hcl"
 
     def write(level, ttl="768h"):
@@ -161,7 +161,7 @@ async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_p
     first = generate_certificates(str(tmp_path / "tls"), [])
     trust_first = ssl.create_default_context(cafile=first.ca)
     write("info")
-    async with running(ServerOptions(config_paths=(str(file),))) as node:
+    async with running_server_node(ServerOptions(config_paths=(str(file),))) as node:
         url = f"{node.address}/v1/sys/seal-status"
         assert (await get(url, context=trust_first))[0] == 200
         second = generate_certificates(str(tmp_path / "tls"), [])
@@ -189,7 +189,7 @@ async def test_enable_unauthenticated_access_is_reloaded_and_its_absence_is_logg
     base = 'storage "inmem" {}\nlistener "tcp" {\naddress = "127.0.0.1:0"\ntls_disable = true\n}\nworkers = 0\n'
     base += "disable_mlock = true\n"  # it would lock the test process
     file.write_text(base + "enable_unauthenticated_access = []")
-    async with running(ServerOptions(config_paths=(str(file),))) as node:
+    async with running_server_node(ServerOptions(config_paths=(str(file),))) as node:
         await set_up_development(node.core.seal_manager, node.core.components)
         urls = [f"{node.address}/v1/sys/{path}" for path in ("rekey/init", "generate-root/attempt")]
         assert [(await get(url))[0] for url in urls] == [403, 403]
@@ -201,11 +201,11 @@ async def test_enable_unauthenticated_access_is_reloaded_and_its_absence_is_logg
         assert "need no token" in node.stream.getvalue()
 
 
-async def test_a_taken_port_is_an_error_that_leaves_nothing_behind(dev):
+async def test_port_in_use_fails_the_start_without_leaking_resources(dev):
     port = dev.listeners[0].port
     options = ServerOptions(dev=True, dev_root_token_id="root", dev_listen_address=f"127.0.0.1:{port}")
     with pytest.raises(OSError, match=str(port)):
-        async with running(options):
+        async with running_server_node(options):
             raise AssertionError("two servers share a port")
 
 
@@ -217,7 +217,7 @@ async def test_a_node_that_never_started_can_be_stopped(tmp_path):
     )
     options = ServerOptions(config_paths=(str(file),))
     plan = load_server_plan(options, {})
-    for _ in range(2):  # the second finds the folder unlocked
+    for _ in range(2):  # the second iteration checks that the directory was unlocked
         node = ServerNode(options, plan, ServerLog(build_log_settings(plan.config), io.StringIO()), "")
         await node.stop()
 
@@ -229,11 +229,11 @@ async def test_durable_secrets_survive_a_stop(tmp_path):
         f'storage "raft" {{ path = "{tmp_path}/data" }}\n'
         'listener "tcp" { address = "127.0.0.1:0" tls_disable = true }\ndisable_mlock = true\n'
     )
-    async with running(ServerOptions(config_paths=(str(file),))) as node:
-        made = await node.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
-        await node.core.seal_manager.unseal(UnsealBody(key=made["keys_base64"][0]))
-        assert (await get(f"{node.address}/v1/auth/token/lookup-self", made["root_token"]))[0] == 200
-    async with running(ServerOptions(config_paths=(str(file),))) as node:
+    async with running_server_node(ServerOptions(config_paths=(str(file),))) as node:
+        init_result = await node.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        await node.core.seal_manager.unseal(UnsealBody(key=init_result["keys_base64"][0]))
+        assert (await get(f"{node.address}/v1/auth/token/lookup-self", init_result["root_token"]))[0] == 200
+    async with running_server_node(ServerOptions(config_paths=(str(file),))) as node:
         assert (await get(f"{node.address}/v1/sys/health"))[0] == 503
-        await node.core.seal_manager.unseal(UnsealBody(key=made["keys_base64"][0]))
-        assert (await get(f"{node.address}/v1/auth/token/lookup-self", made["root_token"]))[0] == 200
+        await node.core.seal_manager.unseal(UnsealBody(key=init_result["keys_base64"][0]))
+        assert (await get(f"{node.address}/v1/auth/token/lookup-self", init_result["root_token"]))[0] == 200

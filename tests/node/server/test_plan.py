@@ -22,7 +22,7 @@ def file(tmp_path):
     return path
 
 
-def test_flags_count_more_than_files_until_a_reload(file):
+def test_flags_override_files_until_a_reload(file):
     options = ServerOptions(config_paths=(str(file),), log_level="error", log_format="json", log_file="/l/")
     config = load_server_plan(options, {}).config
     assert (config.log_level, config.log_format, config.log_file) == ("error", "json", "/l/")
@@ -31,7 +31,7 @@ def test_flags_count_more_than_files_until_a_reload(file):
 
 
 @pytest.mark.parametrize(
-    ("flag", "variable", "setting", "given", "taken"),
+    ("flag", "variable", "setting", "value", "expected"),
     [
         ("log_level", "VAULT_LOG_LEVEL", "log_level", "INFO", "info"),
         ("log_level", "BAO_LOG_LEVEL", "log_level", "warning", "warn"),
@@ -40,17 +40,17 @@ def test_flags_count_more_than_files_until_a_reload(file):
         ("log_rotate_seconds", "VAULT_LOG_ROTATE_DURATION", "log_rotate_duration", "3600", 3600.0),
     ],
 )
-def test_a_setting_is_read_alike_wherever_it_comes_from(file, flag, variable, setting, given, taken):
+def test_setting_is_parsed_identically_from_flag_environment_and_file(file, flag, variable, setting, value, expected):
     paths = (str(file),)
-    told = [
-        load_server_plan(ServerOptions(config_paths=paths, **{flag: given}), {}),
-        load_server_plan(ServerOptions(config_paths=paths), {variable: given}),
-        load_server_plan(ServerOptions(config_paths=paths, **{flag: given}), {variable: given}),
+    plans = [
+        load_server_plan(ServerOptions(config_paths=paths, **{flag: value}), {}),
+        load_server_plan(ServerOptions(config_paths=paths), {variable: value}),
+        load_server_plan(ServerOptions(config_paths=paths, **{flag: value}), {variable: value}),
     ]
-    file.write_text(TEXT.replace('log_level = "debug"', f'{setting} = "{given}"'))
-    told.append(load_server_plan(ServerOptions(config_paths=paths), {}))
-    assert [getattr(plan.config, setting) for plan in told] == [taken] * 4
-    ServerLog(build_log_settings(told[0].config))
+    file.write_text(TEXT.replace('log_level = "debug"', f'{setting} = "{value}"'))
+    plans.append(load_server_plan(ServerOptions(config_paths=paths), {}))
+    assert [getattr(plan.config, setting) for plan in plans] == [expected] * 4
+    ServerLog(build_log_settings(plans[0].config))
 
 
 @pytest.mark.parametrize(
@@ -61,19 +61,23 @@ def test_a_setting_is_read_alike_wherever_it_comes_from(file, flag, variable, se
         ({}, {"VAULT_LOG_LEVEL": "loud"}, "VAULT_LOG_LEVEL must be trace, debug, info, warn or error"),
     ],
 )
-def test_a_flag_or_variable_that_is_wrong_is_named(file, options, environ, reason):
-    with pytest.raises(ConfigInvalid) as caught:
+def test_invalid_flag_or_variable_is_reported_by_name(file, options, environ, reason):
+    with pytest.raises(ConfigInvalid) as raised:
         load_server_plan(ServerOptions(config_paths=(str(file),), **options), environ)
-    assert str(caught.value) == reason
+    assert str(raised.value) == reason
 
 
-def test_what_the_core_and_the_metrics_are_told(file):
+def test_core_and_metrics_settings_are_derived_from_the_configuration(file):
     options = ServerOptions(config_paths=(str(file),))
     config = load_server_plan(options, {}).config
-    told = build_core_config(config, options, "")
-    assert (told.default_lease_ttl, told.storage_type, told.api_addr) == (3600.0, "file", "http://127.0.0.1:8300")
-    assert told.user_lockout == {"all": {"lockout_threshold": 3}}
-    assert told.sanitized["storage"]["type"] == "file"
+    core_config = build_core_config(config, options, "")
+    assert (core_config.default_lease_ttl, core_config.storage_type, core_config.api_addr) == (
+        3600.0,
+        "file",
+        "http://127.0.0.1:8300",
+    )
+    assert core_config.user_lockout == {"all": {"lockout_threshold": 3}}
+    assert core_config.sanitized["storage"]["type"] == "file"
     metrics = build_metrics_settings(config)
     assert (metrics.hostname, metrics.usage_seconds, metrics.prometheus_seconds) == ("", 0.0, 30.0)
 
@@ -83,7 +87,7 @@ def test_a_wildcard_address_is_not_advertised(file):
     assert load_server_plan(ServerOptions(config_paths=(str(file),)), {}).config.api_addr == ""
 
 
-def test_faults_name_their_place(file):
+def test_configuration_errors_name_the_file_position_or_flag(file):
     file.write_text('storage "inmem" {}\nlistener "tcp" {\n  tls_disable = maybe?\n}\n')
     with pytest.raises(ConfigInvalid, match=rf"{file}:3:\d+: "):
         load_server_plan(ServerOptions(config_paths=(str(file),)), {})
@@ -97,6 +101,6 @@ def test_a_development_server_can_have_a_configuration_file_too(tmp_path):
     config = load_server_plan(ServerOptions(config_paths=(str(path),), dev=True), {}).config
     assert config.max_lease_ttl == 86400.0
     assert config.storage.type == "inmem"
-    told = build_core_config(config, ServerOptions(dev=True, dev_kv_v1=True), "hvs.root")
-    assert (told.dev_kv_version, told.dev_root_token) == ("1", "hvs.root")
-    assert "hvs.root" not in repr(told)
+    core_config = build_core_config(config, ServerOptions(dev=True, dev_kv_v1=True), "hvs.root")
+    assert (core_config.dev_kv_version, core_config.dev_root_token) == ("1", "hvs.root")
+    assert "hvs.root" not in repr(core_config)

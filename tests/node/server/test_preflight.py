@@ -39,4 +39,4 @@ def test_missing_memory_files_stop_the_start_and_fail_diagnose(monkeypatch):
     config = ServerConfig(listeners=(ListenerConfig(cluster_address="127.0.0.1:0"),), disable_mlock=True)
     with pytest.raises(ConfigInvalid, match="no memfd_create"):
         check_cluster_prerequisites(config)
-    assert any(each.status == "failure" and "no memfd_create" in each.text for each in check_limits(config))
+    assert any(finding.status == "failure" and "no memfd_create" in finding.text for finding in check_limits(config))

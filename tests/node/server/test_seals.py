@@ -1,4 +1,4 @@
-"""The seals of a configuration: which one is used, which one is left."""
+"""Selection of the active seal and of the disabled seal that a migration leaves."""
 
 import pytest
 from support.harness.ceremonies import CeremonyHarness
@@ -12,7 +12,7 @@ STATIC = SealConfig("static", settings={"current_key_id": "k", "current_key": "0
 OLD = SealConfig("static", disabled=True, settings={"current_key_id": "old", "current_key": "11" * 32})
 
 
-async def test_the_calls_of_the_one_that_is_used_are_counted():
+async def test_calls_of_the_active_seal_are_counted():
     metrics = Metrics()
     seal, old = create_seals((STATIC,), metrics)
     assert (seal.kind, old) == ("static", None)
@@ -20,19 +20,19 @@ async def test_the_calls_of_the_one_that_is_used_are_counted():
     assert "vault_seal_encrypt 1\n" in metrics.render("prometheus").body.decode()
 
 
-def test_a_disabled_one_is_the_one_to_leave():
+def test_disabled_seal_is_the_migration_source():
     for stanzas in ((STATIC, OLD), (OLD, STATIC)):
         seal, old = create_seals(stanzas, Metrics())
         assert ("'k'" in repr(seal), "'old'" in repr(old)) == (True, True)
 
 
-def test_shamir_is_used_if_nothing_else_is_said():
+def test_shamir_is_the_default_seal():
     for stanzas in ((), (SealConfig(),)):
         assert [seal and seal.kind for seal in create_seals(stanzas, Metrics())] == ["shamir", None]
     assert [seal.kind for seal in create_seals((OLD,), Metrics())] == ["shamir", "static"]
 
 
-def test_a_disabled_one_must_be_right_too():
+def test_disabled_seal_is_validated_too():
     with pytest.raises(SealConfigInvalid, match="current_key_id is required"):
         create_seals((STATIC, SealConfig("static", disabled=True)), Metrics())
 

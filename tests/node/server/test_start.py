@@ -1,4 +1,4 @@
-"""The process as a user starts it: its output, its signals, its exit status."""
+"""The server process: its output, signals and exit status."""
 
 import asyncio
 import json
@@ -25,7 +25,7 @@ SECONDS_MAX = 120
 
 
 class Process:
-    """`python -m strongroom_node server ...`; both its outputs are read as they come."""
+    """Runs `python -m strongroom_node server ...` and collects its stdout and stderr."""
 
     def __init__(self, home, *arguments, **environment):
         self.home = home
@@ -53,19 +53,19 @@ class Process:
 
     def wait_for(self, text):
         with self._changed:
-            found = self._changed.wait_for(
+            is_ready = self._changed.wait_for(
                 lambda: text in self.output or self.popen.poll() is not None, timeout=SECONDS_MAX
             )
-        assert found, self.output
+        assert is_ready, self.output
         assert text in self.output, self.output
 
-    def after(self, text):
-        """The rest of the line behind a text."""
+    def read_rest_of_line(self, text):
+        """Return the rest of the output line that follows `text`."""
         self.wait_for(text)
         self.wait_for("Development mode should NOT")
         return self.output.split(text)[1].split("\n")[0].strip()
 
-    def end(self, number=signal.SIGTERM):
+    def terminate(self, number=signal.SIGTERM):
         if self.popen.poll() is None:
             self.popen.send_signal(number)
         return self.finish()
@@ -81,40 +81,40 @@ class Process:
 def start(tmp_path):
     started = []
 
-    def begin(*arguments, **environment):
+    def start_process(*arguments, **environment):
         process = Process(tmp_path, *arguments, **environment)
         started.append(process)
         return process
 
-    yield begin
+    yield start_process
     for process in started:
         if process.popen.poll() is None:
             process.popen.kill()
             process.finish()
 
 
-def ask(url, token, context=None):
+def get_json(url, token, context=None):
     request = urllib.request.Request(url, headers={"X-Vault-Token": token})
-    with urllib.request.urlopen(request, timeout=SECONDS_MAX, context=context) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(request, timeout=SECONDS_MAX, context=context) as response:
+        return json.load(response)
 
 
-def test_a_development_server_lives_and_ends_well(start, tmp_path):
+def test_dev_server_starts_stores_its_token_and_exits_cleanly(start, tmp_path):
     server = start("-dev", "-dev-listen-address=127.0.0.1:0")
-    token = server.after("Root Token: ")
-    address = server.after("export VAULT_ADDR='").rstrip("'")
+    token = server.read_rest_of_line("Root Token: ")
+    address = server.read_rest_of_line("export VAULT_ADDR='").rstrip("'")
     assert token.startswith("hvs.")
-    assert server.after("Unseal Key: ")
+    assert server.read_rest_of_line("Unseal Key: ")
     assert (tmp_path / ".vault-token").read_text() == token
     assert (tmp_path / ".vault-token").stat().st_mode & 0o777 == 0o600
-    assert ask(f"{address}/v1/auth/token/lookup-self", token)["data"]["policies"] == ["root"]
-    assert server.end() == 0
+    assert get_json(f"{address}/v1/auth/token/lookup-self", token)["data"]["policies"] == ["root"]
+    assert server.terminate() == 0
     assert "==> Vault server started! Log data will stream in below:" in server.output
     assert "==> Vault shutdown triggered" in server.output
 
 
 @pytest.mark.parametrize("is_abstract", [False, True])
-def test_systemd_is_told_that_the_server_is_ready_reloads_and_ends(start, tmp_path, is_abstract):
+def test_systemd_is_notified_of_ready_reloading_and_stopping(start, tmp_path, is_abstract):
     path = f"@strongroom-{secrets.token_hex(8)}" if is_abstract else str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(path.replace("@", "\0", 1))
@@ -127,11 +127,11 @@ def test_systemd_is_told_that_the_server_is_ready_reloads_and_ends(start, tmp_pa
         server.popen.send_signal(signal.SIGHUP)
         assert re.fullmatch(rb"RELOADING=1\nMONOTONIC_USEC=\d+", systemd.recv(1000))
         assert systemd.recv(1000) == b"READY=1"
-        assert server.end() == 0
+        assert server.terminate() == 0
         assert systemd.recv(1000) == b"STOPPING=1"
 
 
-def test_a_server_is_in_consul_while_it_runs(start, tmp_path):
+def test_server_is_registered_in_consul_while_it_runs(start, tmp_path):
     fake = FakeConsul()
     with running_fake(vault=fake):
         (tmp_path / "server.hcl").write_text(
@@ -142,11 +142,11 @@ def test_a_server_is_in_consul_while_it_runs(start, tmp_path):
         with fake.changed:
             assert fake.changed.wait_for(lambda: "vault:one:8200" in fake.services, SECONDS_MAX), server.output
             assert fake.status("vault:one:8200:vault-sealed-check") == "critical"
-        assert server.end() == 0
+        assert server.terminate() == 0
         assert fake.services == {}
 
 
-def test_a_registration_that_cannot_work_is_named_and_the_server_starts(start, tmp_path):
+def test_invalid_service_registration_is_reported_and_the_server_starts(start, tmp_path):
     """The first release started with any such stanza, and warned that it had no effect."""
     (tmp_path / "server.hcl").write_text(
         'storage "inmem" {}\nlistener "tcp" { address = "127.0.0.1:0" tls_disable = true }\n'
@@ -155,10 +155,10 @@ def test_a_registration_that_cannot_work_is_named_and_the_server_starts(start, t
     server = start("-config=server.hcl")
     server.wait_for("namespace or VAULT_K8S_NAMESPACE must be set")
     server.wait_for("Vault server started!")
-    assert server.end() == 0
+    assert server.terminate() == 0
 
 
-def test_an_address_in_use_is_named_in_a_sentence(start):
+def test_address_in_use_is_reported_and_exits_with_1(start):
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
         server = start("-dev", f"-dev-listen-address={address}")
@@ -166,36 +166,36 @@ def test_an_address_in_use_is_named_in_a_sentence(start):
     assert f"error starting the server: {address}: Address already in use" in server.output
 
 
-def test_a_given_token_is_used_and_not_kept_and_tls_can_be_had(start, tmp_path):
+def test_dev_flags_set_the_root_token_skip_storing_it_and_enable_tls(start, tmp_path):
     server = start(
         "-dev", "-dev-root-token-id=mine", "-dev-no-store-token", "-dev-tls", "-dev-listen-address=127.0.0.1:0"
     )
-    ca_file = server.after("export VAULT_CACERT='").rstrip("'")
-    address = server.after("export VAULT_ADDR='").rstrip("'")
+    ca_file = server.read_rest_of_line("export VAULT_CACERT='").rstrip("'")
+    address = server.read_rest_of_line("export VAULT_ADDR='").rstrip("'")
     assert address.startswith("https://")
     context = ssl.create_default_context(cafile=ca_file)
-    assert ask(f"{address}/v1/auth/token/lookup-self", "mine", context)["data"]["path"] == "auth/token/create"
+    assert get_json(f"{address}/v1/auth/token/lookup-self", "mine", context)["data"]["path"] == "auth/token/create"
     assert not (tmp_path / ".vault-token").exists()
-    assert server.end(signal.SIGINT) == 0
+    assert server.terminate(signal.SIGINT) == 0
 
 
 @pytest.mark.parametrize(
-    ("text", "place"),
+    ("text", "message"),
     [
         ('storage "inmem" {}\nlistener "tcp" {\n', "server.hcl:3:"),
         ('storage "inmem" {}\nlistener "tcp" { tls_disable = true }\nmax_lease_ttl = "soon"\n', "server.hcl:3:17"),
         ('listener "tcp" { tls_disable = true }\n', "A storage backend must be specified"),
     ],
 )
-def test_a_wrong_configuration_ends_with_1_and_its_place(start, tmp_path, text, place):
+def test_invalid_configuration_exits_with_1_and_its_position(start, tmp_path, text, message):
     (tmp_path / "server.hcl").write_text(text)
     server = start("-config=server.hcl")
     assert server.finish() == 1
-    assert place in server.output
+    assert message in server.output
     assert "Traceback" not in server.output
 
 
-def test_a_store_is_not_shared_and_a_reload_is_heard(start, tmp_path):
+def test_second_server_cannot_open_the_store_and_sighup_reloads_the_first(start, tmp_path):
     text = 'storage "file" { path = "data" }\nlistener "tcp" { address = "127.0.0.1:0" tls_disable = true }\n'
     (tmp_path / "server.hcl").write_text(text + 'pid_file = "pid"\n')
     (tmp_path / "other.hcl").write_text(text)
@@ -210,45 +210,45 @@ def test_a_store_is_not_shared_and_a_reload_is_heard(start, tmp_path):
     (tmp_path / "server.hcl").write_text(text + 'log_level = "debug"\n')
     server.popen.send_signal(signal.SIGHUP)
     server.wait_for("configuration reloaded")
-    assert server.end() == 0
+    assert server.terminate() == 0
     assert not (tmp_path / "pid").exists()
 
 
-def test_recovery_mode_is_refused(start):
+def test_recovery_mode_is_rejected(start):
     server = start("-dev", "-recovery")
     assert server.finish() == 1
     assert "recovery mode" in server.output
 
 
-class Starting:
-    """A node that waits for something outside."""
+class StartingNode:
+    """A node whose start waits for an external system."""
 
     def __init__(self):
         self.ended = asyncio.Event()
-        self.answer = asyncio.get_running_loop().create_future()
+        self.result = asyncio.get_running_loop().create_future()
         self.was_cancelled = False
 
     async def start(self):
         try:
-            return await self.answer
+            return await self.result
         except asyncio.CancelledError:
             self.was_cancelled = True
             raise
 
 
-async def test_a_start_that_waits_can_be_given_up():
-    node = Starting()
+async def test_blocked_start_is_cancelled_by_a_stop():
+    node = StartingNode()
     asyncio.get_running_loop().call_soon(node.ended.set)
     assert await start_unless_stopped(node) is None
     assert node.was_cancelled
 
 
-async def test_a_start_that_succeeds_or_fails_says_so():
-    node = Starting()
-    node.answer.set_result("share")
+async def test_start_returns_its_result_or_raises_its_error():
+    node = StartingNode()
+    node.result.set_result("share")
     assert await start_unless_stopped(node) == "share"
-    failing = Starting()
-    failing.answer.set_exception(OSError("no port"))
+    failing = StartingNode()
+    failing.result.set_exception(OSError("no port"))
     with pytest.raises(OSError, match="no port"):
         await start_unless_stopped(failing)
 
@@ -268,9 +268,9 @@ raise SystemExit(start.run(ServerOptions(dev=True, dev_listen_address="127.0.0.1
 """
 
 
-def test_a_reload_that_comes_too_early_ends_nothing(tmp_path):
+def test_sighup_during_startup_does_not_kill_the_server(tmp_path):
     command = [sys.executable, "-c", HANGUP_WHILE_STARTING]
-    done = subprocess.run(
+    process = subprocess.run(
         command,
         cwd=tmp_path,
         env=clean_environment(tmp_path),
@@ -279,4 +279,4 @@ def test_a_reload_that_comes_too_early_ends_nothing(tmp_path):
         timeout=SECONDS_MAX,
         check=False,
     )
-    assert (done.returncode, "still there" in done.stdout) == (0, True), done.stderr
+    assert (process.returncode, "still there" in process.stdout) == (0, True), process.stderr

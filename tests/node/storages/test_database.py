@@ -1,4 +1,4 @@
-"""The database storages as operators' guides print it, with real servers."""
+"""The database storages in their documented configurations, with real servers."""
 
 import json
 import os
@@ -15,13 +15,13 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.storages.database import _choose_advertised_address, create_private_directory
 
 
-def shows_backup(cluster: Cluster, node: Node) -> bool:
-    """What an alert asks for."""
+def reports_backup_metric(cluster: Cluster, node: Node) -> bool:
+    """Return whether the node exports the metric that backup alerts use."""
     gauges = cluster.root(node, "GET", "sys/metrics").body["Gauges"]
     return any(gauge["Name"].endswith("autosnapshots.last.success.time") for gauge in gauges)
 
 
-def test_three_nodes_over_one_database(tmp_path, database_server):
+def test_three_nodes_on_one_database_replicate_back_up_and_fail_over(tmp_path, database_server):
     with running_database_cluster(tmp_path, database_server.url, table="three", seal=SHAMIR) as cluster:
         first = cluster.leader()
         cluster.root(first, "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
@@ -41,22 +41,25 @@ def test_three_nodes_over_one_database(tmp_path, database_server):
         kind = database_server.url.partition(":")[0]
         assert first.request("GET", "sys/seal-status").body["storage_type"] == kind
         metrics = cluster.root(first, "GET", "sys/metrics").body
-        assert {"vault.raft.apply.writes", "vault.raft.commitTime"} <= {one["Name"] for one in metrics["Samples"]}
-        assert any(one["Name"].endswith(".raft.apply.waiting") for one in metrics["Gauges"])  # after the host's name
-        assert any(one["Name"].endswith(f".{kind}.log.bytes") for one in metrics["Gauges"])
-        place = {"storage_type": "local", "path_prefix": "daily", "local_max_space": 1 << 30}
-        schedule = {"interval": "24h", "retain": 1, **place}
+        assert {"vault.raft.apply.writes", "vault.raft.commitTime"} <= {metric["Name"] for metric in metrics["Samples"]}
+        # the name is prefixed with the host name
+        assert any(metric["Name"].endswith(".raft.apply.waiting") for metric in metrics["Gauges"])
+        assert any(metric["Name"].endswith(f".{kind}.log.bytes") for metric in metrics["Gauges"])
+        location = {"storage_type": "local", "path_prefix": "daily", "local_max_space": 1 << 30}
+        schedule = {"interval": "24h", "retain": 1, **location}
         cluster.root(first, "POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
-        cluster.wait(lambda: all(shows_backup(cluster, node) for node in cluster), "every node tells of the backup")
+        cluster.wait(
+            lambda: all(reports_backup_metric(cluster, node) for node in cluster), "every node tells of the backup"
+        )
         status_path = "sys/storage/raft/snapshot-auto/status/daily"
         cluster.wait(lambda: cluster.root(first, "GET", status_path).data["verified_result"], "the backup is verified")
         assert cluster.root(first, "GET", status_path).data["verified_result"] == "good"
-        # The active node is gone without a word, and all copies too.
+        # Kill the active node, and then delete every local copy.
         cluster.kill(first)
-        began = time.monotonic()
+        start_time = time.monotonic()
         second = cluster.leader()
         assert second is not first
-        assert time.monotonic() - began < 10
+        assert time.monotonic() - start_time < 10
         for node in cluster:
             if node is not first:
                 cluster.kill(node)
@@ -101,8 +104,8 @@ def test_two_nodes_without_a_path_start_on_one_machine(tmp_path, postgres):
 
 
 @pytest.mark.integration
-def test_a_container_configured_by_one_variable(tmp_path):
-    """A container's `VAULT_LOCAL_CONFIG`, with the addresses of this machine."""
+def test_container_is_configured_by_vault_local_config(tmp_path):
+    """A typical `VAULT_LOCAL_CONFIG`, with this machine's addresses."""
 
     class Container(Cluster):
         def configuration(self, node, *, joins=True):
@@ -111,7 +114,7 @@ def test_a_container_configured_by_one_variable(tmp_path):
     with running_postgres() as database:
         cluster = Container(tmp_path, 1, SHAMIR)
         node = cluster["n0"]
-        local = {
+        local_config = {
             "backend": {"postgresql": {"connection_url": database.url}},
             "listener": {"tcp": {"address": f"127.0.0.1:{node.port}", "tls_disable": True}},
             "ui": True,
@@ -120,7 +123,7 @@ def test_a_container_configured_by_one_variable(tmp_path):
             "max_lease_ttl": "720h",
         }
         node.environment |= {
-            "VAULT_LOCAL_CONFIG": json.dumps(local),
+            "VAULT_LOCAL_CONFIG": json.dumps(local_config),
             "VAULT_API_ADDR": f"http://0.0.0.0:{node.port}",
             "VAULT_DISABLE_MLOCK": "true",
             "STATE_DIRECTORY": str(node.folder / "data"),
@@ -137,18 +140,18 @@ def test_a_container_configured_by_one_variable(tmp_path):
             cluster.close()
 
 
-def test_a_folder_that_another_user_may_have_made_is_refused(tmp_path):
-    own, open_to_all, link = (tmp_path / name for name in ("own", "open", "link"))
-    create_private_directory(own)
-    assert own.stat().st_mode & 0o777 == 0o700
-    open_to_all.mkdir()
-    open_to_all.chmod(0o777)
-    link.symlink_to(own)
-    for folder in (open_to_all, link):
+def test_world_writable_or_symlinked_directory_is_rejected(tmp_path):
+    private, world_writable, link = (tmp_path / name for name in ("own", "open", "link"))
+    create_private_directory(private)
+    assert private.stat().st_mode & 0o777 == 0o700
+    world_writable.mkdir()
+    world_writable.chmod(0o777)
+    link.symlink_to(private)
+    for directory in (world_writable, link):
         with pytest.raises(ConfigInvalid, match="set `path` to a private directory"):
-            create_private_directory(folder)
+            create_private_directory(directory)
 
 
-def test_an_api_address_that_is_no_url_is_named():
+def test_invalid_api_addr_is_reported():
     with pytest.raises(ConfigInvalid, match=r"api_addr is no URL: http://\[::1"):
         _choose_advertised_address(ServerConfig(api_addr="http://[::1:8200"), 8201)

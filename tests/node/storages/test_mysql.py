@@ -50,7 +50,7 @@ def test_the_environment_overrides_the_login():
     assert "hunter2" not in repr(storage)
 
 
-def test_diagnose_names_unsafe_settings_and_an_unreachable_server(mariadb):
+def test_diagnose_reports_unsafe_settings_and_an_unreachable_server(mariadb):
     stanza = f"storage {format_stanza(mariadb.url, 'diagnosed')}\n"
     (finding,) = check_database(load(stanza).config)
     assert finding.status == "warning"
@@ -65,11 +65,11 @@ def test_diagnose_names_unsafe_settings_and_an_unreachable_server(mariadb):
 
 
 @pytest.mark.integration
-def test_the_stanza_of_a_vault_works_unchanged_and_leaves_its_table_alone(tmp_path, mariadb):
+def test_vaults_stanza_works_unchanged_and_vaults_table_is_untouched(tmp_path, mariadb):
     class VaultConfigured(DatabaseCluster):
         def configuration(self, node, *, joins=True):
-            ours = f"storage {format_stanza(self.url, self.table)}"
-            return super().configuration(node).replace(ours, VAULT_STANZA.replace("ADDRESS", mariadb.address))
+            default_stanza = f"storage {format_stanza(self.url, self.table)}"
+            return super().configuration(node).replace(default_stanza, VAULT_STANZA.replace("ADDRESS", mariadb.address))
 
     cluster = VaultConfigured(tmp_path, mariadb.url, 1, SHAMIR)
     mariadb.sql("CREATE DATABASE IF NOT EXISTS vault", "CREATE TABLE vault.vault AS SELECT 'kept' AS vault_key")

@@ -1,4 +1,4 @@
-"""A folder of `storage "raft"` belongs to one node, whatever its configuration says later."""
+"""The directory of `storage "raft"` belongs to one node ID, whatever the configuration says later."""
 
 import json
 
@@ -13,8 +13,8 @@ from strongroom_node.storages.membership import VOTER_FILE
 from strongroom_node.storages.registry import StorageContext, find_storage
 
 
-def opened(tmp_path, node_id):
-    """The store of a node as its configuration opens it."""
+def open_node_store(tmp_path, node_id):
+    """Open a node's store from a configuration with the given node ID."""
     port, file = free_port(), tmp_path / "server.hcl"
     file.write_text(
         f"""
@@ -30,10 +30,10 @@ def opened(tmp_path, node_id):
 
 
 @pytest.mark.integration
-async def test_the_data_of_a_node_is_not_opened_under_another_name(tmp_path):
-    unused = opened(tmp_path, "typo")
+async def test_data_directory_is_not_opened_with_another_node_id(tmp_path):
+    unused = open_node_store(tmp_path, "typo")
     await unused.close()
-    store = opened(tmp_path, "one")  # nobody has heard of the first name yet
+    store = open_node_store(tmp_path, "one")  # the first ID was never a member, so it can change
     store.bootstrap()
     await store.enter(None)
     if not store.log.is_active:
@@ -42,13 +42,13 @@ async def test_the_data_of_a_node_is_not_opened_under_another_name(tmp_path):
 
     reason = r"has the data of the node \"one\", and the configuration names this one \"two\": set node_id = \"one\""
     with pytest.raises(ConfigInvalid, match=reason):
-        opened(tmp_path, "two")
-    await opened(tmp_path, "one").close()
+        open_node_store(tmp_path, "two")
+    await open_node_store(tmp_path, "one").close()
 
-    # Data from before the note was kept, then a new name given by an operator who replaces the members.
+    # Data from before the ID file existed opens, and so does a new ID that `peers.json` assigns.
     (tmp_path / "data" / VOTER_FILE).unlink()
-    await opened(tmp_path, "one").close()
+    await open_node_store(tmp_path, "one").close()
     (tmp_path / "data/peers.json").write_text(json.dumps([{"id": "two", "address": "127.0.0.1:8201"}]))
-    await opened(tmp_path, "two").close()
+    await open_node_store(tmp_path, "two").close()
     with pytest.raises(ConfigInvalid, match='set node_id = "two"'):
-        opened(tmp_path, "one")
+        open_node_store(tmp_path, "one")

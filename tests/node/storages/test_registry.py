@@ -1,4 +1,4 @@
-"""Every storage opens by its stanza, and another one takes a module and a line."""
+"""Every storage opens from its stanza, and a new one needs only a module and a registry line."""
 
 import io
 import sys
@@ -22,51 +22,51 @@ LISTENER = 'listener "tcp" { address = "127.0.0.1:0" cluster_address = "127.0.0.
 COMMON = LISTENER + 'disable_mlock = true\ncluster_addr = "https://127.0.0.1:8201"\nworkers = 0\n'
 
 
-def planned(tmp_path, storage):
+def load_plan(tmp_path, storage):
     file = tmp_path / "server.hcl"
     file.write_text(COMMON + storage)
     return load_server_plan(ServerOptions(config_paths=(str(file),)), {})
 
 
-async def refuse(_forwarded):
+async def reject_request(_forwarded):
     raise ForwardRejected("not here")
 
 
 @pytest.mark.parametrize("kind", registry.BUILTIN)
-async def test_a_storage_opens_by_its_stanza(tmp_path, kind, postgres, mariadb):
-    folder = None if kind == "inmem" else tmp_path / "data"
-    place = "" if folder is None else f'path = "{folder}"'
-    stanza = f'"{kind}" {{ {place} }}'
+async def test_every_builtin_storage_opens_from_its_stanza(tmp_path, kind, postgres, mariadb):
+    directory = None if kind == "inmem" else tmp_path / "data"
+    path_setting = "" if directory is None else f'path = "{directory}"'
+    stanza = f'"{kind}" {{ {path_setting} }}'
     if server := {"postgresql": postgres, "mysql": mariadb}.get(kind):
-        stanza = format_stanza(server.url, "by_its_stanza", path=str(folder))
-    config = planned(tmp_path, f"storage {stanza}").config
-    store = find_storage(kind).open(StorageContext(config, folder, lambda _error: None, refuse)).store
+        stanza = format_stanza(server.url, "by_its_stanza", path=str(directory))
+    config = load_plan(tmp_path, f"storage {stanza}").config
+    store = find_storage(kind).open(StorageContext(config, directory, lambda _error: None, reject_request)).store
     await store.start()
     assert store.barrier.is_sealed
     assert not store.barrier.keyring.is_initialized
-    assert (store.shared_backend is None) == (folder is None)
+    assert (store.shared_backend is None) == (directory is None)
     await store.close()
 
 
-async def test_another_storage_is_a_module_and_a_line(tmp_path, monkeypatch):
-    opened = []
+async def test_custom_storage_needs_only_a_module_and_a_registry_line(tmp_path, monkeypatch):
+    opened_tables = []
 
-    def open_own(given):
-        opened.append(given.config.storage.settings["table"])
-        return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), StandaloneBackend)
+    def open_custom(context):
+        opened_tables.append(context.config.storage.settings["table"])
+        return OpenedStorage(open_store(context.folder, on_failure=context.on_failure), StandaloneBackend)
 
-    monkeypatch.setitem(sys.modules, "own_storage", SimpleNamespace(STORAGE=StorageType("A test's own.", open_own)))
+    monkeypatch.setitem(sys.modules, "own_storage", SimpleNamespace(STORAGE=StorageType("A test's own.", open_custom)))
     monkeypatch.setitem(registry.BUILTIN, "own", "own_storage")
-    plan = planned(tmp_path, 'storage "own" { table = "secrets" }')
+    plan = load_plan(tmp_path, 'storage "own" { table = "secrets" }')
     log = ServerLog(build_log_settings(plan.config), io.StringIO())
     node = ServerNode(ServerOptions(), plan, log, "")
     try:
         await node.start()
-        made = await node.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
-        await node.core.seal_manager.unseal(UnsealBody(key=made["keys"][0]))
+        init_result = await node.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
+        await node.core.seal_manager.unseal(UnsealBody(key=init_result["keys"][0]))
         assert node.core.health()["standby"] is False
         assert node.core.leader()["ha_enabled"] is False
     finally:
         await node.stop()
         log.close()
-    assert opened == ["secrets"]
+    assert opened_tables == ["secrets"]

@@ -1,4 +1,4 @@
-"""A node of a cluster shows what its store counts, under the declared names."""
+"""A Raft node exports its store's statistics under the declared metric names."""
 
 import asyncio
 import json
@@ -46,18 +46,18 @@ async def node(tmp_path):
     await store.close()
 
 
-def shown(metrics: Metrics) -> dict[str, float]:
+def scrape(metrics: Metrics) -> dict[str, float]:
     lines = metrics.render("prometheus").body.decode().splitlines()
     return {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines if line[0] != "#")}
 
 
-async def test_everything_that_is_declared_is_shown(node) -> None:
+async def test_every_declared_raft_metric_is_exported(node) -> None:
     metrics = Metrics()
     register_raft_metrics(node, lambda: node.is_active, metrics)
     await node.store.log.change_members(lambda members: members.with_learner("n1", "127.0.0.1:2"))
     node.store.log.stats.traffic["n1"] = PeerTraffic()
     families = {family.name.removeprefix("vault."): family for family in metrics.collect_families()}
-    declared = {one.name: one for one in DECLARED if one.name.startswith(PREFIXES)}
+    declared = {metric.name: metric for metric in DECLARED if metric.name.startswith(PREFIXES)}
     declared.pop("raft_storage.stats.applied_index")  # a node without a cluster has it, too
     assert {name for name in families if not name.startswith("core.handle")} == declared.keys()
     for name, family in ((name, families[name]) for name in declared):
@@ -65,32 +65,32 @@ async def test_everything_that_is_declared_is_shown(node) -> None:
         assert {label for point in family.points for label, _ in point.labels} == set(declared[name].labels)
 
 
-async def test_numbers_are_those_of_the_store(node) -> None:
+async def test_metric_values_match_the_stores_statistics(node) -> None:
     metrics = Metrics()
     register_raft_metrics(node, lambda: node.is_active, metrics)
     stats = node.store.log.stats
-    before = shown(metrics)
+    before = scrape(metrics)
     stats.sync_seconds.observe(0.25)
     stats.proposed += 2
     await node.store.log.read_index()
-    found = shown(metrics)
-    assert found["vault_raft_leader_dispatchLog_count"] == before["vault_raft_leader_dispatchLog_count"] + 1
-    assert found["vault_raft_leader_dispatchLog_sum"] == pytest.approx(
+    after = scrape(metrics)
+    assert after["vault_raft_leader_dispatchLog_count"] == before["vault_raft_leader_dispatchLog_count"] + 1
+    assert after["vault_raft_leader_dispatchLog_sum"] == pytest.approx(
         before["vault_raft_leader_dispatchLog_sum"] + 250
     )
-    assert found['vault_raft_leader_dispatchLog{quantile="0.99"}'] == 250
-    assert found["vault_raft_apply"] == before["vault_raft_apply"] + 2
-    assert found["vault_raft_state_leader"] == 1
-    assert found["vault_raft_peers"] == 1
-    assert found["vault_raft_disk_full"] == 0
-    assert found["vault_raft_storage_stats_commit_index"] == node.store.applied_index
-    assert found["vault_raft_storage_stats_fsm_pending"] == 0
-    assert found["vault_ha_rpc_client_forward_unknown"] == 3
-    assert found["vault_autopilot_healthy"] == 0
-    assert found['vault_autopilot_node_healthy{node_id="n1"}'] == 0
-    assert found['vault_autopilot_node_healthy{node_id="n0"}'] == 1
+    assert after['vault_raft_leader_dispatchLog{quantile="0.99"}'] == 250
+    assert after["vault_raft_apply"] == before["vault_raft_apply"] + 2
+    assert after["vault_raft_state_leader"] == 1
+    assert after["vault_raft_peers"] == 1
+    assert after["vault_raft_disk_full"] == 0
+    assert after["vault_raft_storage_stats_commit_index"] == node.store.applied_index
+    assert after["vault_raft_storage_stats_fsm_pending"] == 0
+    assert after["vault_ha_rpc_client_forward_unknown"] == 3
+    assert after["vault_autopilot_healthy"] == 0
+    assert after['vault_autopilot_node_healthy{node_id="n1"}'] == 0
+    assert after['vault_autopilot_node_healthy{node_id="n0"}'] == 1
     node.is_active = False
-    assert not [name for name in shown(metrics) if "autopilot" in name or "follower_" in name]
+    assert not [name for name in scrape(metrics) if "autopilot" in name or "follower_" in name]
     metrics.tick()
     summary = json.loads(metrics.render("").body)
     assert {"vault.raft.apply"} <= {entry["Name"] for entry in summary["Counters"]}
@@ -99,7 +99,7 @@ async def test_numbers_are_those_of_the_store(node) -> None:
     assert not json.loads(metrics.render("").body)["Counters"]
 
 
-async def test_a_node_without_a_cluster_has_none() -> None:
+async def test_standalone_node_registers_no_raft_metrics() -> None:
     metrics = Metrics()
     StandaloneBackend(None).register_metrics(metrics)
     assert not metrics.watched

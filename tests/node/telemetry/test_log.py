@@ -20,22 +20,22 @@ def stream():
 def log(stream):
     handlers = list(logging.getLogger().handlers)
     level = logging.getLogger().level
-    made = ServerLog(LogSettings(), stream, lambda: 1_700_000_000.0, get_tenant_id=get_tenant_id)
-    made.install()
-    yield made
-    made.uninstall()
-    made.close()
+    server_log = ServerLog(LogSettings(), stream, lambda: 1_700_000_000.0, get_tenant_id=get_tenant_id)
+    server_log.install()
+    yield server_log
+    server_log.uninstall()
+    server_log.close()
     logging.getLogger().handlers[:] = handlers
     logging.getLogger().setLevel(level)
 
 
-def test_messages_come_out_under_their_logger(log, stream):
+def test_line_has_time_level_logger_event_and_fields(log, stream):
     structlog.get_logger("core").info("mounted", path="kv/")
     assert stream.getvalue() == "2023-11-14T22:13:20.000Z [INFO]  core: mounted: path=kv/\n"
 
 
 @pytest.mark.parametrize(
-    ("given", "shown"),
+    ("name", "display_name"),
     [
         ("core", "core"),
         ("strongroom_node.core.ceremonies.seal_manager", "core"),
@@ -44,11 +44,11 @@ def test_messages_come_out_under_their_logger(log, stream):
         ("", ""),
     ],
 )
-def test_names_are_short(given, shown):
-    assert get_display_name(given) == shown
+def test_logger_names_are_shortened(name, display_name):
+    assert get_display_name(name) == display_name
 
 
-def test_all_levels_exist_and_those_below_are_dropped(log, stream):
+def test_messages_below_the_level_are_dropped(log, stream):
     logger = structlog.get_logger("core")
     for level in ("trace", "debug", "info", "warning", "warn", "error", "critical"):
         getattr(logger, level)("said", by=level)
@@ -57,7 +57,7 @@ def test_all_levels_exist_and_those_below_are_dropped(log, stream):
     ]  # fmt: skip
 
 
-def test_one_logger_can_be_made_louder_and_go_back(log, stream):
+def test_level_of_one_logger_can_be_changed_and_reset(log, stream):
     log.set_level("trace", "http")
     structlog.get_logger("http").trace("heard")
     structlog.get_logger("core").trace("unheard")
@@ -80,7 +80,7 @@ def test_all_loggers_change_together_and_a_new_configured_level_wins(log, stream
     assert [line.split("]", 1)[1] for line in stream.getvalue().splitlines()] == [' "a new one": kept']
 
 
-def test_unknown_names_do_not_pile_up(log):
+def test_unknown_logger_names_are_not_stored(log):
     for number in range(10_000):
         log.set_level("debug", f"made-up-{number}")
     assert set(log.levels()) == set(NAMES)
@@ -98,7 +98,7 @@ def test_an_exception_is_logged_without_text_or_variables(log, stream):
     assert stream.getvalue().count("ValueError at test_log.py:") == 3
 
 
-async def test_what_no_task_caught_is_logged_without_its_text(log, stream):
+async def test_unhandled_loop_exception_is_logged_without_its_text(log, stream):
     loop = asyncio.get_running_loop()
     log.capture_loop_exceptions(loop)
     loop.call_exception_handler({"message": "hunter2", "exception": ValueError("hunter2")})
@@ -108,7 +108,7 @@ async def test_what_no_task_caught_is_logged_without_its_text(log, stream):
     assert "hunter2" not in stream.getvalue()
 
 
-def test_libraries_are_heard(log, stream):
+def test_standard_library_logging_is_captured(log, stream):
     logging.getLogger("asyncio").warning("slow callback %d", 3)
     logging.getLogger("asyncio").info("not that")
     assert stream.getvalue() == "2023-11-14T22:13:20.000Z [WARN]  asyncio: slow callback 3\n"
@@ -122,44 +122,47 @@ def test_the_file_gets_the_same_lines(tmp_path, stream):
     assert stream.getvalue().startswith('{"@level":"info"')
 
 
-def test_a_reader_that_went_away_stops_nothing():
-    class Gone(io.StringIO):
+def test_broken_output_pipe_does_not_raise():
+    class BrokenStream(io.StringIO):
         def write(self, _text):
             raise BrokenPipeError
 
-    ServerLog(LogSettings(), Gone()).write("error", "core", "nobody hears", {})
+    log, received = ServerLog(LogSettings(), BrokenStream()), []
+    log.subscribe(received.append, "info")
+    log.write("error", "core", "failed", {})
+    assert [entry.event for entry in received] == ["failed"]
 
 
-def test_a_tap_hears_until_it_is_closed(log):
-    heard = []
-    close = log.subscribe(heard.append, "info")
+def test_subscriber_receives_messages_until_it_unsubscribes(log):
+    received = []
+    unsubscribe = log.subscribe(received.append, "info")
     structlog.get_logger("core").info("one")
-    close()
-    close()
+    unsubscribe()
+    unsubscribe()
     structlog.get_logger("core").info("two")
-    assert [entry.event for entry in heard] == ["one"]
+    assert [entry.event for entry in received] == ["one"]
 
 
-def test_a_tap_hears_what_is_not_written(log, stream):
-    heard = []
+def test_subscriber_receives_messages_below_the_configured_level(log, stream):
+    received = []
     log.set_level("warn", "http")
     assert log.lowest_threshold == LEVELS["info"]
-    close = log.subscribe(heard.append, "debug")
+    unsubscribe = log.subscribe(received.append, "debug")
     assert log.lowest_threshold == LEVELS["debug"]
     for name in ("http", "core", "new"):
         structlog.get_logger(name).trace("too fine")
         structlog.get_logger(name).debug("fine")
     structlog.get_logger("http").warning("severe")
-    assert [(entry.name, entry.event) for entry in heard] == [
+    assert [(entry.name, entry.event) for entry in received] == [
         ("http", "fine"), ("core", "fine"), ("new", "fine"), ("http", "severe"),
     ]  # fmt: skip
     assert stream.getvalue().count("\n") == 1
-    close()
+    unsubscribe()
     assert log.levels()["http"] == "warn"
     assert log.get_threshold("new") == log.lowest_threshold == LEVELS["info"]
 
 
-def test_dropped_messages_are_cheap(log):
+def test_dropped_messages_are_not_rendered(log):
     assert set(LEVELS) == {"trace", "debug", "info", "warn", "error"}
     logger = structlog.get_logger("core").bind()
     writes = []

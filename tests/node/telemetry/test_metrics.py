@@ -13,17 +13,17 @@ from strongroom_node.telemetry.metrics import MetricReading, Metrics, MetricsSet
 DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "metrics.md"
 
 
-def scraped(metrics):
+def scrape(metrics):
     return metrics.render("prometheus").body.decode()
 
 
-def test_the_document_lists_what_is_declared():
+def test_manual_lists_exactly_the_declared_metrics():
     rows = re.findall(r"^\| `vault\.([^`]+)` \| (\w+) \|[^|]+\| ([^|]*) \|$", DOCUMENT.read_text(), re.MULTILINE)
     documented = {(name, kind, tuple(re.findall(r"`(\w+)`", labels))) for name, kind, labels in rows}
     assert documented == {(declared.name, declared.kind, declared.labels) for declared in DECLARED}
 
 
-def test_declared_names_are_sorted_and_single():
+def test_declared_names_are_sorted_and_unique():
     names = [declared.name for declared in DECLARED]
     assert names == sorted(set(names))
     assert all(declared.labels == tuple(sorted(declared.labels)) for declared in DECLARED)
@@ -34,7 +34,7 @@ def test_requests_are_counted_by_operation_and_mount():
     metrics.request(0.002, "secret/", "read")
     metrics.request(0.004, "auth/userpass/", "update", is_login=True)
     metrics.request(0.001, "", "read")
-    text = scraped(metrics)
+    text = scrape(metrics)
     assert "vault_core_handle_request_count 2\n" in text
     assert "vault_core_handle_login_request_count 1\n" in text
     assert 'vault_route_read_secret_{quantile="0.5"} 2\n' in text
@@ -44,16 +44,16 @@ def test_requests_are_counted_by_operation_and_mount():
 
 def test_calls_of_a_seal_are_counted():
     metrics = Metrics()
-    assert "vault_seal" not in scraped(metrics)
+    assert "vault_seal" not in scrape(metrics)
     metrics.record_seal_call("encrypt", 0.002, is_failed=False)
     metrics.record_seal_call("encrypt", 0.004, is_failed=True)
-    text = scraped(metrics)
+    text = scrape(metrics)
     assert "vault_seal_encrypt 2\n" in text
     assert "vault_seal_encrypt_error 1\n" in text
     assert "vault_seal_encrypt_time_sum 6\n" in text
     assert "vault_seal_decrypt" not in text
     metrics.tick()
-    assert "vault_seal_encrypt 2\n" in scraped(metrics)
+    assert "vault_seal_encrypt 2\n" in scrape(metrics)
 
 
 def test_every_scrape_can_be_parsed_and_names_a_metric_once():
@@ -61,20 +61,20 @@ def test_every_scrape_can_be_parsed_and_names_a_metric_once():
     for mount in ("a-b/", "a/b/", "ä/"):
         metrics.request(0.001, mount, "read")
     metrics.record_token_created("userpass", 'auth/"x"/', 3600, "service")
-    names = [family.name for family in text_string_to_metric_families(scraped(metrics))]
+    names = [family.name for family in text_string_to_metric_families(scrape(metrics))]
     assert len(names) == len(set(names))
 
 
-def test_made_up_mounts_do_not_pile_up_and_unmounted_ones_go():
+def test_route_series_are_bounded_and_dropped_on_unmount():
     metrics = Metrics(MetricsSettings(series_max=5))
     for number in range(100):
         metrics.request(0.001, f"m{number}/", "read")
-    assert scraped(metrics).count("# TYPE vault_route_") == 5
+    assert scrape(metrics).count("# TYPE vault_route_") == 5
     metrics.drop_unmounted_routes({"m1/"})
-    assert scraped(metrics).count("# TYPE vault_route_") == 1
+    assert scrape(metrics).count("# TYPE vault_route_") == 1
 
 
-def test_mounts_that_are_gone_leave_room_for_others():
+def test_series_of_removed_mounts_free_their_slots():
     metrics = Metrics(MetricsSettings(series_max=5))
     for number in range(10):
         metrics.record_token_created("userpass", f"auth/m{number}/", 60, "service")
@@ -83,18 +83,18 @@ def test_mounts_that_are_gone_leave_room_for_others():
     metrics.drop_unmounted_routes({"auth/m1/", "m1/", "auth/new/", "new/"})
     metrics.record_token_created("userpass", "auth/new/", 60, "service")
     metrics.summary("connections.wait", connection="one", mount="new/").observe(1.0)
-    text = scraped(metrics)
+    text = scrape(metrics)
     assert text.count("\nvault_token_creation{") == text.count("\nvault_connections_wait_count{") == 2
     assert 'mount_point="auth/new/"' in text
     assert 'mount="new/"' in text
     assert "vault_seal_encrypt 1\n" in text
 
 
-def test_the_cluster_is_a_label_where_vault_has_it():
+def test_cluster_label_is_added_where_vault_has_it():
     metrics = Metrics(cluster=lambda: "one")
     metrics.readings.append(lambda: [MetricReading("core.unsealed", 1.0), MetricReading("core.locked_users", 0.0)])
     metrics.record_token_created("token", "auth/token/", 60, "service")
-    text = scraped(metrics)
+    text = scrape(metrics)
     assert 'vault_core_unsealed{cluster="one"} 1\n' in text
     assert "vault_core_locked_users 0\n" in text
     assert (
@@ -103,45 +103,45 @@ def test_the_cluster_is_a_label_where_vault_has_it():
     ) in text
 
 
-def test_without_a_format_the_answer_is_json_and_an_accept_header_may_ask_for_text():
+def test_default_format_is_json_and_the_accept_header_selects_prometheus():
     metrics = Metrics(now=lambda: 1_700_000_000.0)
-    answer = metrics.render("")
-    assert (answer.status, answer.content_type) == (200, "application/json")
-    assert {"Timestamp", "Gauges", "Points", "Counters", "Samples"} == set(json.loads(answer.body))
-    asked = metrics.render("", "application/openmetrics-text; version=1.0.0,*/*;q=0.1")
-    assert asked.content_type == "text/plain; version=0.0.4; charset=utf-8"
+    response = metrics.render("")
+    assert (response.status, response.content_type) == (200, "application/json")
+    assert {"Timestamp", "Gauges", "Points", "Counters", "Samples"} == set(json.loads(response.body))
+    text_response = metrics.render("", "application/openmetrics-text; version=1.0.0,*/*;q=0.1")
+    assert text_response.content_type == "text/plain; version=0.0.4; charset=utf-8"
 
 
 @pytest.mark.parametrize(
-    ("settings", "wanted", "text"),
+    ("settings", "requested_format", "text"),
     [
         (MetricsSettings(), "odd", b'metric response format "odd" unknown'),
         (MetricsSettings(prometheus_seconds=0), "prometheus", b"prometheus is not enabled"),
     ],
 )
-def test_other_formats_are_refused_in_plain_text(settings, wanted, text):
-    answer = Metrics(settings).render(wanted)
-    assert (answer.status, answer.content_type, answer.body) == (400, "text/plain", text)
+def test_unknown_or_disabled_format_is_rejected_in_plain_text(settings, requested_format, text):
+    response = Metrics(settings).render(requested_format)
+    assert (response.status, response.content_type, response.body) == (400, "text/plain", text)
 
 
-def in_flight():
+def read_in_flight_metric():
     return [MetricReading("core.in_flight_requests", 0.0)]
 
 
 def test_names_can_be_filtered_prefixed_and_marked_with_the_host():
     metrics = Metrics(MetricsSettings(prefix="v", hostname="h1", filters=("-v.core", "+v.core.in_flight", "-v.route")))
     metrics.request(0.001, "secret/", "read")
-    metrics.readings.append(in_flight)
-    text = scraped(metrics)
+    metrics.readings.append(read_in_flight_metric)
+    text = scrape(metrics)
     assert "v_h1_core_in_flight_requests" in text
     assert "v_core_handle_request" not in text
     assert "v_route" not in text
-    marked = Metrics(MetricsSettings(host_label="h1"))
-    marked.readings.append(in_flight)
-    labelled = scraped(marked)
+    with_host_label = Metrics(MetricsSettings(host_label="h1"))
+    with_host_label.readings.append(read_in_flight_metric)
+    labelled = scrape(with_host_label)
     assert 'vault_core_in_flight_requests{cluster="",host="h1"} 0' in labelled
-    nothing = Metrics(MetricsSettings(allows_by_default=False))
-    assert "vault_" not in scraped(nothing)
+    deny_by_default = Metrics(MetricsSettings(allows_by_default=False))
+    assert "vault_" not in scrape(deny_by_default)
 
 
 @pytest.mark.parametrize(
@@ -154,7 +154,7 @@ def test_lifetimes_fall_into_vaults_buckets(seconds, label):
 def test_a_request_is_cheap_to_count():
     metrics = Metrics()
     seconds = min(timeit.repeat(lambda: metrics.request(0.001, "secret/", "read"), number=1000, repeat=20)) / 1000
-    assert seconds < 1e-5  # under 1 us on the machines it was written on; the rest is for busy ones
+    assert seconds < 1e-5  # typically under 1 us; the margin is for busy machines
 
 
 async def test_the_pipeline_counts_requests_logins_and_tokens():
@@ -162,8 +162,8 @@ async def test_the_pipeline_counts_requests_logins_and_tokens():
         await node.token("default", ttl="1h")
         await node.expect_error("read", "secret/absent", "wrong")
         await node.request("update", "auth/token/renew", token=await node.token("default", ttl="1h"))
-        answer = node.core.components.metrics.render("prometheus", "")
-        text = answer.body.decode()
+        response = node.core.components.metrics.render("prometheus", "")
+        text = response.body.decode()
     assert re.search(r'vault_token_creation\{.*creation_ttl="1h".*mount_point="auth/token/".*\} 2\n', text)
     assert "vault_core_handle_request_count 4\n" in text
     assert "vault_route_update_auth_token__count 3\n" in text

@@ -1,4 +1,4 @@
-"""The log as a stream."""
+"""The log stream of `sys/monitor`."""
 
 import asyncio
 import io
@@ -17,57 +17,57 @@ def log():
     return ServerLog(LogSettings(level="warn"), io.StringIO(), lambda: 0.0)
 
 
-async def test_lines_come_from_any_thread_until_the_reader_leaves(log):
-    changes = []
-    stream = LogStream(log, "debug", format_standard_line, lambda: changes.append(log.lowest_threshold))
-    pieces = aiter(stream)
+async def test_stream_delivers_lines_from_any_thread_until_it_is_closed(log):
+    thresholds = []
+    stream = LogStream(log, "debug", format_standard_line, lambda: thresholds.append(log.lowest_threshold))
+    chunks = aiter(stream)
     log.write("error", "core", "before", {})
-    assert await anext(pieces) == b""
+    assert await anext(chunks) == b""
     writer = threading.Thread(target=log.write, args=("debug", "core", "hello", {"n": 1}))
     writer.start()
     writer.join()
-    assert await anext(pieces) == b"1970-01-01T00:00:00.000Z [DEBUG] core: hello: n=1\n"
+    assert await anext(chunks) == b"1970-01-01T00:00:00.000Z [DEBUG] core: hello: n=1\n"
     stream.close()
     stream.close()
-    await pieces.aclose()
-    assert changes == [10, 30]
+    await chunks.aclose()
+    assert thresholds == [10, 30]
 
 
-async def test_silence_is_an_empty_piece(log, monkeypatch):
+async def test_idle_stream_yields_empty_chunks(log, monkeypatch):
     monkeypatch.setattr(monitor, "SILENCE_SECONDS", 0.0)
     stream = LogStream(log, "info", format_standard_line, lambda: None)
-    pieces = aiter(stream)
-    assert [await anext(pieces), await anext(pieces)] == [b"", b""]
+    chunks = aiter(stream)
+    assert [await anext(chunks), await anext(chunks)] == [b"", b""]
     stream.close()
 
 
-@pytest.mark.parametrize("turns", range(4))
-async def test_a_reader_is_sent_away_also_amid_a_line(log, turns):
+@pytest.mark.parametrize("loop_iterations", range(4))
+async def test_reader_can_be_cancelled_while_a_line_is_delivered(log, loop_iterations):
     async def read():
         async for _ in LogStream(log, "info", format_standard_line, lambda: None):
             pass
 
-    reading = asyncio.create_task(read())
+    read_task = asyncio.create_task(read())
     await asyncio.sleep(0)
     log.write("info", "core", "event", {})
-    for _ in range(turns):
+    for _ in range(loop_iterations):
         await asyncio.sleep(0)
-    reading.cancel()
-    done, _ = await asyncio.wait([reading], timeout=10)
-    reading.cancel()
+    read_task.cancel()
+    done, _ = await asyncio.wait([read_task], timeout=10)
+    read_task.cancel()
     assert done
 
 
-async def test_a_slow_reader_loses_lines_and_learns_how_many(log, monkeypatch):
+async def test_slow_reader_loses_lines_and_is_sent_their_count(log, monkeypatch):
     monkeypatch.setattr(monitor, "LINES_MAX", 2)
     stream = LogStream(log, "info", format_standard_line, lambda: None)
-    pieces = aiter(stream)
-    await anext(pieces)
+    chunks = aiter(stream)
+    await anext(chunks)
     for number in range(5):
         log.write("info", "core", f"m{number}", {})
-    first = await anext(pieces)
+    first = await anext(chunks)
     log.write("info", "core", "next", {})
-    second = await anext(pieces)
+    second = await anext(chunks)
     stream.close()
     assert [line.rpartition(b" ")[2] for line in first.splitlines()] == [b"m0", b"m1"]
     assert b"lines dropped, their reader is slow: count=3\n" in second

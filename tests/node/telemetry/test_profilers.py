@@ -1,4 +1,4 @@
-"""A look at the running program."""
+"""Profilers of the running process."""
 
 import asyncio
 import threading
@@ -10,11 +10,11 @@ from strongroom_node.telemetry import profilers
 pytestmark = pytest.mark.integration
 
 
-def names(profile):
-    return {place.function for stack in profile.stacks for place in stack}
+def list_functions(profile):
+    return {frame.function for stack in profile.stacks for frame in stack}
 
 
-async def test_waiting_tasks_and_threads_are_there():
+async def test_profile_includes_waiting_tasks_and_threads():
     released = threading.Event()
 
     def blocked_thread():
@@ -31,40 +31,40 @@ async def test_waiting_tasks_and_threads_are_there():
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(outer()) for _ in range(3)]
         await asyncio.sleep(0)
-        found = profilers.profile_tasks_and_threads()
+        profile = profilers.profile_tasks_and_threads()
         threads = profilers.profile_threads()
         for task in tasks:
             task.cancel()
     released.set()
     thread.join()
-    waiting = next(stack for stack in found.stacks if any(place.function.endswith("outer") for place in stack))
-    assert [place.function.rpartition(".")[2] for place in waiting][-2:] == ["inner", "outer"]
-    assert found.stacks[waiting] == (3,)
-    assert any(name.endswith("blocked_thread") for name in names(found) & names(threads))
+    waiting = next(stack for stack in profile.stacks if any(frame.function.endswith("outer") for frame in stack))
+    assert [frame.function.rpartition(".")[2] for frame in waiting][-2:] == ["inner", "outer"]
+    assert profile.stacks[waiting] == (3,)
+    assert any(name.endswith("blocked_thread") for name in list_functions(profile) & list_functions(threads))
 
 
-def test_objects_are_counted_by_type():
-    class Odd:
-        """Only here."""
+def test_heap_profile_counts_objects_by_type():
+    class Marker:
+        """A type that only this test instantiates."""
 
-    kept = [Odd() for _ in range(50_000)]
-    found = {stack[0].function: values for stack, values in profilers.profile_heap().stacks.items()}
-    count, size = next(values for name, values in found.items() if name.endswith("Odd"))
-    assert count == len(kept)
+    objects = [Marker() for _ in range(50_000)]
+    by_type = {stack[0].function: values for stack, values in profilers.profile_heap().stacks.items()}
+    count, size = next(values for name, values in by_type.items() if name.endswith("Marker"))
+    assert count == len(objects)
     assert size > count
 
 
-def test_who_uses_the_processor_is_seen():
-    ends = threading.Event()
+def test_cpu_profile_includes_a_busy_thread():
+    stop = threading.Event()
 
     def spin():
-        while not ends.is_set():
+        while not stop.is_set():
             sum(range(1000))
 
     thread = threading.Thread(target=spin)
     thread.start()
     profile = profilers.profile_cpu(0.3, threading.Event())
-    ends.set()
+    stop.set()
     thread.join()
     spinning = [values for stack, values in profile.stacks.items() if any(p.function.endswith("spin") for p in stack)]
     assert sum(cpu for _, cpu in spinning) > 0

@@ -6,7 +6,7 @@ from strongroom_node.telemetry.runtime import RuntimeMetrics
 
 
 @pytest.mark.integration
-def test_the_process_tells_its_size_and_what_collecting_took():
+def test_runtime_metrics_report_memory_and_garbage_collection():
     runtime = RuntimeMetrics()
     runtime.start()
     try:

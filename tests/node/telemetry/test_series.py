@@ -9,7 +9,7 @@ from strongroom_cluster.stats import ObservationRing
 from strongroom_node.telemetry.series import RING_SIZE, BoundedSeries, Counter, Summary, WatchedCounter, WatchedSummary
 
 
-def test_a_summary_counts_everything_and_remembers_the_newest():
+def test_summary_counts_all_values_and_takes_quantiles_of_the_latest():
     summary = Summary()
     for number in range(RING_SIZE * 3):
         summary.observe(number)
@@ -26,10 +26,10 @@ def test_quantiles_are_those_of_the_sorted_list(values):
     for value in values:
         summary.observe(value)
     ordered = sorted(values)
-    assert summary.quantiles() == [ordered[math.ceil(at * len(values)) - 1] for at in (0.5, 0.9, 0.99)]
+    assert summary.quantiles() == [ordered[math.ceil(quantile * len(values)) - 1] for quantile in (0.5, 0.9, 0.99)]
 
 
-def test_quantiles_forget_what_is_two_intervals_old():
+def test_quantiles_exclude_values_older_than_two_intervals():
     summary = Summary()
     summary.observe(1.0)
     summary.tick()
@@ -39,7 +39,7 @@ def test_quantiles_forget_what_is_two_intervals_old():
     assert summary.count == 1
 
 
-def test_an_interval_is_what_happened_since_the_tick_before():
+def test_summary_interval_covers_the_period_before_the_last_tick():
     summary = Summary()
     for value in (1.0, 2.0, 3.0):
         summary.observe(value)
@@ -53,7 +53,7 @@ def test_an_interval_is_what_happened_since_the_tick_before():
     assert summary.interval.count == 1
 
 
-def test_a_counter_knows_its_interval():
+def test_counter_reports_the_increase_of_its_last_interval():
     counter = Counter()
     counter.add(3)
     assert counter.interval.count == 3
@@ -65,38 +65,38 @@ def test_a_counter_knows_its_interval():
     assert counter.interval.count == 0
 
 
-def test_what_is_counted_elsewhere_reads_like_what_is_counted_here():
-    elsewhere, here = ObservationRing(), Summary()
-    watched = WatchedSummary(elsewhere, 1000.0)
+def test_watched_series_match_directly_recorded_ones():
+    ring, summary = ObservationRing(), Summary()
+    watched = WatchedSummary(ring, 1000.0)
     number = [0.0]
-    counted, counter = WatchedCounter(lambda: number[0]), Counter()
-    for turn in range(3):
-        for value in range(turn * 700):
-            elsewhere.observe(value / 1000)
-            here.observe(float(value))
-        number[0] += turn
-        counter.add(turn)
+    watched_counter, counter = WatchedCounter(lambda: number[0]), Counter()
+    for step in range(3):
+        for value in range(step * 700):
+            ring.observe(value / 1000)
+            summary.observe(float(value))
+        number[0] += step
+        counter.add(step)
         for _ in range(2):
-            assert (watched.count, round(watched.total)) == (here.count, here.total)
+            assert (watched.count, round(watched.total)) == (summary.count, summary.total)
             assert [round(value) for value in watched.quantiles() if value == value] == [
-                value for value in here.quantiles() if value == value
+                value for value in summary.quantiles() if value == value
             ]
-            assert round(watched.interval.high) == here.interval.high
-            assert (counted.value, counted.interval) == (counter.value, counter.interval)
-            for series in (watched, here, counted, counter):
+            assert round(watched.interval.high) == summary.interval.high
+            assert (watched_counter.value, watched_counter.interval) == (counter.value, counter.interval)
+            for series in (watched, summary, watched_counter, counter):
                 series.tick()
 
 
-def test_series_of_made_up_keys_are_bounded():
-    many = BoundedSeries(Counter, 10)
+def test_number_of_series_is_bounded():
+    series = BoundedSeries(Counter, 10)
     for number in range(1000):
-        many.get(number)
-    assert len(many.kept) == 10
-    assert many.refused == 990
-    assert many.get(3) is many.kept[3]
+        series.get(number)
+    assert len(series.kept) == 10
+    assert series.refused == 990
+    assert series.get(3) is series.kept[3]
 
 
 def test_an_observation_is_cheap():
     observe = Summary().observe
     seconds = min(timeit.repeat(lambda: observe(0.5), number=2000, repeat=20)) / 2000
-    assert seconds < 5e-6  # 0.2 us on the machines it was written on; the rest is for busy ones
+    assert seconds < 5e-6  # typically 0.2 us; the margin is for busy machines

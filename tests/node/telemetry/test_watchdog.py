@@ -21,29 +21,31 @@ def block_until(is_over):
         time.sleep(0.01)
 
 
-def block_until_sampled(dog):
+def block_until_sampled(stall_watchdog):
     started_at = time.monotonic()
-    block_until(lambda: "block_until" in dog._sample[1].get("stack", "") and time.monotonic() - started_at > 0.1)
+    block_until(
+        lambda: "block_until" in stall_watchdog._sample[1].get("stack", "") and time.monotonic() - started_at > 0.1
+    )
 
 
 @pytest.fixture
-async def dog():
+async def stall_watchdog():
     stalls = []
-    dog = StallWatchdog(stalls.append)
-    dog.stalls = stalls
-    task = asyncio.create_task(dog.run())
+    stall_watchdog = StallWatchdog(stalls.append)
+    stall_watchdog.stalls = stalls
+    task = asyncio.create_task(stall_watchdog.run())
     await asyncio.sleep(0)
     [thread] = (thread for thread in threading.enumerate() if thread.name == "watchdog")
-    yield dog
+    yield stall_watchdog
     task.cancel()
     await asyncio.wait([task])
     thread.join(20)
     assert not thread.is_alive()
 
 
-async def wait_for_line(dog, lines, function):
-    heartbeat = dog._heartbeat
-    while dog._heartbeat == heartbeat:
+async def wait_for_line(stall_watchdog, lines, function):
+    heartbeat = stall_watchdog._heartbeat
+    while stall_watchdog._heartbeat == heartbeat:
         await asyncio.sleep(0.01)
     [line] = (line for line in lines if line["event"] == "event loop stalled" and function in line.get("stack", ""))
     return line
@@ -51,24 +53,24 @@ async def wait_for_line(dog, lines, function):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("prefix", ["", "team/"])
-async def test_stall_in_a_request_is_logged_with_route_namespace_and_stack(dog, monkeypatch, prefix):
+async def test_stall_in_a_request_is_logged_with_route_namespace_and_stack(stall_watchdog, monkeypatch, prefix):
     async with running_node() as node:
         [namespace_id] = await create_namespaces(node, "team")
         await node.request("update", f"{prefix}sys/mounts/apps", type="kv", options={"version": "2"})
         await asyncio.sleep(2 * watchdog.HEARTBEAT_INTERVAL_SECONDS)
-        monkeypatch.setattr(Pipeline, "_resolve_create_or_update", lambda *_: block_until_sampled(dog))
+        monkeypatch.setattr(Pipeline, "_resolve_create_or_update", lambda *_: block_until_sampled(stall_watchdog))
         with capture_logs() as lines:
             await node.request("update", f"{prefix}apps/data/hidden-name", data={"key": "hidden-value"})
-            line = await wait_for_line(dog, lines, "block_until")
+            line = await wait_for_line(stall_watchdog, lines, "block_until")
     assert (line["operation"], line["route"]) == ("update", "apps/data/{path+}")
     assert (line["namespace"], line["namespace_path"]) == (namespace_id if prefix else "root", prefix)
     assert "pipeline.py:" in line["stack"]
     assert "hidden" not in repr(line)
-    assert line["duration_ms"] in map(round, dog.stalls)
+    assert line["duration_ms"] in map(round, stall_watchdog.stalls)
 
 
 @pytest.mark.integration
-async def test_loop_that_is_stuck_is_logged_once_before_it_resumes(dog, monkeypatch):
+async def test_loop_that_is_stuck_is_logged_once_before_it_resumes(stall_watchdog, monkeypatch):
     monkeypatch.setattr(watchdog, "STUCK_SECONDS", 0.1)
 
     async def hang():
@@ -77,19 +79,19 @@ async def test_loop_that_is_stuck_is_logged_once_before_it_resumes(dog, monkeypa
 
     with capture_logs() as lines:
         await asyncio.create_task(hang(), name="expiry/hidden")
-        await wait_for_line(dog, lines, " hang <")
+        await wait_for_line(stall_watchdog, lines, " hang <")
     assert [(line["event"], line["task"]) for line in lines if "hang" in line.get("stack", "")] == [
         ("event loop is stuck", "expiry"),
         ("event loop stalled", "expiry"),
     ]
 
 
-async def test_loop_without_a_stall_is_not_reported(dog, monkeypatch):
+async def test_loop_without_a_stall_is_not_reported(stall_watchdog, monkeypatch):
     monkeypatch.setattr(watchdog, "STALL_SECONDS", 20.0)
-    heartbeat = dog._heartbeat
-    while dog._heartbeat == heartbeat:
+    heartbeat = stall_watchdog._heartbeat
+    while stall_watchdog._heartbeat == heartbeat:
         await asyncio.sleep(0.01)
-    assert dog.stalls == []
+    assert stall_watchdog.stalls == []
 
 
 def test_log_is_limited_but_admits_a_much_longer_stall():

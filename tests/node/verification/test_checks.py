@@ -149,8 +149,8 @@ def test_a_good_snapshot_passes_with_its_counts(verify, sample):
 
 @pytest.mark.parametrize("name", BAD_SNAPSHOTS)
 def test_a_bad_snapshot_fails_with_its_reason(verify, sample, name):
-    spoil, reason, message = BAD_SNAPSHOTS[name]
-    verdict = verify(spoil(sample))
+    corrupt, reason, message = BAD_SNAPSHOTS[name]
+    verdict = verify(corrupt(sample))
     assert (verdict.code, verdict.result, verdict.reason) == (1, "bad", reason)
     assert message in verdict.error
 
@@ -195,7 +195,7 @@ def test_a_full_disk_is_inconclusive(verify, sample, monkeypatch, is_predicted):
         raise StoreFull("no space left")
 
     if is_predicted:
-        monkeypatch.setattr(shutil, "disk_usage", lambda _folder: SimpleNamespace(free=1 << 20))
+        monkeypatch.setattr(shutil, "disk_usage", lambda _directory: SimpleNamespace(free=1 << 20))
     else:
         monkeypatch.setattr(LMDBBackend, "append", fail)
     verdict = verify(sample.archive)
@@ -208,13 +208,13 @@ def test_key_shares_open_the_snapshot(verify, shamir):
     assert verify(shamir.archive, "-unseal-keys", stdin=f"\ufeff{third}\r\n\r\n{first}\r\n").result == "good"
     assert verify(shamir.archive, key="", stdin=f"{first}\n{second}").result == "good"
     foreign = ("B" if second[0] == "A" else "A") + second[1:]
-    for typed, reason, message in (
+    for stdin, reason, message in (
         (first, "key_required", "needs 2 of its unseal keys, and 1"),
         (f"{first}\n{first}", "key_required", "already provided"),
         (f"{first}\n{second[:-3]}", "key_required", "key 2 is mistyped"),
         (f"{first}\n{foreign}", "wrong_key", "with these unseal keys"),
     ):
-        verdict = verify(shamir.archive, "-unseal-keys", stdin=typed)
+        verdict = verify(shamir.archive, "-unseal-keys", stdin=stdin)
         assert verdict.reason == reason
         assert message in verdict.error
 
@@ -228,12 +228,12 @@ def test_boot_reads_through_the_engines(verify, sample):
 @pytest.mark.integration
 @pytest.mark.parametrize(("part", "message"), [("/config", 'a mount of type "kv"'), (f"acl/{MARKER}", "a policy")])
 def test_only_boot_notices_a_record_that_its_owner_cannot_decode(verify, sample, part, message):
-    def spoil(editor):
+    def corrupt(editor):
         (key,) = [key for key in editor.find_keys(part) if key.startswith((b"logical/", b"sys/policy/"))]
         editor.encrypt(key, MARKER.encode())
 
-    assert verify(sample.rewrite(spoil)).result == "good"
-    verdict = verify(sample.rewrite(spoil), "-boot")
+    assert verify(sample.rewrite(corrupt)).result == "good"
+    verdict = verify(sample.rewrite(corrupt), "-boot")
     assert (verdict.code, verdict.reason) == (1, "boot_failed")
     assert message in verdict.error
 
@@ -254,9 +254,9 @@ def test_a_terminal_gets_a_progress_bar_and_a_summary(verify, sample):
 def test_a_released_snapshot_with_every_engine_boots_without_a_connection(
     verify, release, secret_count, namespace_count
 ):
-    folder = RELEASES / release
-    shares = json.loads((folder / "responses.json").read_text())["shares"]
-    verdict = verify((folder / "state.snap").read_bytes(), "-unseal-keys", "-boot", stdin="\n".join(shares))
+    directory = RELEASES / release
+    shares = json.loads((directory / "responses.json").read_text())["shares"]
+    verdict = verify((directory / "state.snap").read_bytes(), "-unseal-keys", "-boot", stdin="\n".join(shares))
     assert (verdict.result, verdict.error, verdict.secrets) == ("good", "", secret_count)
     assert verdict.booted_mounts == verdict.mounts - namespace_count  # all but each namespace's sys/
     assert verdict.boot_reads > 50

@@ -134,7 +134,7 @@ async def test_lease_ids_that_cannot_exist_have_index_0(node):
 
 
 @pytest.mark.parametrize("path", ["sys/policies/acl/App", "sys/policy/app"])
-async def test_a_policy_can_be_watched(node, path):
+async def test_policy_can_be_watched(node, path):
     task = await start_watch(node, paths={path: 0})
     await node.policy("app", 'path "a" { capabilities = ["read"] }')
     task = await start_watch(node, paths=(await task)["changed"])
@@ -144,11 +144,11 @@ async def test_a_policy_can_be_watched(node, path):
 
 async def test_any_token_sees_each_change_of_a_ca(node):
     await node.request("update", "sys/mounts/pki", type="pki")
-    token, seen = await node.token("default"), []
+    token, observed_indexes = await node.token("default"), []
 
     async def record_index():
         (index,) = {await get_index(node, f"pki/{path}", token) for path in ("cert/ca", "ca_chain", "issuer/a/json")}
-        seen.append(index)
+        observed_indexes.append(index)
 
     await record_index()
     for name in "ab":
@@ -162,8 +162,8 @@ async def test_any_token_sees_each_change_of_a_ca(node):
     ):
         await node.request(operation, f"pki/{path}", **data)
         await record_index()
-    assert seen[0] == 0
-    assert all(before != after for before, after in itertools.pairwise(seen))
+    assert observed_indexes[0] == 0
+    assert all(before != after for before, after in itertools.pairwise(observed_indexes))
     assert await get_index(node, "pki/cert/01", token) == "permission denied"
 
 

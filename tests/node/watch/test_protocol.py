@@ -19,16 +19,18 @@ WATCHES = st.dictionaries(st.text(max_size=3), st.tuples(st.none() | INDEXES, IN
 
 
 @given(WATCHES)
-def test_a_result_names_each_difference_and_nothing_else(both):
+def test_result_lists_exactly_the_changed_and_denied_paths(watches):
     """A watch with the returned indexes then has no result until something changes."""
-    previous = validate_indexes({path: before for path, (before, _) in both.items()}, {})
-    current = {path: now for path, (_, now) in both.items()}
+    previous = validate_indexes({path: before for path, (before, _) in watches.items()}, {})
+    current = {path: now for path, (_, now) in watches.items()}
     result = compare_indexes(previous, current) or build_empty_result()
-    for path, (before, now) in both.items():
+    for path, (before, now) in watches.items():
         assert result["refused"].get(path) == (now if now == "denied" else None)
         assert result["changed"].get(path) == (now if now not in {"denied", before} else None)
-    left = {path: result["changed"].get(path, before) for path, (before, now) in both.items() if now != "denied"}
-    assert compare_indexes(left, {path: current[path] for path in left}) is None
+    remaining = {
+        path: result["changed"].get(path, before) for path, (before, now) in watches.items() if now != "denied"
+    }
+    assert compare_indexes(remaining, {path: current[path] for path in remaining}) is None
 
 
 @pytest.mark.parametrize(

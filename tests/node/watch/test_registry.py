@@ -39,10 +39,10 @@ async def watch(node, token="root", /, wait="30s", **paths):
     return msgspec.json.decode(body)["data"]
 
 
-async def start_watch(node, *args, **more):
+async def start_watch(node, *args, **options):
     """Start a watch, and return its task once it is registered."""
     count = len(node.core.components.watchers)
-    task = asyncio.create_task(watch(node, *args, **more))
+    task = asyncio.create_task(watch(node, *args, **options))
     while len(node.core.components.watchers) == count:
         assert not task.done(), task.result()
         await asyncio.sleep(0)
@@ -53,7 +53,7 @@ async def get_index(node, path):
     return (await watch(node, **{path: None}))["changed"][path]
 
 
-async def test_writes_and_deletions_are_seen(node):
+async def test_watch_returns_on_writes_and_deletions(node):
     index = await get_index(node, "secret/data/app")
     task = await start_watch(node, **{"secret/data/app": index, "secret/data/other": 0})
     await node.request("update", "secret/data/unwatched", data={"a": "1"})
@@ -70,7 +70,7 @@ async def test_writes_and_deletions_are_seen(node):
     assert not len(node.core.components.watchers)
 
 
-async def test_a_store_without_versions(node):
+async def test_kv_v1_secret_can_be_watched(node):
     await node.request("update", "sys/mounts/plain", type="kv")
     task = await start_watch(node, **{"plain/app": 0})
     await node.request("update", "plain/app", a="1")
@@ -80,12 +80,12 @@ async def test_a_store_without_versions(node):
 @pytest.mark.integration
 async def test_long_policies_that_change_end_the_watch(node):
     """The next watch compiles them. Doing so in the checking loop would block all requests."""
-    long = READER + "".join(f'path "x/{number}" {{ capabilities = ["read"] }}' for number in range(1000))
-    await node.policy("reader", long)
+    long_policy = READER + "".join(f'path "x/{number}" {{ capabilities = ["read"] }}' for number in range(1000))
+    await node.policy("reader", long_policy)
     token = await node.token("reader")
     index = await get_index(node, "secret/data/app")
     task = await start_watch(node, token, **{"secret/data/app": index})
-    await node.policy("reader", long + " ")
+    await node.policy("reader", long_policy + " ")
     assert await task == {"changed": {}, "refused": {}, "ended": "the policies of this token have changed; retry"}
     task = await start_watch(node, token, **{"secret/data/app": index})
     await node.request("update", "secret/data/app", data={"a": "2"})
@@ -105,7 +105,7 @@ async def test_a_lost_permission_ends_the_watch(node):
     assert await task == denied
 
 
-async def test_a_denial_does_not_show_what_exists(node):
+async def test_denial_does_not_reveal_whether_a_path_exists(node):
     token = await node.token("reader")
     paths = ("secret/metadata/app", "secret/metadata/none", "none/app", "sys/policies/acl/reader", "", "x" * 70000)
     assert (await watch(node, token, **dict.fromkeys(paths)))["refused"] == dict.fromkeys(paths, "permission denied")
@@ -146,14 +146,14 @@ async def test_a_token_has_limited_watches_and_each_slot_is_released(node):
 async def test_a_change_of_node_state_ends_only_earlier_watches():
     node_state = NodeState(era=1, is_cut_off=False)
     watchers = WatchRegistry()
-    running = asyncio.create_task(watchers.run(lambda: node_state))
+    registry_task = asyncio.create_task(watchers.run(lambda: node_state))
     await asyncio.sleep(0)
 
     async def register():
-        one = Watch(watchers, "token", 30, lambda _pacer: asyncio.sleep(0), msgspec.json.encode)
-        task = asyncio.create_task(anext(aiter(one)))
+        new_watch = Watch(watchers, "token", 30, lambda _pacer: asyncio.sleep(0), msgspec.json.encode)
+        task = asyncio.create_task(anext(aiter(new_watch)))
         await task
-        return one
+        return new_watch
 
     before = await register()
     node_state = NodeState(era=2, is_cut_off=False)
@@ -164,7 +164,7 @@ async def test_a_change_of_node_state_ends_only_earlier_watches():
     node_state = NodeState(era=2, is_cut_off=True)
     watchers.notify_write(2)
     assert "quorum" in (await after.result)["ended"]
-    running.cancel()
+    registry_task.cancel()
 
 
 @pytest.mark.parametrize("rule", ["sys/watch", "sys/*"])

@@ -1,12 +1,12 @@
-"""Audit records on their way to the core process."""
+"""Forwarding of audit records from a worker to the core process."""
 
 from msgspec import msgpack
 
 from strongroom_node.workers.audit import MESSAGE_BYTES, AuditForwarder
 
 
-async def test_many_large_records_take_several_messages() -> None:
-    """Together they would fit in none, and the answers of all who wait with them would be withheld."""
+async def test_large_records_are_split_across_messages() -> None:
+    """One message could not hold them all, and every response that waits for those records would be withheld."""
     sent: list[list[tuple[str, bytes]]] = []
 
     async def send(message: bytes) -> None:

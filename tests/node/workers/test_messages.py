@@ -1,4 +1,4 @@
-"""What a worker is told must mean the same there."""
+"""Messages between the core process and a worker."""
 
 import asyncio
 import socket
@@ -35,43 +35,48 @@ LISTENER = ListenerSettings(
 )
 
 
-def test_settings_arrive_as_they_are() -> None:
+def test_startup_settings_round_trip_without_secrets() -> None:
     proxied = replace(LISTENER, proxy_protocol=ProxyProtocol("use_always"))
     core = CoreConfig(dev_root_token="hvs.secret", user_lockout={"all": {"lockout_threshold": 3}}, sanitized={"a": 1})
-    orders = StartupSettings(
+    settings = StartupSettings(
         b"key",
         "/store",
         serialize_core_config(core),
         WorkerSettings([serialize_listener(s) for s in (proxied, ListenerSettings())], 20),
         True,
     )
-    sent = msgpack.encode(orders)
-    assert b"hvs.secret" not in sent
-    assert "key" not in repr(orders)
-    read = msgpack.decode(sent, type=StartupSettings)
-    assert read.core == CoreConfig(user_lockout=core.user_lockout)
-    assert [deserialize_listener(told) for told in read.settings.listeners] == [LISTENER, ListenerSettings()]
+    encoded = msgpack.encode(settings)
+    assert b"hvs.secret" not in encoded
+    assert "key" not in repr(settings)
+    decoded = msgpack.decode(encoded, type=StartupSettings)
+    assert decoded.core == CoreConfig(user_lockout=core.user_lockout)
+    assert [deserialize_listener(serialized) for serialized in decoded.settings.listeners] == [
+        LISTENER,
+        ListenerSettings(),
+    ]
     assert ListenerSettings() != LISTENER
     assert {field.name for field in fields(ListenerSettings)} == {*serialize_listener(LISTENER)}
 
 
 @pytest.mark.parametrize("peer", [("", 0), ("10.1.2.3", 65535), ("fe80::1%eth0", 1)])
-async def test_a_connection_is_handed_over_with_who_it_is_from(peer: tuple[str, int]) -> None:
-    ours, theirs = create_socket_pair(socket.SOCK_SEQPACKET)
+async def test_client_socket_is_passed_with_its_peer_address(peer: tuple[str, int]) -> None:
+    sender_socket, receiver_socket = create_socket_pair(socket.SOCK_SEQPACKET)
     client, other = socket.socketpair()
     arrived: asyncio.Future[tuple[bytes, socket.socket | None]] = asyncio.get_running_loop().create_future()
     ended = asyncio.Event()
-    sender = Channel(ours, lambda *_: None, lambda: None)
-    receiver = Channel(theirs, lambda message, handed: arrived.set_result((message, handed)), ended.set)
+    sender = Channel(sender_socket, lambda *_: None, lambda: None)
+    receiver = Channel(
+        receiver_socket, lambda message, passed_socket: arrived.set_result((message, passed_socket)), ended.set
+    )
     assert sender.send(encode_connection(3, peer), client)
     client.close()
-    message, handed = await arrived
+    message, passed_socket = await arrived
     assert decode_connection(message) == (3, peer)
-    assert handed is not None
-    assert not handed.getblocking()
-    with handed, other:
+    assert passed_socket is not None
+    assert not passed_socket.getblocking()
+    with passed_socket, other:
         other.sendall(b"x")
-        assert handed.recv(1) == b"x"
+        assert passed_socket.recv(1) == b"x"
     sender.close()
     await ended.wait()
     assert not sender.send(b"x")

@@ -1,4 +1,4 @@
-"""One question for all who wait."""
+"""Batching of a worker's read index requests."""
 
 import asyncio
 
@@ -9,39 +9,39 @@ from strongroom_node.workers.read_index import WorkerReadIndex
 
 
 @pytest.mark.integration
-async def test_who_comes_while_a_question_is_on_its_way_shares_the_next() -> None:
+async def test_reads_during_a_request_in_flight_share_the_next_request() -> None:
     sent: list[int] = []
 
     def send() -> bool:
         sent.append(1)
         return True
 
-    questions = WorkerReadIndex(send)
-    first = [asyncio.ensure_future(questions.request_read_index()) for _ in range(3)]
+    batcher = WorkerReadIndex(send)
+    first = [asyncio.ensure_future(batcher.request_read_index()) for _ in range(3)]
     await asyncio.sleep(0)
     await asyncio.sleep(0)
     assert len(sent) == 1
-    later = [asyncio.ensure_future(questions.request_read_index()) for _ in range(2)]
+    later = [asyncio.ensure_future(batcher.request_read_index()) for _ in range(2)]
     await asyncio.sleep(0)
     later[0].cancel()
-    questions.on_response(7)
+    batcher.on_response(7)
     assert await asyncio.gather(*first) == [7, 7, 7]
     assert len(sent) == 2
     assert not later[1].done()
-    questions.on_response(-1)
+    batcher.on_response(-1)
     with pytest.raises(ProposalRejected):
         await later[1]
     assert len(sent) == 2
 
 
-async def test_a_question_that_does_not_get_through_keeps_nobody_waiting() -> None:
-    ways = iter([False, True])
-    questions = WorkerReadIndex(lambda: next(ways))
+async def test_failed_send_rejects_its_waiters_and_later_reads_succeed() -> None:
+    send_results = iter([False, True])
+    batcher = WorkerReadIndex(lambda: next(send_results))
     async with asyncio.timeout(60):
         with pytest.raises(ProposalRejected):
-            await questions.request_read_index()
-        asked = asyncio.ensure_future(questions.request_read_index())
+            await batcher.request_read_index()
+        read_task = asyncio.ensure_future(batcher.request_read_index())
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        questions.on_response(7)
-        assert await asked == 7
+        batcher.on_response(7)
+        assert await read_task == 7

@@ -1,4 +1,4 @@
-"""A node runs on while its files are replaced by those of another version."""
+"""A node keeps running while its files are replaced by those of another version."""
 
 import subprocess
 import sys
@@ -7,10 +7,13 @@ import pytest
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("told", [(), ("0.0.1",)])
-def test_a_worker_serves_no_node_of_another_version(told: tuple[str, ...]) -> None:
-    """The first release tells no version. Descriptors that are none would make any other worker fail otherwise."""
-    command = (sys.executable, "-P", "-m", "strongroom_node.workers", "90", "91", "92", *told)
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=50, check=False)
-    assert ended.returncode == 1
-    assert "restart the node" in ended.stderr
+@pytest.mark.parametrize("version_arguments", [(), ("0.0.1",)])
+def test_worker_exits_if_the_node_has_another_version(version_arguments: tuple[str, ...]) -> None:
+    """The first release passes no version.
+
+    The descriptors are invalid, so a worker that continued would fail differently.
+    """
+    command = (sys.executable, "-P", "-m", "strongroom_node.workers", "90", "91", "92", *version_arguments)
+    process = subprocess.run(command, capture_output=True, text=True, timeout=50, check=False)
+    assert process.returncode == 1
+    assert "restart the node" in process.stderr

@@ -46,15 +46,15 @@ def test_reset_discards_shares_and_nonce():
 @given(st.lists(st.binary(min_size=16, max_size=33), max_size=30), st.integers(1, 6))
 def test_unseal_completes_exactly_at_the_threshold_of_distinct_shares(shares, threshold):
     progress = UnsealProgress()
-    seen = set()
+    distinct_shares = set()
     for share in shares:
-        seen.add(share)
+        distinct_shares.add(share)
         collected = progress.offer(share, threshold, "n")
-        assert (collected is not None) == (len(seen) == threshold)
+        assert (collected is not None) == (len(distinct_shares) == threshold)
         if collected is not None:
-            assert set(collected) == seen
-            seen = set()
-        assert progress.count == len(seen)
+            assert set(collected) == distinct_shares
+            distinct_shares = set()
+        assert progress.count == len(distinct_shares)
 
 
 def test_repr_hides_shares_and_keys():

@@ -36,8 +36,8 @@ def list_other_nodes(world: World, *nodes: SimNode) -> list[SimNode]:
     return [node for node in world.nodes.values() if node not in nodes]
 
 
-def fill(node: SimNode, *parts: str) -> None:
-    node.full = dict.fromkeys(parts or ["journal"], 1.0)
+def fill(node: SimNode, *consumers: str) -> None:
+    node.full = dict.fromkeys(consumers or ["journal"], 1.0)
 
 
 def write(node: SimNode) -> list[int | None]:

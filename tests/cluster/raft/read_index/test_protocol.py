@@ -33,10 +33,8 @@ def test_read_contacts_a_minimal_quorum_with_one_round_in_flight() -> None:
     assert sorted(map(len, sent_rounds.values())) == [0, 1]
     leader.request_read_index(results.append)
     leader.pump()
-    assert sorted(map(len, sent_rounds.values())) == [
-        0,
-        1,
-    ]  # the second read waits for the response and uses the next round
+    # The second read waits for the response, and uses the next round.
+    assert sorted(map(len, sent_rounds.values())) == [0, 1]
     assert world.run_for(0.04, lambda: len(results) == 2)
     assert results == [leader.raft.commit_index] * 2
 

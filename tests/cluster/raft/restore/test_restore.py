@@ -196,9 +196,8 @@ async def test_restore_with_another_root_key_seals_every_barrier(cluster, until)
         get(store, "k")
         watch_replacements(store)
     for store in cluster.stores.values():
-        store.barrier.keys.import_root_key(
-            leader.barrier.keys.export_root_key(ROOT_KEY[::-1])
-        )  # as a node does before a rekey
+        # As a node does before a rekey.
+        store.barrier.keys.import_root_key(leader.barrier.keys.export_root_key(ROOT_KEY[::-1]))
     await leader.barrier.keyring.rekey(ROOT_KEY[::-1])
     for store in cluster.stores.values():
         await until(lambda store=store: store.applied_index == leader.applied_index)

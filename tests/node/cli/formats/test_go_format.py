@@ -11,7 +11,7 @@ from strongroom_node.cli.formats.go_format import (
 )
 
 
-def test_values_as_go_prints_them() -> None:
+def test_values_are_formatted_as_go_prints_them() -> None:
     assert format_go_value({"b": [1, "x", {"c": None}], "a": True}) == "map[a:true b:[1 x map[c:<nil>]]]"
     assert format_go_value(1.5) == "1.5"
     assert format_go_value(None) == "<nil>"
@@ -19,7 +19,7 @@ def test_values_as_go_prints_them() -> None:
     assert format_quoted_list(None) == "[]"
 
 
-def test_durations() -> None:
+def test_duration_fields_are_recognized_and_formatted() -> None:
     assert format_seconds(2764800) == "768h"
     assert format_seconds("1h") == "1h"
     assert format_seconds(True) == "true"
@@ -30,7 +30,7 @@ def test_durations() -> None:
 
 @pytest.mark.integration
 @given(st.text(alphabet="ab \n", max_size=200), st.integers(0, 8))
-def test_wrap_keeps_words_and_width(text: str, indent: int) -> None:
+def test_wrap_text_preserves_words_and_respects_the_width(text: str, indent: int) -> None:
     wrapped = wrap_text(text, indent, 20)
     assert wrapped.split() == text.split()
     for line in wrapped.split("\n"):

@@ -73,7 +73,7 @@ JSON = """{
 """
 
 
-def test_layout() -> None:
+def test_format_hcl_produces_the_canonical_layout() -> None:
     assert format_hcl(SOURCE) == FORMATTED
     assert format_hcl(FORMATTED) == FORMATTED
 
@@ -95,28 +95,28 @@ def test_layout() -> None:
         "a{" * 200,
     ],
 )
-def test_what_is_not_hcl_is_refused(source: str) -> None:
+def test_invalid_hcl_is_rejected(source: str) -> None:
     with pytest.raises(FormatFailed):
         format_hcl(source)
 
 
-def test_empty() -> None:
+def test_empty_source_formats_to_an_empty_string() -> None:
     assert format_hcl("") == ""
     assert format_hcl("\n\n") == ""
 
 
 @pytest.mark.integration
 @given(st.text(alphabet='ab"{}[]=,# \n$\\', max_size=60))
-def test_any_text_is_formatted_for_good_or_refused(source: str) -> None:
+def test_arbitrary_text_is_formatted_idempotently_or_rejected(source: str) -> None:
     try:
-        once = format_hcl(source)
+        formatted = format_hcl(source)
     except FormatFailed:
         return
-    assert format_hcl(once) == once
-    assert "".join(once.split()).replace(",", "") == "".join(source.split()).replace(",", "")
+    assert format_hcl(formatted) == formatted
+    assert "".join(formatted.split()).replace(",", "") == "".join(source.split()).replace(",", "")
 
 
-def test_policy_fmt(strongroom, tmp_path) -> None:
+def test_policy_fmt_rewrites_a_valid_file_and_leaves_an_invalid_one(strongroom, tmp_path) -> None:
     path = tmp_path / "p.hcl"
     path.write_text(SOURCE)
     assert strongroom("policy", "fmt", str(path)).out == f"Success! Formatted policy: {path}\n"
@@ -133,40 +133,42 @@ GAPS = ("", "", " ", "\n", "# c\n", "/* d */")
 ENDS = ("\n", " ", ",", ", # c\n", "\n,\n")
 
 
-def a_value(random: Random, depth: int) -> str:
-    """A value in one of the ways it may be written."""
+def generate_value(random: Random, depth: int) -> str:
+    """Generate a value in a random one of its valid spellings."""
     if depth == 0 or random.random() < 0.5:
         return random.choice(("1", "true", '"b c"', "<<E\n x\nE\n"))
     gap = random.choice(GAPS)
     if random.random() < 0.5:
-        return "[" + "".join(gap + a_value(random, depth - 1) + gap + "," for _ in range(random.randrange(3))) + "]"
-    return "{" + gap + a_body(random, depth - 1) + "}"
+        return (
+            "[" + "".join(gap + generate_value(random, depth - 1) + gap + "," for _ in range(random.randrange(3))) + "]"
+        )
+    return "{" + gap + generate_body(random, depth - 1) + "}"
 
 
-def a_body(random: Random, depth: int = 3) -> str:
-    """Items with blanks, comments and commas wherever the reader allows them."""
+def generate_body(random: Random, depth: int = 3) -> str:
+    """Generate items with whitespace, comments and commas wherever the parser allows them."""
     text = ""
     for _ in range(random.randrange(4)):
         gap = random.choice(GAPS)
         text += gap + random.choice(("a ", "bbb ", '"b c"')) + gap
-        inner = a_body(random, depth - 1) if depth else ""
-        text += random.choice((f"= {gap}{a_value(random, depth)}", "{" + gap + inner + "}", '"x"' + gap + "{}"))
+        inner = generate_body(random, depth - 1) if depth else ""
+        text += random.choice((f"= {gap}{generate_value(random, depth)}", "{" + gap + inner + "}", '"x"' + gap + "{}"))
         text += random.choice(ENDS)
     return text
 
 
 @pytest.mark.integration
-@given(st.randoms(use_true_random=False).map(a_body))
-def test_what_the_server_reads_can_be_laid_out_and_means_the_same(source: str) -> None:
-    once = format_hcl(source)
-    assert hcl.to_plain(hcl.parse(once)) == hcl.to_plain(hcl.parse(source))
-    assert format_hcl(once) == once
-    assert all(once.count(comment) == source.count(comment) for comment in ("# c", "/* d */"))
+@given(st.randoms(use_true_random=False).map(generate_body))
+def test_formatting_preserves_the_meaning_and_comments_of_valid_hcl(source: str) -> None:
+    formatted = format_hcl(source)
+    assert hcl.to_plain(hcl.parse(formatted)) == hcl.to_plain(hcl.parse(source))
+    assert format_hcl(formatted) == formatted
+    assert all(formatted.count(comment) == source.count(comment) for comment in ("# c", "/* d */"))
 
 
 @pytest.mark.integration
 @given(st.text(alphabet='ab"{}[]=,# \n', max_size=20))
-def test_what_the_server_refuses_is_refused(source: str) -> None:
+def test_formatter_rejects_what_the_parser_rejects(source: str) -> None:
     try:
         hcl.parse(source)
     except hcl.HCLError as error:
@@ -185,5 +187,5 @@ def test_what_the_server_refuses_is_refused(source: str) -> None:
         ('{"path":{"a/*":{"capabilities":["read"]}}}', JSON),
     ],
 )
-def test_forms_that_the_server_takes(source: str, expected: str) -> None:
+def test_alternative_syntax_is_normalized(source: str, expected: str) -> None:
     assert format_hcl(source) == expected

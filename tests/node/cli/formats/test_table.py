@@ -14,7 +14,7 @@ from strongroom_node.cli.formats.table import (
 from strongroom_node.cli.streams import Streams
 
 
-def test_columns() -> None:
+def test_table_columns_are_aligned() -> None:
     assert format_table(("Path", "Type"), [("secret/", "kv"), ("sys/", "")]) == (
         "Path       Type\n----       ----\nsecret/    kv\nsys/       n/a"
     )
@@ -22,7 +22,7 @@ def test_columns() -> None:
     assert align_columns([["∞", "x"], ["ab", "y"]]) == "∞     x\nab    y"
 
 
-def test_banners() -> None:
+def test_banner_is_padded_to_the_content_width() -> None:
     assert format_banner("Secret Path", len("secret/data/b")) == "== Secret Path =="
     assert format_banner("Secret Path", len("secret/data/shared/app")) == "===== Secret Path ====="
     assert format_map_banner("Metadata", ["custom_metadata"]) == "======= Metadata ======="
@@ -47,23 +47,23 @@ def test_a_narrow_terminal_wraps_the_last_column() -> None:
     )
 
 
-def test_a_terminal_too_narrow_for_that_has_a_block_for_each_row() -> None:
+def test_very_narrow_terminal_prints_one_block_per_row() -> None:
     assert fit_table(("Path", "Type", "Description"), MOUNTS[1:] * 2, 25) == (
         "Path           sys/\nType           system\nDescription    n/a\n\n"
         "Path           sys/\nType           system\nDescription    n/a"
     )
 
 
-def test_only_a_terminal_has_a_width() -> None:
-    def printed(out: int) -> str:
-        with os.fdopen(out, "w") as stdout:
+def test_table_is_fitted_only_on_a_terminal() -> None:
+    def print_table(write_end: int) -> str:
+        with os.fdopen(write_end, "w") as stdout:
             Streams(io.BytesIO(), stdout, io.StringIO()).print_table(("A", "B"), [("x" * 30, "y" * 30)])
-        return os.read(own, 1000).decode().replace("\r\n", "\n")
+        return os.read(read_end, 1000).decode().replace("\r\n", "\n")
 
-    own, out = pty.openpty()
-    termios.tcsetwinsize(out, (24, 50))
-    assert printed(out) == f"A    {'x' * 30}\nB    {'y' * 30}\n"
-    os.close(own)
-    own, out = os.pipe()
-    assert printed(out).startswith("A                                 B\n")
-    os.close(own)
+    read_end, write_end = pty.openpty()
+    termios.tcsetwinsize(write_end, (24, 50))
+    assert print_table(write_end) == f"A    {'x' * 30}\nB    {'y' * 30}\n"
+    os.close(read_end)
+    read_end, write_end = os.pipe()
+    assert print_table(write_end).startswith("A                                 B\n")
+    os.close(read_end)

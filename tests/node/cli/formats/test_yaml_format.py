@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from strongroom_client.json_text import Number
 from strongroom_node.cli.formats.yaml_format import dump_yaml
 
-# From the core schema of YAML 1.2.2, section 10.3.2: what a bare word is, if it is no text.
+# Plain scalars that are not strings in the core schema of YAML 1.2.2, section 10.3.2.
 NOT_TEXT_IN_12 = re.compile(
     r"null|Null|NULL|~||true|True|TRUE|false|False|FALSE|[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+"
     r"|[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|[-+]?(\.inf|\.Inf|\.INF)|\.nan|\.NaN|\.NAN"
@@ -16,23 +16,23 @@ NOT_TEXT_IN_12 = re.compile(
 
 
 @pytest.mark.parametrize("text", ["6E7", "1e5", "+.5e3", "0o17", "0x1F", "1_000", "1_0E2", "12:30", "2020-01-01", "y"])
-def test_what_any_reader_takes_for_something_else_is_quoted(text: str) -> None:
+def test_string_that_resembles_another_type_is_quoted(text: str) -> None:
     assert dump_yaml({"id": text}) == f'id: "{text}"\n'
 
 
 @pytest.mark.parametrize("text", ["e7", "6E", "1.2.3", "hvs.abc", "web-3", "12ab"])
-def test_other_words_stay_bare(text: str) -> None:
+def test_unambiguous_string_is_not_quoted(text: str) -> None:
     assert dump_yaml({"id": text}) == f"id: {text}\n"
 
 
 @pytest.mark.integration
 @given(st.text(alphabet="0123456789eExobn_.+-:~ truflsayin\n#", max_size=8))
-def test_a_text_is_read_back_as_a_text(text: str) -> None:
+def test_any_string_round_trips(text: str) -> None:
     written = dump_yaml({"id": text})
     assert yaml.safe_load(written) == {"id": text}
     bare = written.removeprefix("id: ").rstrip("\n")
     assert bare != text or not NOT_TEXT_IN_12.fullmatch(bare)
 
 
-def test_numbers_stay_numbers() -> None:
+def test_numbers_are_not_quoted() -> None:
     assert dump_yaml({"a": Number("1.10"), "b": Number("1E5")}) == "a: 1.10\nb: 100000.0\n"

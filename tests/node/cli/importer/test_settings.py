@@ -24,7 +24,7 @@ def test_a_password_in_a_url_becomes_the_placeholder(template, password):
     "url",
     ["postgresql://db:5432/app?user=a@b", "postgresql://vault@db:5432/", "vault@tcp(db:3306)/", "host=::1 user=a@b"],
 )
-def test_a_url_without_a_password_stays(url):
+def test_url_without_a_password_is_unchanged(url):
     assert replace_url_password(url) == url
 
 

@@ -1,4 +1,4 @@
-"""Harnesses in the states that ceremonies start from, and people with OpenPGP keys."""
+"""Harnesses in the states that ceremonies start from, and a key holder with an OpenPGP key."""
 
 import base64
 
@@ -8,44 +8,44 @@ from support.harness.ceremonies import STATIC, CeremonyHarness
 
 @pytest.fixture
 async def harness():
-    made = CeremonyHarness()
-    await made.store.start()
-    yield made
-    await made.store.close()
+    ceremony = CeremonyHarness()
+    await ceremony.store.start()
+    yield ceremony
+    await ceremony.store.close()
 
 
 @pytest.fixture
 async def static_harness():
-    made = CeremonyHarness("static", STATIC)
-    await made.store.start()
-    yield made
-    await made.store.close()
+    ceremony = CeremonyHarness("static", STATIC)
+    await ceremony.store.start()
+    yield ceremony
+    await ceremony.store.close()
 
 
 @pytest.fixture
-async def opened(harness):
-    """An unsealed harness of five shares and threshold three; its shares are `harness.keys`."""
+async def unsealed(harness):
+    """Return an unsealed harness with five shares in `harness.keys` and a threshold of three."""
     harness.keys = (await harness.init())["keys"]
     assert (await harness.unseal(*harness.keys[:3]))["sealed"] is False
     return harness
 
 
 @pytest.fixture
-async def opened_static(static_harness):
-    """An unsealed harness with a static seal and recovery shares 3/2 in `static_harness.keys`."""
-    made = await static_harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
-    static_harness.keys = made["recovery_keys"]
+async def unsealed_static(static_harness):
+    """Return an unsealed harness with a static seal, three recovery shares in `keys`, and a threshold of two."""
+    response = await static_harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    static_harness.keys = response["recovery_keys"]
     return static_harness
 
 
 @pytest.fixture
-def person():
-    """Someone with an OpenPGP key: their public key as sent, its fingerprint, and how they read."""
+def key_holder():
+    """Return a holder of an OpenPGP key, with the encoded public key, its fingerprint and a decryption function."""
     pysequoia = pytest.importorskip("pysequoia")
     secret = pysequoia.Tsk.generate("Someone <someone@example.test>")
     public = bytes(secret.extract_certificate())
 
-    class Person:
+    class KeyHolder:
         key = base64.b64encode(public).decode()
         fingerprint = pysequoia.Cert.from_bytes(public).fingerprint
 
@@ -53,4 +53,4 @@ def person():
         def read(message):
             return bytes(pysequoia.decrypt(message, decryptor=secret.decryptor()).bytes)
 
-    return Person
+    return KeyHolder

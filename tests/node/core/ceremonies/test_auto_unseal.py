@@ -1,4 +1,4 @@
-"""A seal that is away delays the opening of the barrier, and nothing else; what can never work is said at once."""
+"""Auto-unseal: an unreachable seal only delays unsealing, and a permanent error fails the start."""
 
 import asyncio
 
@@ -11,149 +11,149 @@ from strongroom_node.core.ceremonies import auto_unseal
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
 
-AWAY = SealUnavailable("connection refused")
+UNREACHABLE = SealUnavailable("connection refused")
 
 
-class Waits:
-    """A pause that a test holds and lets go, and that moves the harness's clock."""
+class ControlledSleep:
+    """A replacement for `sleep` that the test releases, and that advances the harness's clock."""
 
     def __init__(self, harness):
         self.harness = harness
         self.seconds = []
-        self._begun = asyncio.Semaphore(0)
-        self._let_go = asyncio.Semaphore(0)
+        self._started = asyncio.Semaphore(0)
+        self._released = asyncio.Semaphore(0)
 
     async def __call__(self, seconds):
         self.seconds.append(seconds)
-        self._begun.release()
-        await self._let_go.acquire()
+        self._started.release()
+        await self._released.acquire()
         self.harness.time += seconds
 
-    async def begun(self, count=1):
+    async def wait_until_sleeping(self, count=1):
         for _ in range(count):
-            await self._begun.acquire()
+            await self._started.acquire()
 
-    async def go_on(self):
-        """Let one wait end, and wait for the next one."""
-        self._let_go.release()
-        await self.begun()
+    async def finish_and_wait_for_next(self):
+        """Finish the current sleep, and wait for the next one."""
+        self._released.release()
+        await self.wait_until_sleeping()
 
-    def end(self):
-        self._let_go.release()
+    def finish(self):
+        self._released.release()
 
 
 @pytest.fixture
-def service():
+def kms():
     return FakeKMS()
 
 
 @pytest.fixture
-async def sealed(service):
-    """A store under the service's key, closed; `sealed.keys` are recovery shares."""
-    first = CeremonyHarness(seal=service.seal())
+async def sealed(kms):
+    """Yield a sealed harness whose root key the KMS wraps. `keys` has its recovery shares."""
+    first = CeremonyHarness(seal=kms.seal())
     await first.store.start()
-    made = await first.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
+    response = await first.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1})
     await first.write(b"kept")
     await first.seal_manager.stop()
-    harness = CeremonyHarness(seal=service.seal(), store=first.store)
-    harness.keys = made["recovery_keys"]
+    harness = CeremonyHarness(seal=kms.seal(), store=first.store)
+    harness.keys = response["recovery_keys"]
     yield harness
     await harness.seal_manager.stop()
     await harness.store.close()
 
 
-async def until(is_so):
+async def until(condition):
     async with asyncio.timeout(60):
-        while not is_so():
+        while not condition():
             await asyncio.sleep(0)
 
 
-async def test_it_opens_at_the_start(sealed):
+async def test_node_auto_unseals_at_startup(sealed):
     await sealed.seal_manager.start()
     assert sealed.read() == b"kept"
     assert "seal_unavailable" not in await sealed.status()
     assert sealed.seal_manager.seal_unreachable_seconds == 0
 
 
-async def test_a_seal_that_is_away_is_asked_again_ever_more_slowly(sealed, service):
-    service.failure = AWAY
-    waits = Waits(sealed)
+async def test_unreachable_seal_is_retried_with_exponential_backoff(sealed, kms):
+    kms.failure = UNREACHABLE
+    sleep = ControlledSleep(sealed)
     with capture_logs() as logs:
-        await sealed.seal_manager.start(waits)
-        await waits.begun()
+        await sealed.seal_manager.start(sleep)
+        await sleep.wait_until_sleeping()
         for _ in range(6):
-            await waits.go_on()
-        assert waits.seconds == [1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
-        service.failure = None
-        waits.end()
+            await sleep.finish_and_wait_for_next()
+        assert sleep.seconds == [1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
+        kms.failure = None
+        sleep.finish()
         await until(lambda: not sealed.seal_manager.is_sealed)
     assert sealed.read() == b"kept"
-    told = [entry for entry in logs if entry["event"] == "seal unavailable"]
-    assert [entry["retry_seconds"] for entry in told] == [1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
-    assert {(entry["log_level"], entry["kind"], entry["reason"]) for entry in told} == {
+    warnings = [entry for entry in logs if entry["event"] == "seal unavailable"]
+    assert [entry["retry_seconds"] for entry in warnings] == [1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0]
+    assert {(entry["log_level"], entry["kind"], entry["reason"]) for entry in warnings} == {
         ("warning", "fakekms", "connection refused")
     }
 
 
-async def test_the_status_tells_why_and_when(sealed, service):
-    service.failure = AWAY
-    waits = Waits(sealed)
-    await sealed.seal_manager.start(waits)
-    await waits.begun()
+async def test_status_reports_the_reason_and_the_retry_delay(sealed, kms):
+    kms.failure = UNREACHABLE
+    sleep = ControlledSleep(sealed)
+    await sealed.seal_manager.start(sleep)
+    await sleep.wait_until_sleeping()
     assert (await sealed.status())["seal_unavailable"] == {"reason": "connection refused", "retry_seconds": 1}
-    service.failure = SealRefused("permission denied")
-    await waits.go_on()
+    kms.failure = SealRefused("permission denied")
+    await sleep.finish_and_wait_for_next()
     sealed.time += 0.5
     assert (await sealed.status())["seal_unavailable"] == {"reason": "permission denied", "retry_seconds": 2}
     assert sealed.seal_manager.seal_unreachable_seconds == 1.5
     sealed.time += 60
     assert (await sealed.status())["seal_unavailable"]["retry_seconds"] == 0
-    service.failure = None
-    waits.end()
+    kms.failure = None
+    sleep.finish()
     await until(lambda: not sealed.seal_manager.is_sealed)
     assert "seal_unavailable" not in await sealed.status()
 
 
-async def test_a_seal_that_does_not_answer_does_not_hold_the_start(sealed, service, monkeypatch):
+async def test_hanging_seal_does_not_block_startup(sealed, kms, monkeypatch):
     monkeypatch.setattr(auto_unseal, "FIRST_ATTEMPT_TIMEOUT_SECONDS", 0.01)
-    decrypt = service.decrypt
+    decrypt = kms.decrypt
 
     async def hang(_wrapped):
         await asyncio.Event().wait()
 
-    service.decrypt = hang
-    waits = Waits(sealed)
-    await sealed.seal_manager.start(waits)
+    kms.decrypt = hang
+    sleep = ControlledSleep(sealed)
+    await sealed.seal_manager.start(sleep)
     assert (await sealed.status())["seal_unavailable"] == {"reason": "no response yet", "retry_seconds": 1}
-    service.decrypt = decrypt
-    waits.end()
+    kms.decrypt = decrypt
+    sleep.finish()
     await until(lambda: not sealed.seal_manager.is_sealed)
 
 
-async def test_a_hanging_seal_does_not_hold_operators_or_the_end(sealed, service):
-    service.failure = AWAY
-    waits = Waits(sealed)
-    await sealed.seal_manager.start(waits)
-    service.failure = None
-    decrypt, entered = service.decrypt, asyncio.Event()
+async def test_hanging_seal_blocks_neither_manual_unseal_nor_shutdown(sealed, kms):
+    kms.failure = UNREACHABLE
+    sleep = ControlledSleep(sealed)
+    await sealed.seal_manager.start(sleep)
+    kms.failure = None
+    decrypt, entered = kms.decrypt, asyncio.Event()
 
     async def hang(_wrapped):
         entered.set()
         await asyncio.Event().wait()
 
-    service.decrypt = hang
-    waits.end()
+    kms.decrypt = hang
+    sleep.finish()
     await entered.wait()
-    service.decrypt = decrypt
-    assert (await sealed.unseal(*sealed.keys))["sealed"] is False  # the attempt under way holds no lock
+    kms.decrypt = decrypt
+    assert (await sealed.unseal(*sealed.keys))["sealed"] is False  # the attempt in flight holds no lock
     async with asyncio.timeout(60):
         await sealed.seal_manager.stop()
 
 
 @pytest.mark.integration
-async def test_an_opening_under_way_is_over_when_the_end_begins(sealed, monkeypatch):
-    """Else the core would get ready to serve after it has put everything away."""
-    monkeypatch.setattr(auto_unseal, "FIRST_ATTEMPT_TIMEOUT_SECONDS", 1)  # enough to begin in
+async def test_shutdown_waits_for_an_unseal_in_progress(sealed, monkeypatch):
+    """Otherwise the core could finish its post-unseal setup after shutdown has released everything."""
+    monkeypatch.setattr(auto_unseal, "FIRST_ATTEMPT_TIMEOUT_SECONDS", 1)  # long enough for the attempt to start
     entered, ready = asyncio.Event(), asyncio.Event()
 
     async def get_ready():
@@ -161,30 +161,30 @@ async def test_an_opening_under_way_is_over_when_the_end_begins(sealed, monkeypa
         await ready.wait()
 
     sealed.seal_manager._on_unsealed = get_ready
-    await sealed.seal_manager.start(Waits(sealed))
+    await sealed.seal_manager.start(ControlledSleep(sealed))
     await entered.wait()
-    ending = asyncio.ensure_future(sealed.seal_manager.stop_auto_unseal())
+    stop_task = asyncio.ensure_future(sealed.seal_manager.stop_auto_unseal())
     for _ in range(10):
         await asyncio.sleep(0)
-    assert not ending.done()
+    assert not stop_task.done()
     ready.set()
-    await ending
+    await stop_task
     assert not sealed.seal_manager.is_sealed
 
 
-async def test_what_can_never_work_ends_the_start(sealed, opened):
-    stranger = CeremonyHarness(seal=FakeKMS("stranger").seal(), store=sealed.store)
+async def test_wrong_key_or_seal_type_fails_the_start(sealed, unsealed):
+    wrong_key = CeremonyHarness(seal=FakeKMS("stranger").seal(), store=sealed.store)
     with pytest.raises(UnwrapFailed, match='seal "fakekms" does not open this store: '):
-        await stranger.seal_manager.start()
-    await stranger.seal_manager.stop()
+        await wrong_key.seal_manager.start()
+    await wrong_key.seal_manager.stop()
     other_kind = CeremonyHarness("static", STATIC, sealed.store)
     with pytest.raises(SealConfigInvalid, match='sealed with "fakekms"'):
         await other_kind.seal_manager.start()
     await other_kind.seal_manager.stop()
 
 
-async def test_a_root_key_of_another_keyring_ends_the_start(sealed, service):
-    foreign = CeremonyHarness(seal=service.seal())
+async def test_root_key_of_another_keyring_fails_the_start(sealed, kms):
+    foreign = CeremonyHarness(seal=kms.seal())
     await foreign.store.start()
     await foreign.request("PUT", "init", {})
     blob = foreign.store.barrier.get_plain(ROOT_KEY_PATH)
@@ -194,87 +194,87 @@ async def test_a_root_key_of_another_keyring_ends_the_start(sealed, service):
     await foreign.seal_manager.stop()
 
 
-async def test_what_turns_out_wrong_later_is_shown_and_tried_again(sealed, service):
-    """Nobody is there any more to end the start; and the service may change its mind, as with a restored key."""
-    service.failure = AWAY
-    waits = Waits(sealed)
-    await sealed.seal_manager.start(waits)
-    await waits.begun()
-    service.failure = UnwrapFailed("ciphertext is disallowed by policy")
+async def test_unwrap_failure_after_startup_is_reported_and_retried(sealed, kms):
+    """Startup can no longer fail, and the KMS may succeed later, for example after its key is restored."""
+    kms.failure = UNREACHABLE
+    sleep = ControlledSleep(sealed)
+    await sealed.seal_manager.start(sleep)
+    await sleep.wait_until_sleeping()
+    kms.failure = UnwrapFailed("ciphertext is disallowed by policy")
     with capture_logs() as logs:
-        await waits.go_on()
+        await sleep.finish_and_wait_for_next()
     assert (await sealed.status())["seal_unavailable"]["reason"] == "ciphertext is disallowed by policy"
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [
         ("error", "auto-unseal failed: the seal cannot unlock the barrier")
     ]
-    service.failure = None
-    waits.end()
+    kms.failure = None
+    sleep.finish()
     await until(lambda: not sealed.seal_manager.is_sealed)
 
 
-async def test_what_an_operator_sealed_stays_sealed(sealed, service):
-    service.failure = AWAY
-    waits = Waits(sealed)
-    await sealed.seal_manager.start(waits)
-    await waits.begun()
-    service.failure = None
+async def test_auto_unseal_does_not_undo_a_manual_seal(sealed, kms):
+    kms.failure = UNREACHABLE
+    sleep = ControlledSleep(sealed)
+    await sealed.seal_manager.start(sleep)
+    await sleep.wait_until_sleeping()
+    kms.failure = None
     await sealed.unseal(*sealed.keys)
     await sealed.seal_manager.seal()
-    waits.end()
+    sleep.finish()
     await until(lambda: not any(task.get_name() == "opening" for task in asyncio.all_tasks()))
     status = await sealed.status()
     assert status["sealed"] is True
     assert "seal_unavailable" not in status
 
 
-async def test_an_attempt_that_answers_late_does_not_open_what_an_operator_sealed(sealed, service):
-    service.failure = AWAY
-    waits = Waits(sealed)
-    await sealed.seal_manager.start(waits)
-    await waits.begun()
-    service.failure = None
-    decrypt, entered, answer = service.decrypt, asyncio.Event(), asyncio.Event()
+async def test_late_kms_response_does_not_undo_a_manual_seal(sealed, kms):
+    kms.failure = UNREACHABLE
+    sleep = ControlledSleep(sealed)
+    await sealed.seal_manager.start(sleep)
+    await sleep.wait_until_sleeping()
+    kms.failure = None
+    decrypt, entered, may_respond = kms.decrypt, asyncio.Event(), asyncio.Event()
 
-    async def late(wrapped):
+    async def decrypt_late(wrapped):
         entered.set()
-        await answer.wait()
+        await may_respond.wait()
         return await decrypt(wrapped)
 
-    service.decrypt = late
-    waits.end()
+    kms.decrypt = decrypt_late
+    sleep.finish()
     await entered.wait()
-    service.decrypt = decrypt
+    kms.decrypt = decrypt
     await sealed.unseal(*sealed.keys)
     await sealed.seal_manager.seal()
-    answer.set()
+    may_respond.set()
     await until(lambda: not any(task.get_name() == "opening" for task in asyncio.all_tasks()))
     assert sealed.seal_manager.is_sealed
 
 
-async def test_an_open_node_does_not_notice_that_its_seal_goes_away(sealed, service):
+async def test_unsealed_node_is_unaffected_by_a_kms_outage(sealed, kms):
     await sealed.seal_manager.start()
-    service.failure = AWAY
+    kms.failure = UNREACHABLE
     await sealed.write(b"more")
     assert sealed.read() == b"more"
     assert (await sealed.status())["sealed"] is False
 
 
-async def test_a_core_that_does_not_get_ready_is_tried_again(sealed, service):
-    service.failure = AWAY
-    waits = Waits(sealed)
-    await sealed.seal_manager.start(waits)
-    await waits.begun()
-    service.failure = None
+async def test_failed_post_unseal_setup_is_retried(sealed, kms):
+    kms.failure = UNREACHABLE
+    sleep = ControlledSleep(sealed)
+    await sealed.seal_manager.start(sleep)
+    await sleep.wait_until_sleeping()
+    kms.failure = None
     sealed.fail_next = SealUnavailable("something else of the store")
-    await waits.go_on()
+    await sleep.finish_and_wait_for_next()
     assert sealed.seal_manager.is_sealed
-    waits.end()
+    sleep.finish()
     await until(lambda: not sealed.seal_manager.is_sealed)
 
 
-async def test_a_store_that_is_initialized_later_can_be_opened_then(service, sealed):
-    """As on a node that joins a cluster."""
-    empty = CeremonyHarness(seal=service.seal())
+async def test_store_that_is_initialized_after_startup_auto_unseals(kms, sealed):
+    """This happens on a node that joins a cluster."""
+    empty = CeremonyHarness(seal=kms.seal())
     await empty.store.start()
     await empty.seal_manager.start()
     assert empty.seal_manager.is_sealed
@@ -290,11 +290,11 @@ async def test_a_store_that_is_initialized_later_can_be_opened_then(service, sea
     await empty.store.close()
 
 
-async def test_seals_work_runs_as_long_as_the_node(sealed, service):
+async def test_background_tasks_of_the_seals_run_until_shutdown(sealed, kms):
     old = FakeKMS("old")
-    harness = CeremonyHarness(seal=service.seal(), store=sealed.store, old=old.seal("other"))
+    harness = CeremonyHarness(seal=kms.seal(), store=sealed.store, old=old.seal("other"))
     await harness.seal_manager.start()
-    await until(lambda: (service.runs, old.runs) == (1, 1))
+    await until(lambda: (kms.runs, old.runs) == (1, 1))
     await harness.seal_manager.seal()
     await harness.seal_manager.stop()
     assert not [task for task in asyncio.all_tasks() if task.get_name() in ("seal", "seal watch", "opening")]

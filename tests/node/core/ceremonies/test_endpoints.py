@@ -1,4 +1,4 @@
-"""Methods, paths and bodies: only refusals that a request may end with."""
+"""Ceremony endpoints: methods, bodies, and errors that are safe to return."""
 
 import asyncio
 
@@ -23,30 +23,30 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestErro
         ("LIST", "generate-root/attempt"),
     ],
 )
-async def test_other_methods_are_refused_with_an_empty_list(opened, method, path):
-    with pytest.raises(UnsupportedOperation) as refused:
-        await opened.request(method, path)
-    assert refused.value.messages == ()
+async def test_unsupported_method_is_rejected_without_messages(unsealed, method, path):
+    with pytest.raises(UnsupportedOperation) as raised:
+        await unsealed.request(method, path)
+    assert raised.value.messages == ()
 
 
-async def test_an_update_needs_its_key_whatever_the_method(opened):
+async def test_update_requires_a_key_with_any_method(unsealed):
     for path in ("rekey/update", "generate-root/update"):
         for method in ("GET", "DELETE", "POST"):
             with pytest.raises(BadRequest, match="'key' must be specified in request body as JSON"):
-                await opened.request(method, path)
+                await unsealed.request(method, path)
 
 
-def test_bodies_are_read_as_go_reads_them():
+def test_body_fields_are_case_insensitive_and_null_is_empty_as_in_go():
     body = parse_body(ShareBody, {"Key": "abc", "NONCE": None, "unknown": [1]})
     assert (body.key, body.nonce) == ("abc", "")
     assert "abc" not in repr(body)
 
 
-def test_a_refused_body_does_not_repeat_what_was_sent():
-    with pytest.raises(BadRequest) as refused:
+def test_invalid_body_is_rejected_without_quoting_it():
+    with pytest.raises(BadRequest) as raised:
         parse_body(ShareBody, {"key": ["secret-share"]})
-    assert "secret-share" not in str(refused.value)
-    assert refused.value.__cause__ is None
+    assert "secret-share" not in str(raised.value)
+    assert raised.value.__cause__ is None
 
 
 JSON = st.recursive(
@@ -75,27 +75,27 @@ NAMES = st.sampled_from(
 @pytest.mark.integration
 @settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(data=st.data())
-async def test_any_body_ends_in_an_answer_or_a_clean_refusal(opened, data):
+async def test_arbitrary_body_gives_a_response_or_a_request_error(unsealed, data):
     path = data.draw(st.sampled_from(sorted(endpoints.PATHS)))
     method = data.draw(st.sampled_from(["GET", "POST", "PUT", "DELETE"]))
     body = data.draw(JSON | st.dictionaries(NAMES, JSON | st.integers(0, 300), max_size=5))
     try:
-        result = await endpoints.handle_ceremony_request(opened.seal_manager, method, path, body)
+        result = await endpoints.handle_ceremony_request(unsealed.seal_manager, method, path, body)
     except RequestError:
         result = None
     assert result is None or isinstance(result, dict)
-    assert not opened.seal_manager.is_sealed
+    assert not unsealed.seal_manager.is_sealed
 
 
 @pytest.mark.parametrize(
-    ("path", "wish"), [("generate-root/attempt", {}), ("rekey/init", {"secret_shares": 1, "secret_threshold": 1})]
+    ("path", "body"), [("generate-root/attempt", {}), ("rekey/init", {"secret_shares": 1, "secret_threshold": 1})]
 )
-async def test_a_stranger_does_not_end_what_begins_at_the_same_moment(opened, path, wish):
-    """Both ask before either has its turn."""
-    _, refusal = await asyncio.gather(
-        endpoints.handle_ceremony_request(opened.seal_manager, "PUT", f"sys/{path}", wish, is_entitled=True),
-        endpoints.handle_ceremony_request(opened.seal_manager, "DELETE", f"sys/{path}"),
+async def test_unauthenticated_cancel_does_not_end_a_concurrently_started_ceremony(unsealed, path, body):
+    """Both requests are submitted before either one runs."""
+    _, error = await asyncio.gather(
+        endpoints.handle_ceremony_request(unsealed.seal_manager, "PUT", f"sys/{path}", body, is_entitled=True),
+        endpoints.handle_ceremony_request(unsealed.seal_manager, "DELETE", f"sys/{path}"),
         return_exceptions=True,
     )
-    assert isinstance(refusal, PermissionDenied)
-    assert (await opened.request("GET", path))["started"] is True
+    assert isinstance(error, PermissionDenied)
+    assert (await unsealed.request("GET", path))["started"] is True

@@ -1,4 +1,4 @@
-"""Root tokens for a quorum, masked or encrypted, and for nobody else."""
+"""Root token generation: only a quorum of key holders gets a token, masked with an OTP or encrypted with PGP."""
 
 import base64
 
@@ -21,11 +21,11 @@ IDLE = {
 }
 
 
-async def give(harness, nonce, *keys):
-    answer = {}
+async def submit_shares(harness, nonce, *keys):
+    response = {}
     for key in keys:
-        answer = await harness.request("PUT", "generate-root/update", {"key": key, "nonce": nonce})
-    return answer
+        response = await harness.request("PUT", "generate-root/update", {"key": key, "nonce": nonce})
+    return response
 
 
 def unmask(encoded, otp):
@@ -33,28 +33,28 @@ def unmask(encoded, otp):
     return bytes(left ^ right for left, right in zip(masked, otp.encode(), strict=True)).decode()
 
 
-async def test_a_quorum_gets_a_token_under_a_password_told_once(opened):
-    assert await opened.request("GET", "generate-root/attempt") == IDLE
-    started = await opened.request("PUT", "generate-root/attempt")
+async def test_quorum_gets_a_token_masked_with_an_otp_that_is_shown_once(unsealed):
+    assert await unsealed.request("GET", "generate-root/attempt") == IDLE
+    started = await unsealed.request("PUT", "generate-root/attempt")
     assert started == {**IDLE, "nonce": started["nonce"], "started": True, "otp": started["otp"]}
     assert len(started["otp"]) == 28
-    assert (await opened.request("GET", "generate-root/attempt"))["otp"] == ""
-    part = await give(opened, started["nonce"], opened.keys[0])
-    assert part == {**IDLE, "nonce": started["nonce"], "started": True, "progress": 1, "otp_length": 0}
-    done = await give(opened, started["nonce"], *opened.keys[1:3])
-    assert (done["complete"], done["progress"], done["otp"], done["otp_length"]) == (True, 3, "", 0)
-    assert done["encoded_token"] == done["encoded_root_token"]
-    assert "=" not in done["encoded_token"]
-    assert unmask(done["encoded_token"], started["otp"]) == TOKEN
-    assert await opened.request("GET", "generate-root/attempt") == IDLE
+    assert (await unsealed.request("GET", "generate-root/attempt"))["otp"] == ""
+    partial = await submit_shares(unsealed, started["nonce"], unsealed.keys[0])
+    assert partial == {**IDLE, "nonce": started["nonce"], "started": True, "progress": 1, "otp_length": 0}
+    completed = await submit_shares(unsealed, started["nonce"], *unsealed.keys[1:3])
+    assert (completed["complete"], completed["progress"], completed["otp"], completed["otp_length"]) == (True, 3, "", 0)
+    assert completed["encoded_token"] == completed["encoded_root_token"]
+    assert "=" not in completed["encoded_token"]
+    assert unmask(completed["encoded_token"], started["otp"]) == TOKEN
+    assert await unsealed.request("GET", "generate-root/attempt") == IDLE
 
 
-async def test_the_password_may_be_brought_along(opened):
+async def test_caller_may_supply_the_otp(unsealed):
     otp = "0123456789abcdefghijklmnopqr"
-    started = await opened.request("PUT", "generate-root/attempt", {"otp": otp})
+    started = await unsealed.request("PUT", "generate-root/attempt", {"otp": otp})
     assert started["otp"] == ""
-    done = await give(opened, started["nonce"], *opened.keys[:3])
-    assert unmask(done["encoded_token"], otp) == TOKEN
+    completed = await submit_shares(unsealed, started["nonce"], *unsealed.keys[:3])
+    assert unmask(completed["encoded_token"], otp) == TOKEN
 
 
 @pytest.mark.parametrize(
@@ -68,74 +68,74 @@ async def test_the_password_may_be_brought_along(opened):
         ({"otp": 5}, "failed to decode JSON input: "),
     ],
 )
-async def test_bad_orders_are_refused(opened, body, message):
-    with pytest.raises(BadRequest) as refused:
-        await opened.request("PUT", "generate-root/attempt", body)
-    assert refused.value.messages[0].startswith(message)
-    assert await opened.request("GET", "generate-root/attempt") == IDLE
+async def test_invalid_otp_or_pgp_key_is_rejected(unsealed, body, message):
+    with pytest.raises(BadRequest) as raised:
+        await unsealed.request("PUT", "generate-root/attempt", body)
+    assert raised.value.messages[0].startswith(message)
+    assert await unsealed.request("GET", "generate-root/attempt") == IDLE
 
 
-async def test_a_person_gets_it_encrypted(opened, person):
-    started = await opened.request("PUT", "generate-root/attempt", {"pgp_key": person.key})
-    assert (started["pgp_fingerprint"], started["otp"]) == (person.fingerprint, "")
-    done = await give(opened, started["nonce"], *opened.keys[:3])
-    assert done["pgp_fingerprint"] == person.fingerprint
-    assert person.read(base64.b64decode(done["encoded_token"])).decode() == TOKEN
+async def test_token_is_encrypted_with_the_pgp_key(unsealed, key_holder):
+    started = await unsealed.request("PUT", "generate-root/attempt", {"pgp_key": key_holder.key})
+    assert (started["pgp_fingerprint"], started["otp"]) == (key_holder.fingerprint, "")
+    completed = await submit_shares(unsealed, started["nonce"], *unsealed.keys[:3])
+    assert completed["pgp_fingerprint"] == key_holder.fingerprint
+    assert key_holder.read(base64.b64decode(completed["encoded_token"])).decode() == TOKEN
 
 
-async def test_one_attempt_at_a_time_and_any_can_be_cancelled(opened):
-    nonce = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
+async def test_only_one_attempt_runs_and_it_can_be_cancelled(unsealed):
+    nonce = (await unsealed.request("PUT", "generate-root/attempt", {}))["nonce"]
     with pytest.raises(BadRequest, match="root generation already in progress"):
-        await opened.request("PUT", "generate-root/attempt", {})
-    await give(opened, nonce, *opened.keys[:2])
-    assert await opened.request("DELETE", "generate-root/attempt") is None
+        await unsealed.request("PUT", "generate-root/attempt", {})
+    await submit_shares(unsealed, nonce, *unsealed.keys[:2])
+    assert await unsealed.request("DELETE", "generate-root/attempt") is None
     with pytest.raises(BadRequest, match="no root generation in progress"):
-        await give(opened, nonce, opened.keys[2])
-    fresh = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
+        await submit_shares(unsealed, nonce, unsealed.keys[2])
+    fresh = (await unsealed.request("PUT", "generate-root/attempt", {}))["nonce"]
     with pytest.raises(BadRequest, match=f'nonce for this root generation operation is "{fresh}"'):
-        await give(opened, nonce, opened.keys[2])
-    assert (await opened.request("GET", "generate-root/attempt"))["progress"] == 0
+        await submit_shares(unsealed, nonce, unsealed.keys[2])
+    assert (await unsealed.request("GET", "generate-root/attempt"))["progress"] == 0
 
 
-async def test_two_shares_and_a_forged_one_make_no_token(opened):
-    opened.events.clear()
-    nonce = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
+async def test_forged_share_generates_no_token(unsealed):
+    unsealed.events.clear()
+    nonce = (await unsealed.request("PUT", "generate-root/attempt", {}))["nonce"]
     for forged in (
         "11" * 33,
-        opened.keys[2][:-2],
-        opened.keys[2][:-2] + "00",
-        opened.keys[2][:-2] + opened.keys[0][-2:],
+        unsealed.keys[2][:-2],
+        unsealed.keys[2][:-2] + "00",
+        unsealed.keys[2][:-2] + unsealed.keys[0][-2:],
     ):
         with pytest.raises(BadRequest):
-            await give(opened, nonce, *opened.keys[:2], forged)
-        assert (await opened.request("GET", "generate-root/attempt"))["progress"] == 0
+            await submit_shares(unsealed, nonce, *unsealed.keys[:2], forged)
+        assert (await unsealed.request("GET", "generate-root/attempt"))["progress"] == 0
     with pytest.raises(BadRequest, match="already been provided during this generation operation"):
-        await give(opened, nonce, opened.keys[0], opened.keys[0])
-    assert opened.events == []
+        await submit_shares(unsealed, nonce, unsealed.keys[0], unsealed.keys[0])
+    assert unsealed.events == []
 
 
-async def test_a_token_that_cannot_be_handed_over_is_taken_back(opened):
-    nonce = (await opened.request("PUT", "generate-root/attempt", {}))["nonce"]
-    opened.tokens = ["hvs.short"]
+async def test_token_that_cannot_be_encoded_is_revoked(unsealed):
+    nonce = (await unsealed.request("PUT", "generate-root/attempt", {}))["nonce"]
+    unsealed.tokens = ["hvs.short"]
     with pytest.raises(BadRequest, match="OTP string is wrong length"):
-        await give(opened, nonce, *opened.keys[:3])
-    assert opened.discarded == ["hvs.short"]
+        await submit_shares(unsealed, nonce, *unsealed.keys[:3])
+    assert unsealed.discarded == ["hvs.short"]
 
 
-async def test_recovery_keys_make_root_tokens_and_none_make_none(opened_static, harness):
-    started = await opened_static.request("PUT", "generate-root/attempt", {})
+async def test_recovery_keys_generate_a_root_token_and_forged_ones_do_not(unsealed_static, harness):
+    started = await unsealed_static.request("PUT", "generate-root/attempt", {})
     assert started["required"] == 2
-    forged = forged_beside(opened_static.keys[0])
+    forged = forged_beside(unsealed_static.keys[0])
     with pytest.raises(BadRequest, match="root generation aborted: recovery key does not match"):
-        await give(opened_static, started["nonce"], opened_static.keys[0], forged)
-    done = await give(opened_static, started["nonce"], *opened_static.keys[1:])
-    assert unmask(done["encoded_token"], started["otp"]) == TOKEN
+        await submit_shares(unsealed_static, started["nonce"], unsealed_static.keys[0], forged)
+    completed = await submit_shares(unsealed_static, started["nonce"], *unsealed_static.keys[1:])
+    assert unmask(completed["encoded_token"], started["otp"]) == TOKEN
 
 
-async def test_where_nobody_has_recovery_keys_nobody_gets_a_token(static_harness):
+async def test_root_generation_fails_without_recovery_keys(static_harness):
     await static_harness.request("PUT", "init", {})
     static_harness.events.clear()
     nonce = (await static_harness.request("PUT", "generate-root/attempt", {}))["nonce"]
     with pytest.raises(BadRequest, match="no recovery key found"):
-        await give(static_harness, nonce, "11" * 32)
+        await submit_shares(static_harness, nonce, "11" * 32)
     assert static_harness.events == []

@@ -1,4 +1,4 @@
-"""Init: once, in known words, and nothing that can fail comes after the keys are stored."""
+"""Initialization happens once, uses Vault's error messages, and always returns the keys once they are stored."""
 
 import base64
 
@@ -13,26 +13,26 @@ SIGNING_ONLY = (
 )
 
 
-async def test_keys_come_in_both_spellings_and_the_node_stays_sealed(harness):
-    made = await harness.init(5, 3)
-    assert set(made) == {"keys", "keys_base64", "root_token"}
-    assert len(made["keys"]) == 5
-    assert all(len(bytes.fromhex(key)) == 33 for key in made["keys"])
-    assert [base64.b64decode(key).hex() for key in made["keys_base64"]] == made["keys"]
-    assert made["root_token"].startswith("hvs.")
+async def test_init_returns_hex_and_base64_keys_and_stays_sealed(harness):
+    response = await harness.init(5, 3)
+    assert set(response) == {"keys", "keys_base64", "root_token"}
+    assert len(response["keys"]) == 5
+    assert all(len(bytes.fromhex(key)) == 33 for key in response["keys"])
+    assert [base64.b64decode(key).hex() for key in response["keys_base64"]] == response["keys"]
+    assert response["root_token"].startswith("hvs.")
     assert harness.events == ["unsealed", "token", "sealing"]
     assert await harness.request("GET", "init") == {"initialized": True}
     status = await harness.request("GET", "seal-status")
     assert (status["sealed"], status["t"], status["n"], status["initialized"]) == (True, 3, 5, True)
 
 
-async def test_one_share_is_the_key_of_32_bytes(harness):
-    made = await harness.init(1, 1)
-    assert len(bytes.fromhex(made["keys"][0])) == 32
-    assert (await harness.unseal(made["keys_base64"][0]))["sealed"] is False
+async def test_single_share_is_the_32_byte_key(harness):
+    response = await harness.init(1, 1)
+    assert len(bytes.fromhex(response["keys"][0])) == 32
+    assert (await harness.unseal(response["keys_base64"][0]))["sealed"] is False
 
 
-async def test_a_second_init_is_refused(harness):
+async def test_second_init_is_rejected(harness):
     await harness.init()
     for body in ({"secret_shares": 1, "secret_threshold": 1}, {}, None, {"secret_shares": 900}):
         with pytest.raises(BadRequest, match=r"^Vault is already initialized$"):
@@ -84,59 +84,59 @@ async def test_a_second_init_is_refused(harness):
         ([], "failed to decode JSON input: "),
     ],
 )
-async def test_bad_orders_are_refused_and_leave_nothing(harness, body, message):
-    with pytest.raises(BadRequest) as refused:
+async def test_invalid_init_request_is_rejected_and_changes_nothing(harness, body, message):
+    with pytest.raises(BadRequest) as raised:
         await harness.request("POST", "init", body)
-    assert refused.value.messages[0].startswith(message)
-    assert "Stack" not in refused.value.messages[0]
+    assert raised.value.messages[0].startswith(message)
+    assert "Stack" not in raised.value.messages[0]
     assert harness.events == []
     assert await harness.request("GET", "init") == {"initialized": False}
 
 
-async def test_shares_and_token_can_be_encrypted_to_people(harness, person):
-    made = await harness.init(2, 2, pgp_keys=[person.key, person.key], root_token_pgp_key=person.key)
-    assert person.read(base64.b64decode(made["root_token"])).decode() == harness.tokens[0]
-    shares = [person.read(base64.b64decode(key)).decode() for key in made["keys_base64"]]
-    assert [base64.b64decode(key).hex() for key in made["keys_base64"]] == made["keys"]
+async def test_shares_and_root_token_can_be_encrypted_with_pgp(harness, key_holder):
+    response = await harness.init(2, 2, pgp_keys=[key_holder.key, key_holder.key], root_token_pgp_key=key_holder.key)
+    assert key_holder.read(base64.b64decode(response["root_token"])).decode() == harness.tokens[0]
+    shares = [key_holder.read(base64.b64decode(key)).decode() for key in response["keys_base64"]]
+    assert [base64.b64decode(key).hex() for key in response["keys_base64"]] == response["keys"]
     assert (await harness.unseal(*shares))["sealed"] is False
 
 
-async def test_keys_are_handed_out_even_if_no_root_token_could_be_made(harness, capsys):
+async def test_keys_are_returned_even_if_root_token_creation_fails(harness, capsys):
     harness.fail_next = RuntimeError("disk full")
-    made = await harness.init(1, 1)
-    assert made["root_token"] == ""
-    (warning,) = made["warnings"]
+    response = await harness.init(1, 1)
+    assert response["root_token"] == ""
+    (warning,) = response["warnings"]
     assert "no root token could be created: disk full" in warning
     assert "operator generate-root" in warning
     logged = "".join(capsys.readouterr())
     assert "disk full" in logged
     assert "Traceback" not in logged, "a traceback may be rendered with local variables, and one of them is a key"
     assert harness.seal_manager.is_sealed
-    assert (await harness.unseal(made["keys"][0]))["sealed"] is False
+    assert (await harness.unseal(response["keys"][0]))["sealed"] is False
 
 
-async def test_nothing_secret_is_stored_in_the_open(harness):
-    made = await harness.init(3, 2)
+async def test_plaintext_records_contain_no_key_share(harness):
+    response = await harness.init(3, 2)
     stored = b"".join(harness.store.barrier.get_plain(path) or b"" for path in PLAIN_PATHS)
-    for key in made["keys"]:
+    for key in response["keys"]:
         assert bytes.fromhex(key)[:-1] not in stored
 
 
 PLAIN_PATHS = ("core/seal-config", "core/hsm/barrier-unseal-keys", "core/recovery-config", "core/recovery-key")
 
 
-async def test_a_seal_that_opens_by_itself_gives_recovery_keys_and_stays_open(static_harness):
-    made = await static_harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
-    assert made["keys"] == made["keys_base64"] == []
-    assert len(made["recovery_keys"]) == len(made["recovery_keys_base64"]) == 3
+async def test_init_with_auto_unseal_returns_recovery_keys_and_stays_unsealed(static_harness):
+    response = await static_harness.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    assert response["keys"] == response["keys_base64"] == []
+    assert len(response["recovery_keys"]) == len(response["recovery_keys_base64"]) == 3
     status = await static_harness.request("GET", "seal-status")
     assert (status["sealed"], status["type"], status["t"], status["n"]) == (False, "static", 2, 3)
     assert (status["recovery_seal"], status["recovery_seal_type"]) == (True, "shamir")
 
 
-async def test_recovery_keys_may_be_left_out(static_harness):
-    made = await static_harness.request("PUT", "init", {})
-    assert set(made) == {"keys", "keys_base64", "root_token"}
+async def test_recovery_keys_are_optional(static_harness):
+    response = await static_harness.request("PUT", "init", {})
+    assert set(response) == {"keys", "keys_base64", "root_token"}
 
 
 @pytest.mark.parametrize(
@@ -153,10 +153,10 @@ async def test_recovery_keys_may_be_left_out(static_harness):
         ({"recovery_pgp_keys": ["x"]}, "invalid recovery configuration: "),
     ],
 )
-async def test_bad_recovery_orders_are_refused(static_harness, body, message):
-    with pytest.raises(BadRequest) as refused:
+async def test_invalid_recovery_configuration_is_rejected(static_harness, body, message):
+    with pytest.raises(BadRequest) as raised:
         await static_harness.request("PUT", "init", body)
-    assert refused.value.messages[0].startswith(message)
+    assert raised.value.messages[0].startswith(message)
 
 
 @pytest.mark.parametrize("defaults", [{}, {"recovery_shares": 5, "recovery_threshold": 3}], ids=["api", "vault-cli"])
@@ -169,13 +169,13 @@ async def test_key_shares_become_recovery_shares_with_auto_unseal(static_harness
     assert (status["sealed"], status["n"], status["t"]) == (False, 5, 3)
 
 
-async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_harness, person):
-    response = await static_harness.init(1, 1, pgp_keys=[person.key])
-    share = person.read(base64.b64decode(response["recovery_keys_base64"][0])).decode()
+async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_harness, key_holder):
+    response = await static_harness.init(1, 1, pgp_keys=[key_holder.key])
+    share = key_holder.read(base64.b64decode(response["recovery_keys_base64"][0])).decode()
     await static_harness.seal_manager.key_store.check_recovery_key(bytes.fromhex(share))
 
 
-async def test_a_failed_init_without_recovery_keys_says_to_start_over(static_harness):
+async def test_failed_init_without_recovery_keys_advises_starting_over(static_harness):
     static_harness.fail_next = RuntimeError("disk full")
     response = await static_harness.request("PUT", "init", {})
     assert "empty the storage, and initialize again" in response["warnings"][0]

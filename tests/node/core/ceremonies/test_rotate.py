@@ -1,4 +1,4 @@
-"""Key terms and when they change by themselves."""
+"""Key rotation and its automatic schedule."""
 
 import re
 
@@ -8,19 +8,19 @@ from strongroom_node.core.ceremonies.rotate import configure_rotation, get_key_s
 from strongroom_node.sdk.errors import BadRequest, Sealed
 
 
-async def test_rotation_adds_a_term_and_old_data_opens(opened):
-    await opened.write(b"kept")
-    before = get_key_status(opened.store.barrier)
+async def test_rotation_adds_a_term_and_old_data_stays_readable(unsealed):
+    await unsealed.write(b"kept")
+    before = get_key_status(unsealed.store.barrier)
     assert set(before) == {"term", "install_time", "encryptions"}
     assert before["term"] == 1
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z", before["install_time"])
-    assert await rotate_key(opened.store.barrier) == 2
-    assert get_key_status(opened.store.barrier)["term"] == 2
-    assert opened.read() == b"kept"
+    assert await rotate_key(unsealed.store.barrier) == 2
+    assert get_key_status(unsealed.store.barrier)["term"] == 2
+    assert unsealed.read() == b"kept"
 
 
-async def test_the_configuration_changes_only_where_it_is_told_to(opened):
-    barrier = opened.store.barrier
+async def test_rotation_config_changes_only_the_specified_fields(unsealed):
+    barrier = unsealed.store.barrier
     assert get_rotation_config(barrier) == {"enabled": True, "interval": 0, "max_operations": 3_865_470_566}
     await configure_rotation(barrier, interval="25h")
     await configure_rotation(barrier, max_operations=1_000_000)
@@ -41,15 +41,15 @@ async def test_the_configuration_changes_only_where_it_is_told_to(opened):
         ({"interval": "soon"}, "time: invalid duration"),
     ],
 )
-async def test_bad_configurations_are_refused(opened, change, message):
-    before = get_rotation_config(opened.store.barrier)
-    with pytest.raises(BadRequest) as refused:
-        await configure_rotation(opened.store.barrier, **change)
-    assert refused.value.messages[0].startswith(message)
-    assert get_rotation_config(opened.store.barrier) == before
+async def test_invalid_rotation_config_is_rejected(unsealed, change, message):
+    before = get_rotation_config(unsealed.store.barrier)
+    with pytest.raises(BadRequest) as raised:
+        await configure_rotation(unsealed.store.barrier, **change)
+    assert raised.value.messages[0].startswith(message)
+    assert get_rotation_config(unsealed.store.barrier) == before
 
 
-async def test_a_sealed_barrier_tells_nothing(harness):
+async def test_rotation_endpoints_are_rejected_while_sealed(harness):
     with pytest.raises(Sealed):
         get_key_status(harness.store.barrier)
     with pytest.raises(Sealed):

@@ -19,7 +19,7 @@ from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
 
-GONE = SealUnavailable("connection refused")
+UNREACHABLE = SealUnavailable("connection refused")
 NEW_SEALS = {
     "static": lambda: create_seal("static", STATIC),
     "same-kind": lambda: FakeKMS("another").seal(),
@@ -39,7 +39,7 @@ async def node(old_kms):
     await node.store.start()
     node.keys = (await node.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2}))["recovery_keys"]
     await node.write(b"secret")
-    old_kms.failure = GONE
+    old_kms.failure = UNREACHABLE
     yield node
     await node.seal_manager.stop()
     await node.store.close()
@@ -76,7 +76,7 @@ async def restart(node, seal):
 
 @pytest.fixture
 async def standby(node, old_kms):
-    """Return a second keeper over the node's store. It does not receive the request kinds in `standby.drops`."""
+    """Return a second seal manager over the node's store. It does not receive the request kinds in `standby.drops`."""
     standby = CeremonyHarness(seal=old_kms.seal(), store=node.store)
     standby.drops = set()
 
@@ -101,10 +101,10 @@ async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_s
     status, warnings = await change_seal(node, new_seal())
     assert (status["complete"], status["progress"], warnings) == (True, 2, [])
     assert node.store.applied_index == index + 1
-    for each in (node, standby):
-        seal_status = await each.status()
+    for member in (node, standby):
+        seal_status = await member.status()
         assert (seal_status["type"], seal_status["migration"], seal_status["t"]) == (new_seal().kind, False, 2)
-        assert each.seal_manager.staged.seal is None
+        assert member.seal_manager.staged.seal is None
     assert await restart(node, new_seal()) == b"secret"
 
 
@@ -114,10 +114,10 @@ async def test_a_change_to_shamir_cancels_a_rekey_that_would_leave_one_unseal_ke
     assert not node.seal_manager.rekey.get_status()["started"]
 
 
-async def test_a_shamir_cluster_moves_to_auto_unseal(opened):
-    await opened.write(b"secret")
-    await change_seal(opened, NEW_SEALS["static"](), opened.keys[:3])
-    assert await restart(opened, NEW_SEALS["static"]()) == b"secret"
+async def test_a_shamir_cluster_moves_to_auto_unseal(unsealed):
+    await unsealed.write(b"secret")
+    await change_seal(unsealed, NEW_SEALS["static"](), unsealed.keys[:3])
+    assert await restart(unsealed, NEW_SEALS["static"]()) == b"secret"
 
 
 async def test_a_rekey_after_the_change_uses_the_new_seal(node):
@@ -179,18 +179,18 @@ class InterruptedKMS(FakeKMS):
 
 @pytest.mark.parametrize("call", [1, 2, 3, 4, 5], ids=["probe", "root", "join", "recovery", "last-probe"])
 async def test_nothing_changes_if_the_new_seal_fails_a_round_trip(node, old_kms, call):
-    async def refuse():
+    async def reject():
         raise SealRefused("decrypt is denied")
 
     before = read_records(node)
     with pytest.raises(Unavailable, match="nothing was changed: decrypt is denied"):
-        await change_seal(node, InterruptedKMS(call, refuse).seal())
+        await change_seal(node, InterruptedKMS(call, reject).seal())
     assert read_records(node) == before
     old_kms.failure = None
     assert await restart(node, old_kms.seal()) == b"secret"
 
 
-async def test_a_root_key_that_is_replaced_meanwhile_is_not_overwritten(node):
+async def test_concurrently_replaced_root_key_is_not_overwritten(node):
     before = read_records(node)
     new_kms = InterruptedKMS(4, lambda: node.store.barrier.keyring.rekey(b"r" * 32))
     with pytest.raises(Unavailable, match="replaced concurrently"):
@@ -225,7 +225,7 @@ async def test_an_unreachable_standby_must_be_skipped_by_name(node, standby):
     assert "skipped: standby" in warning
 
 
-async def test_a_standby_that_misses_the_notification_is_named_and_adopts_later(node, standby):
+async def test_standby_that_misses_the_notification_is_reported_and_adopts_later(node, standby):
     standby.drops = {ADOPT}
     standby.seal_manager.stage_seal(NEW_SEALS["static"]())
     await standby.seal_manager.staged.adopt_if_current()
@@ -254,11 +254,11 @@ async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(n
     assert (node.seal_manager.seal_unreachable_seconds, read_records(node)) == (0, before)
 
 
-async def test_a_reload_alone_never_rewraps_the_keys(opened_static):
+async def test_a_reload_alone_never_rewraps_the_keys(unsealed_static):
     rotated = {"current_key_id": "k2", "current_key": "22" * 32, "previous_key_id": "k1", "previous_key": "11" * 32}
-    opened_static.seal_manager.stage_seal(create_seal("static", rotated))
-    await opened_static.seal_manager.staged.adopt_if_current()
-    assert opened_static.seal_manager.key_store.seal is opened_static.seal
+    unsealed_static.seal_manager.stage_seal(create_seal("static", rotated))
+    await unsealed_static.seal_manager.staged.adopt_if_current()
+    assert unsealed_static.seal_manager.key_store.seal is unsealed_static.seal
 
 
 async def test_a_root_token_is_generated_without_the_kms(node):
@@ -283,7 +283,7 @@ async def test_the_verifier_stays_current(node, old_kms, event):
         nonce = (await node.request("PUT", f"{path}/init", {"secret_shares": 3, "secret_threshold": 2}))["nonce"]
         responses = [await node.request("PUT", f"{path}/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
         node.keys = responses[-1]["keys"] or node.keys
-    old_kms.failure = GONE
+    old_kms.failure = UNREACHABLE
     assert (await change_seal(node, NEW_SEALS["static"]()))[0]["complete"]
 
 
@@ -304,11 +304,11 @@ async def test_a_planted_verifier_is_not_trusted(node):
         await node.seal_manager.key_store.authenticate_offline(planted_key)
 
 
-async def test_keys_that_an_older_version_has_retired_do_not_pass(node, old_kms):
+async def test_recovery_keys_retired_by_an_older_version_are_rejected(node, old_kms):
     old_kms.failure = None
     key_store = node.seal_manager.key_store
     records = await key_store.build_recovery_records(key_store.seal, b"n" * 32, key_store.read_share_plan(), b"")
     await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
-    old_kms.failure = GONE
+    old_kms.failure = UNREACHABLE
     with pytest.raises(Unavailable, match="the seal is unreachable"):
         await change_seal(node, NEW_SEALS["static"]())

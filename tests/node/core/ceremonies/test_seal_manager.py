@@ -1,4 +1,4 @@
-"""Unsealing and sealing, as an operator does it and as an attacker tries to."""
+"""Unsealing and sealing, with valid and with forged shares."""
 
 import asyncio
 import base64
@@ -30,9 +30,9 @@ SEALED = {
 async def test_the_status_has_exactly_vaults_fields(harness):
     empty = {**SEALED, "initialized": False, "t": 0, "n": 0}
     assert await harness.request("GET", "seal-status") == empty
-    made = await harness.init()
+    response = await harness.init()
     assert await harness.request("GET", "seal-status") == SEALED
-    await harness.unseal(*made["keys"][:3])
+    await harness.unseal(*response["keys"][:3])
     assert await harness.request("GET", "seal-status") == {
         **SEALED,
         "sealed": False,
@@ -41,22 +41,22 @@ async def test_the_status_has_exactly_vaults_fields(harness):
     }
 
 
-async def test_any_three_of_five_open_and_what_was_written_is_there(opened):
-    await opened.write(b"kept")
-    await opened.seal_manager.seal()
-    assert opened.events[-1] == "sealing"
-    first = await opened.unseal(opened.keys[4])
+async def test_any_three_of_five_shares_unseal_and_data_is_preserved(unsealed):
+    await unsealed.write(b"kept")
+    await unsealed.seal_manager.seal()
+    assert unsealed.events[-1] == "sealing"
+    first = await unsealed.unseal(unsealed.keys[4])
     assert (first["progress"], len(first["nonce"])) == (1, 36)
-    again = await opened.unseal(opened.keys[4])
-    assert again == {**first, "duplicate_share": True}
-    second = await opened.unseal(base64.b64encode(bytes.fromhex(opened.keys[0])).decode())
+    duplicate = await unsealed.unseal(unsealed.keys[4])
+    assert duplicate == {**first, "duplicate_share": True}
+    second = await unsealed.unseal(base64.b64encode(bytes.fromhex(unsealed.keys[0])).decode())
     assert (second["progress"], second["nonce"]) == (2, first["nonce"])
-    last = await opened.unseal(opened.keys[2].upper())
+    last = await unsealed.unseal(unsealed.keys[2].upper())
     assert (last["sealed"], last["progress"], last["nonce"]) == (False, 0, "")
-    assert opened.read() == b"kept"
+    assert unsealed.read() == b"kept"
 
 
-async def test_reset_begins_again(harness):
+async def test_reset_restarts_the_unseal_attempt(harness):
     keys = (await harness.init())["keys"]
     before = await harness.unseal(keys[0])
     assert (await harness.request("PUT", "unseal", {"reset": True, "key": keys[1]}))["progress"] == 0
@@ -65,21 +65,21 @@ async def test_reset_begins_again(harness):
     assert after["nonce"] != before["nonce"]
 
 
-async def test_a_share_of_another_length_is_refused_before_it_spoils_the_others(harness):
-    """As one of a cluster whose key is held by one person, or one that was cut off."""
+async def test_share_of_the_wrong_length_is_rejected_without_losing_progress(harness):
+    """Examples are the key of a cluster with a single share, and a truncated share."""
     keys = (await harness.init())["keys"]
-    for typed in ("22" * 32, keys[2][:-2]):
+    for share in ("22" * 32, keys[2][:-2]):
         with pytest.raises(BadRequest, match=r"has 32 bytes and those of this cluster have 33.* still count"):
-            await harness.unseal(keys[0], typed)
+            await harness.unseal(keys[0], share)
         assert (await harness.request("GET", "seal-status"))["progress"] == 1
     await harness.unseal(keys[1], keys[2])
     assert not (await harness.request("GET", "seal-status"))["sealed"]
 
 
-async def test_two_of_three_do_not_open_whatever_the_third_is(harness):
+async def test_two_valid_shares_and_a_forged_one_do_not_unseal(harness):
     keys = (await harness.init())["keys"]
-    moved = keys[2][:-2] + ("fe" if keys[2].endswith("ff") else "ff")
-    for forged in ("11" * 33, "11" * 32 + "00", moved, "00" * 33):
+    wrong_coordinate = keys[2][:-2] + ("fe" if keys[2].endswith("ff") else "ff")
+    for forged in ("11" * 33, "11" * 32 + "00", wrong_coordinate, "00" * 33):
         with pytest.raises(BadRequest):
             await harness.unseal(keys[0], keys[1], forged)
         status = await harness.request("GET", "seal-status")
@@ -117,15 +117,15 @@ async def test_shares_of_two_clusters_do_not_mix(harness):
         ("text", "failed to decode JSON input: "),
     ],
 )
-async def test_what_is_no_share_is_refused_and_not_counted(harness, body, message):
+async def test_malformed_share_is_rejected_and_not_counted(harness, body, message):
     await harness.init()
-    with pytest.raises(BadRequest) as refused:
+    with pytest.raises(BadRequest) as raised:
         await harness.request("PUT", "unseal", body)
-    assert refused.value.messages[0].startswith(message)
+    assert raised.value.messages[0].startswith(message)
     assert (await harness.request("GET", "seal-status"))["progress"] == 0
 
 
-async def test_before_init_and_after_unseal(harness):
+async def test_unseal_is_rejected_before_init_and_is_a_noop_when_unsealed(harness):
     with pytest.raises(BadRequest, match=r"^Vault is not initialized$"):
         await harness.unseal("00" * 33)
     assert (await harness.request("PUT", "unseal", {"reset": True}))["initialized"] is False
@@ -136,14 +136,14 @@ async def test_before_init_and_after_unseal(harness):
         await harness.request("PUT", "unseal", {"reset": True})
 
 
-async def test_shares_given_at_the_same_moment_unseal_once(harness):
+async def test_concurrent_shares_unseal_once(harness):
     keys = (await harness.init())["keys"]
     harness.events.clear()
     await asyncio.gather(*(harness.unseal(key) for key in keys for _ in range(3)))
     assert harness.events == ["unsealed"]
 
 
-async def test_a_core_that_cannot_start_leaves_the_barrier_closed(harness):
+async def test_failed_post_unseal_setup_leaves_the_node_sealed(harness):
     keys = (await harness.init(1, 1))["keys"]
     harness.fail_next = RuntimeError("broken mount table")
     with pytest.raises(RuntimeError):
@@ -152,43 +152,48 @@ async def test_a_core_that_cannot_start_leaves_the_barrier_closed(harness):
     assert (await harness.unseal(keys[0]))["sealed"] is False
 
 
-async def test_sealing_forgets_half_done_ceremonies(opened):
-    await opened.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
-    await opened.request("PUT", "generate-root/attempt", {})
-    await opened.seal_manager.seal()
-    await opened.seal_manager.seal()
-    assert opened.events.count("sealing") == 2  # one of them within init
-    await opened.unseal(*opened.keys[:3])
-    assert (await opened.request("GET", "rekey/init"))["started"] is False
-    assert (await opened.request("GET", "generate-root/attempt"))["started"] is False
+async def test_sealing_cancels_ceremonies_in_progress(unsealed):
+    await unsealed.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
+    await unsealed.request("PUT", "generate-root/attempt", {})
+    await unsealed.seal_manager.seal()
+    await unsealed.seal_manager.seal()
+    assert unsealed.events.count("sealing") == 2  # one of them during init
+    await unsealed.unseal(*unsealed.keys[:3])
+    assert (await unsealed.request("GET", "rekey/init"))["started"] is False
+    assert (await unsealed.request("GET", "generate-root/attempt"))["started"] is False
 
 
-async def test_stop_closes_without_asking_the_core(opened):
-    before = list(opened.events)
-    await opened.seal_manager.stop()
-    assert opened.seal_manager.is_sealed
-    assert opened.events == before
+async def test_stop_seals_without_calling_the_core(unsealed):
+    before = list(unsealed.events)
+    await unsealed.seal_manager.stop()
+    assert unsealed.seal_manager.is_sealed
+    assert unsealed.events == before
 
 
-async def test_nothing_secret_is_printed(opened):
-    for thing in (opened.seal_manager, opened.seal, opened.seal_manager.rekey, opened.seal_manager.generate_root):
-        assert not any(key[:16] in repr(thing) for key in opened.keys)
+async def test_repr_hides_the_shares(unsealed):
+    for component in (
+        unsealed.seal_manager,
+        unsealed.seal,
+        unsealed.seal_manager.rekey,
+        unsealed.seal_manager.generate_root,
+    ):
+        assert not any(key[:16] in repr(component) for key in unsealed.keys)
 
 
-# Seals that open by themselves
+# Auto-unseal
 
 
-async def test_a_node_with_a_static_seal_opens_at_its_start(opened_static):
-    await opened_static.write(b"kept")
-    opened_static.store.barrier.seal()
-    again = CeremonyHarness("static", STATIC, opened_static.store)
-    await again.seal_manager.start()
-    assert not again.seal_manager.is_sealed
-    assert again.read() == b"kept"
-    assert again.events == ["unsealed"]
+async def test_static_seal_unseals_at_startup(unsealed_static):
+    await unsealed_static.write(b"kept")
+    unsealed_static.store.barrier.seal()
+    restarted = CeremonyHarness("static", STATIC, unsealed_static.store)
+    await restarted.seal_manager.start()
+    assert not restarted.seal_manager.is_sealed
+    assert restarted.read() == b"kept"
+    assert restarted.events == ["unsealed"]
 
 
-async def test_start_before_init_or_with_shares_waits_for_operators(harness, static_harness):
+async def test_node_stays_sealed_at_startup_if_uninitialized_or_shamir(harness, static_harness):
     await static_harness.seal_manager.start()
     await harness.seal_manager.start()
     await harness.init()
@@ -197,22 +202,22 @@ async def test_start_before_init_or_with_shares_waits_for_operators(harness, sta
     assert static_harness.seal_manager.is_sealed
 
 
-async def test_recovery_keys_reopen_what_an_operator_sealed_and_only_with_the_seal(opened_static):
-    await opened_static.seal_manager.seal()
+async def test_recovery_keys_undo_a_manual_seal_only_with_the_right_seal(unsealed_static):
+    await unsealed_static.seal_manager.seal()
     with pytest.raises(BadRequest, match="recovery key does not match"):
-        await opened_static.unseal(opened_static.keys[0], forged_beside(opened_static.keys[0]))
-    assert opened_static.seal_manager.is_sealed
-    assert (await opened_static.unseal(*opened_static.keys[:2]))["sealed"] is False
-    opened_static.store.barrier.seal()
-    stranger = CeremonyHarness("static", {**STATIC, "current_key": "22" * 32}, opened_static.store)
+        await unsealed_static.unseal(unsealed_static.keys[0], forged_beside(unsealed_static.keys[0]))
+    assert unsealed_static.seal_manager.is_sealed
+    assert (await unsealed_static.unseal(*unsealed_static.keys[:2]))["sealed"] is False
+    unsealed_static.store.barrier.seal()
+    wrong_key = CeremonyHarness("static", {**STATIC, "current_key": "22" * 32}, unsealed_static.store)
     with pytest.raises(BadRequest):
-        await stranger.unseal(*opened_static.keys[:2])
+        await wrong_key.unseal(*unsealed_static.keys[:2])
     with pytest.raises(UnwrapFailed):
-        await stranger.seal_manager.start()
-    assert stranger.seal_manager.is_sealed
+        await wrong_key.seal_manager.start()
+    assert wrong_key.seal_manager.is_sealed
 
 
-async def test_without_recovery_keys_no_share_opens(static_harness):
+async def test_unseal_is_rejected_without_recovery_keys(static_harness):
     await static_harness.request("PUT", "init", {})
     await static_harness.seal_manager.seal()
     with pytest.raises(BadRequest, match="no recovery key found"):
@@ -220,8 +225,8 @@ async def test_without_recovery_keys_no_share_opens(static_harness):
     assert static_harness.seal_manager.is_sealed
 
 
-async def test_the_previous_key_opens_and_the_current_one_takes_over(opened_static):
-    store = opened_static.store
+async def test_previous_static_key_unseals_and_the_current_one_rewraps(unsealed_static):
+    store = unsealed_static.store
     store.barrier.seal()
     rotated = {"current_key_id": "k2", "current_key": "22" * 32}
     both = CeremonyHarness("static", {**rotated, "previous_key_id": "k1", "previous_key": "11" * 32}, store)
@@ -233,64 +238,64 @@ async def test_the_previous_key_opens_and_the_current_one_takes_over(opened_stat
     await only_new.seal_manager.start()
     assert not only_new.seal_manager.is_sealed
     await only_new.seal_manager.seal()
-    assert (await only_new.unseal(*opened_static.keys[:2]))["sealed"] is False
+    assert (await only_new.unseal(*unsealed_static.keys[:2]))["sealed"] is False
     store.barrier.seal()
     with pytest.raises(UnwrapFailed, match="neither current nor previous"):
         await CeremonyHarness("static", STATIC, store).seal_manager.start()
 
 
-async def test_wrapped_keys_cannot_change_places(opened_static):
-    barrier = opened_static.store.barrier
+async def test_wrapped_root_and_recovery_keys_cannot_be_swapped(unsealed_static):
+    barrier = unsealed_static.store.barrier
     root, recovery = barrier.get_plain(ROOT_KEY_PATH), barrier.get_plain(RECOVERY_KEY_PATH)
     await barrier.put_plain({ROOT_KEY_PATH: recovery, RECOVERY_KEY_PATH: root})
     barrier.seal()
     with pytest.raises(UnwrapFailed, match="for another use"):
-        await opened_static.seal_manager.start()
-    assert opened_static.seal_manager.is_sealed
+        await unsealed_static.seal_manager.start()
+    assert unsealed_static.seal_manager.is_sealed
 
 
-async def test_another_kind_of_seal_is_refused_by_name(opened_static):
-    opened_static.store.barrier.seal()
+async def test_wrong_seal_type_is_rejected_with_migration_advice(unsealed_static):
+    unsealed_static.store.barrier.seal()
     message = r'sealed with "static".*to migrate, keep the stanza seal "static" and add disabled = "true" to it'
     for harness in (
-        CeremonyHarness(store=opened_static.store),
-        CeremonyHarness(seal=FakeKMS().seal(), store=opened_static.store),
+        CeremonyHarness(store=unsealed_static.store),
+        CeremonyHarness(seal=FakeKMS().seal(), store=unsealed_static.store),
     ):
         with pytest.raises(SealConfigInvalid, match=message):
             harness.seal_manager.key_store.check_seal_type()
         with pytest.raises(SealConfigInvalid, match=message):
             await harness.seal_manager.start()
         with pytest.raises(Internal, match=message):
-            await harness.unseal(*opened_static.keys)
+            await harness.unseal(*unsealed_static.keys)
         assert (await harness.status())["migration"] is False
         await harness.seal_manager.stop()
 
 
-async def test_a_service_that_wraps_and_does_not_unwrap_gets_no_keys():
-    """As with rights to encrypt only: the next start would find out, and the store would be lost."""
-    service = FakeKMS()
-    harness = CeremonyHarness(seal=service.seal())
+async def test_init_fails_if_the_kms_can_wrap_but_not_unwrap():
+    """With encrypt-only permissions, the store would be lost at the next restart."""
+    kms = FakeKMS()
+    harness = CeremonyHarness(seal=kms.seal())
     await harness.store.start()
 
-    async def refuse(_wrapped):
+    async def reject(_wrapped):
         raise SealRefused("kms:Decrypt is not allowed")
 
-    decrypt, service.decrypt = service.decrypt, refuse
+    decrypt, kms.decrypt = kms.decrypt, reject
     with pytest.raises(Unavailable, match="the seal rejected the request: kms:Decrypt is not allowed"):
         await harness.request("PUT", "init", {})
     assert not harness.seal_manager.is_initialized
-    service.decrypt = decrypt
+    kms.decrypt = decrypt
     assert (await harness.request("PUT", "init", {}))["root_token"]
     assert not harness.seal_manager.is_sealed
     await harness.seal_manager.stop()
 
 
-async def test_ceremonies_tell_that_the_seal_is_away():
-    service = FakeKMS()
-    harness = CeremonyHarness(seal=service.seal())
+async def test_ceremonies_report_an_unreachable_seal():
+    kms = FakeKMS()
+    harness = CeremonyHarness(seal=kms.seal())
     await harness.store.start()
     keys = (await harness.request("PUT", "init", {"recovery_shares": 1, "recovery_threshold": 1}))["recovery_keys"]
-    service.failure = SealUnavailable("connection refused")
+    kms.failure = SealUnavailable("connection refused")
     for path in ("rekey", "rekey-recovery-key"):
         nonce = (await harness.request("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
         with pytest.raises(Unavailable, match="the seal is unreachable: connection refused"):
@@ -299,7 +304,7 @@ async def test_ceremonies_tell_that_the_seal_is_away():
     await harness.seal_manager.seal()
     with pytest.raises(Unavailable, match="the seal is unreachable"):
         await harness.unseal(*keys)
-    service.failure = None
+    kms.failure = None
     assert (await harness.unseal(*keys))["sealed"] is False
     await harness.seal_manager.stop()
 

@@ -1,4 +1,4 @@
-"""The end of an engine that holds something outside of the store."""
+"""Closing engines that hold external resources."""
 
 import asyncio
 
@@ -14,8 +14,8 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import Response
 
 
-class Holding(Engine):
-    """Holds a connection from its first request on."""
+class ConnectedEngine(Engine):
+    """An engine that holds a connection after its first request."""
 
     opened = 0
 
@@ -29,14 +29,16 @@ async def _connect(engine, _request):
 
 
 @pytest.fixture
-async def holding(node):
-    """A mount whose engine holds one connection; the engine's class, which counts what is open."""
-    kind = type("Holding", (Holding,), {})
-    node.core.components.plugins.register(EngineType("holding", "", create=kind, paths=(Path("use", read=_connect),)))
+async def engine_class(node):
+    """Mount an engine that holds one connection, and return its class, which counts the open connections."""
+    engine_type = type("Holding", (ConnectedEngine,), {})
+    node.core.components.plugins.register(
+        EngineType("holding", "", create=engine_type, paths=(Path("use", read=_connect),))
+    )
     await node.request("update", "sys/mounts/held", type="holding")
     await node.request("read", "held/use")
-    assert kind.opened == 1
-    return kind
+    assert engine_type.opened == 1
+    return engine_type
 
 
 async def _settle():
@@ -44,54 +46,54 @@ async def _settle():
     await asyncio.sleep(0)
 
 
-async def test_an_engine_is_closed_when_its_mount_is_tuned(node, holding):
+async def test_an_engine_is_closed_when_its_mount_is_tuned(node, engine_class):
     await node.request("update", "sys/mounts/held/tune", description="another")
     await _settle()
-    assert holding.opened == 0
+    assert engine_class.opened == 0
     await node.request("read", "held/use")
-    assert holding.opened == 1
+    assert engine_class.opened == 1
 
 
-async def test_an_engine_is_closed_when_its_mount_is_moved(node, holding):
+async def test_an_engine_is_closed_when_its_mount_is_moved(node, engine_class):
     await node.request("update", "sys/remount", **{"from": "held", "to": "moved"})
     async with asyncio.timeout(60):
         while "moved/" not in node.core.components.mounts.all():
             await asyncio.sleep(0)
     await _settle()
-    assert holding.opened == 0
+    assert engine_class.opened == 0
     assert (await node.request("read", "moved/use")).data == {"path": "moved/"}
 
 
-async def test_an_engine_is_closed_when_its_mount_is_disabled(node, holding):
+async def test_an_engine_is_closed_when_its_mount_is_disabled(node, engine_class):
     await node.request("delete", "sys/mounts/held")
     await _settle()
-    assert holding.opened == 0
+    assert engine_class.opened == 0
 
 
-async def test_an_engine_is_closed_before_the_node_is_sealed(node, holding):
+async def test_an_engine_is_closed_before_the_node_is_sealed(node, engine_class):
     await node.core.seal_manager.seal()
-    assert holding.opened == 0
+    assert engine_class.opened == 0
 
 
-async def test_an_engine_is_closed_when_the_node_is_active_no_more(node, holding):
+async def test_engine_is_closed_when_the_node_steps_down(node, engine_class):
     await node.core.activity.stop()
     await _settle()
-    assert holding.opened == 0
-    await node.request("read", "held/use")  # a standby answers too
-    assert holding.opened == 1
+    assert engine_class.opened == 0
+    await node.request("read", "held/use")  # a standby serves reads too
+    assert engine_class.opened == 1
 
 
-async def test_no_engine_is_made_while_the_others_are_closed(node, holding):
-    closing = asyncio.create_task(node.core.components.router.close())
+async def test_no_engine_is_created_while_the_router_closes(node, engine_class):
+    close_task = asyncio.create_task(node.core.components.router.close())
     await asyncio.sleep(0)
     assert isinstance(await node.expect_error("read", "held/use"), Sealed)
-    await closing
+    await close_task
     node.core.components.router.reopen()
     await node.request("read", "held/use")
-    assert holding.opened == 1
+    assert engine_class.opened == 1
 
 
-async def test_an_engine_that_hangs_or_fails_holds_up_no_other(monkeypatch):
+async def test_engine_that_hangs_or_fails_to_close_does_not_block_others(monkeypatch):
     monkeypatch.setattr(closing_module, "CLOSE_TIMEOUT_SECONDS", 0.0)
     closed = []
 
@@ -110,11 +112,11 @@ async def test_an_engine_that_hangs_or_fails_holds_up_no_other(monkeypatch):
         async def close(self):
             closed.append(self)
 
-    closing = BackgroundTasks()
+    tasks = BackgroundTasks()
     with capture_logs() as logs:
         for engine in (Hangs(), Fails(), Closes()):
-            close_in_background(engine, f"{type(engine).__name__}/", closing)
-        await closing.join()
+            close_in_background(engine, f"{type(engine).__name__}/", tasks)
+        await tasks.join()
     assert len(closed) == 1
     assert {entry["path"]: entry["event"] for entry in logs} == {
         "Hangs/": "closing an engine timed out",

@@ -25,7 +25,7 @@ async def test_a_generic_mount_keeps_its_type_and_stores_secrets(node):
     assert (entry["type"], entry["options"]) == ("generic", {})
     await node.request("update", "old/a", value="1")
     assert (await node.request("read", "old/a")).data.keys() == {"value"}
-    assert node.core.components.mounts.get("old/").type == "kv"  # nodes of earlier releases know no other
+    assert node.core.components.mounts.get("old/").type == "kv"  # nodes of earlier releases know only this type
 
 
 async def test_a_generic_mount_has_no_versions(node):
@@ -55,7 +55,7 @@ async def test_the_plugin_may_be_named_in_the_config(node):
     assert (await node.request("read", "sys/mounts/one")).data["type"] == "kv"
 
 
-async def test_a_trailing_slash_is_trimmed_from_writes_only_when_the_mount_says_so(node):
+async def test_trailing_slash_is_trimmed_from_writes_only_if_the_mount_enables_it(node):
     await node.request("update", "sys/mounts/one", type="kv")
     assert isinstance(await node.expect_error("update", "one/a/", value="1"), errors.BadRequest)
     await node.request("update", "sys/mounts/one/tune", trim_request_trailing_slashes=True)

@@ -16,34 +16,34 @@ from strongroom_node.sdk import errors
 async def test_mounts_never_nest(node):
     await node.request("update", "sys/mounts/team/a", type="kv")
     for path in ("team/a", "team/a/b", "team"):
-        refused = await node.expect_error("update", f"sys/mounts/{path}", type="kv")
-        assert refused.messages == ("path is already in use at team/a/",)
+        error = await node.expect_error("update", f"sys/mounts/{path}", type="kv")
+        assert error.messages == ("path is already in use at team/a/",)
     await node.request("update", "sys/mounts/team/b", type="kv")
 
 
 @pytest.mark.parametrize("path", ["sys", "cubbyhole/x", "identity", "auth/x"])
-async def test_protected_paths(node, path):
-    refused = await node.expect_error("update", f"sys/mounts/{path}", type="kv")
-    assert refused.messages == (f'cannot mount "{path}/"',)
+async def test_protected_path_cannot_be_mounted(node, path):
+    error = await node.expect_error("update", f"sys/mounts/{path}", type="kv")
+    assert error.messages == (f'cannot mount "{path}/"',)
 
 
 @pytest.mark.parametrize("path", ["sys", "sys/x", "cubbyhole/x", "identity", "audit", "audit/x", "auth", "auth/token"])
-async def test_nothing_moves_to_protected_paths_or_from_them(node, path):
-    refused = await node.expect_error("update", "sys/remount", **{"from": "secret", "to": path})
-    assert refused.messages == (f'cannot remount to "{path}/"',)
-    refused = await node.expect_error("update", "sys/remount", **{"from": path, "to": "x"})
-    assert refused.messages == (f'cannot remount "{path}/"',)
+async def test_remount_from_or_to_a_protected_path_is_rejected(node, path):
+    error = await node.expect_error("update", "sys/remount", **{"from": "secret", "to": path})
+    assert error.messages == (f'cannot remount to "{path}/"',)
+    error = await node.expect_error("update", "sys/remount", **{"from": path, "to": "x"})
+    assert error.messages == (f'cannot remount "{path}/"',)
 
 
-@pytest.mark.parametrize("where", ["auth", "mounts"])
+@pytest.mark.parametrize("table", ["auth", "mounts"])
 @pytest.mark.parametrize("kind", ["token", "system", "identity", "cubbyhole"])
-async def test_what_is_built_in_is_mounted_once(node, where, kind):
-    """Else the policies for its usual path would not hold at the other one."""
-    for named in ({"type": kind}, {"type": "plugin", "plugin_name": kind}):
-        assert isinstance(await node.expect_error("update", f"sys/{where}/x", **named), errors.BadRequest)
+async def test_singleton_mount_type_cannot_be_mounted_again(node, table, kind):
+    """Otherwise the policies for its standard path would not apply at the second one."""
+    for body in ({"type": kind}, {"type": "plugin", "plugin_name": kind}):
+        assert isinstance(await node.expect_error("update", f"sys/{table}/x", **body), errors.BadRequest)
 
 
-async def test_unmounting_takes_data_and_tokens_along(node):
+async def test_unmounting_deletes_the_data(node):
     await node.request("update", "sys/mounts/one", type="kv")
     await node.request("update", "one/k", v="1")
     await node.request("delete", "sys/mounts/one")
@@ -52,16 +52,16 @@ async def test_unmounting_takes_data_and_tokens_along(node):
 
 
 @pytest.mark.integration
-async def test_disabling_a_method_ends_the_tokens_it_gave(node):
+async def test_disabling_an_auth_method_revokes_its_tokens(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.request("update", "auth/up/users/ann", password="p")
-    answer = await node.request("update", "auth/up/login/ann", "", password="p")
+    response = await node.request("update", "auth/up/login/ann", "", password="p")
     await node.request("delete", "sys/auth/up")
-    refused = await node.expect_error("read", "auth/token/lookup-self", answer.auth.client_token)
-    assert isinstance(refused, errors.PermissionDenied)
+    error = await node.expect_error("read", "auth/token/lookup-self", response.auth.client_token)
+    assert isinstance(error, errors.PermissionDenied)
 
 
-async def test_a_move_keeps_data_and_answers_at_the_new_path_only(node):
+async def test_remount_keeps_the_data_and_serves_only_the_new_path(node):
     await node.request("update", "sys/mounts/one", type="kv")
     await node.request("update", "one/k", v="1")
     moved = await node.request("update", "sys/remount", **{"from": "one", "to": "two"})
@@ -74,10 +74,10 @@ async def test_a_move_keeps_data_and_answers_at_the_new_path_only(node):
 async def test_tuning_one_field_keeps_the_others(node):
     await node.request("update", "sys/mounts/one", type="kv", config={"default_lease_ttl": "1h", "max_lease_ttl": "2h"})
     await node.request("update", "sys/mounts/one/tune", description="d")
-    shown = (await node.request("read", "sys/mounts/one/tune")).data
-    assert (shown["default_lease_ttl"], shown["max_lease_ttl"], shown["description"]) == (3600, 7200, "d")
-    refused = await node.expect_error("update", "sys/mounts/one/tune", default_lease_ttl="3h")
-    assert "greater than" in refused.messages[0]
+    config = (await node.request("read", "sys/mounts/one/tune")).data
+    assert (config["default_lease_ttl"], config["max_lease_ttl"], config["description"]) == (3600, 7200, "d")
+    error = await node.expect_error("update", "sys/mounts/one/tune", default_lease_ttl="3h")
+    assert "greater than" in error.messages[0]
 
 
 @pytest.mark.parametrize(
@@ -91,20 +91,20 @@ async def test_tuning_one_field_keeps_the_others(node):
         {"audit_non_hmac_request_keys": {"a": 1}},
     ],
 )
-async def test_a_new_mount_with_a_broken_configuration_is_refused(node, config):
+async def test_mount_with_an_invalid_config_is_rejected(node, config):
     assert isinstance(
         await node.expect_error("update", "sys/auth/up", type="userpass", config=config), errors.BadRequest
     )
 
 
-async def test_kv_cannot_go_back_to_version_1(node):
-    refused = await node.expect_error("update", "sys/mounts/secret/tune", options={"version": "1"})
-    assert refused.messages == ("cannot downgrade mount from version 2",)
+async def test_kv_cannot_be_downgraded_to_version_1(node):
+    error = await node.expect_error("update", "sys/mounts/secret/tune", options={"version": "1"})
+    assert error.messages == ("cannot downgrade mount from version 2",)
 
 
 @pytest.mark.integration
 @given(st.text(max_size=40))
-def test_a_mount_path_has_one_form(text):
+def test_mount_path_normalization_is_idempotent(text):
     try:
         path = normalize_mount_path(text)
     except errors.BadRequest:
@@ -114,11 +114,11 @@ def test_a_mount_path_has_one_form(text):
     assert ".." not in path.split("/")
 
 
-async def test_the_api_description_covers_every_path_once(node):
+async def test_openapi_document_has_unique_operation_ids_and_declares_path_parameters(node):
     import msgspec
 
-    answer = await node.request("read", "sys/internal/specs/openapi")
-    document = msgspec.json.decode(answer.raw.body)
+    response = await node.request("read", "sys/internal/specs/openapi")
+    document = msgspec.json.decode(response.raw.body)
     identifiers = []
     for url, item in document["paths"].items():
         declared = {p["name"] for p in item["parameters"] if p["in"] == "path"}
@@ -128,7 +128,7 @@ async def test_the_api_description_covers_every_path_once(node):
     assert "/secret/data/{path}" in document["paths"]
 
 
-async def test_the_paths_of_secrets_engines_do_not_reach_auth_methods(node):
+async def test_sys_mounts_cannot_disable_an_auth_method(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.policy("m", 'path "sys/mounts/*" { capabilities = ["update", "delete"] }')
     token = await node.token("m")
@@ -137,29 +137,29 @@ async def test_the_paths_of_secrets_engines_do_not_reach_auth_methods(node):
     assert {"auth/up/", "auth/token/"} <= node.core.components.mounts.all().keys()
 
 
-async def test_of_two_mounts_on_one_path_at_once_one_is_refused(node):
-    made = await asyncio.gather(
+async def test_only_one_of_concurrent_mounts_on_one_path_succeeds(node):
+    results = await asyncio.gather(
         node.request("update", "sys/mounts/one", type="kv"),
         node.request("update", "sys/mounts/one", type="kv"),
         node.request("update", "sys/mounts/one/below", type="kv"),
         return_exceptions=True,
     )
-    assert [type(result) for result in made] == [type(None), errors.BadRequest, errors.BadRequest]
+    assert [type(result) for result in results] == [type(None), errors.BadRequest, errors.BadRequest]
     assert len(node.core.components.barrier.view("core/mounts/").walk()) == 5
 
 
-async def test_a_mount_that_is_being_disabled_cannot_be_tuned_back_to_life(node):
+async def test_concurrent_tune_does_not_revive_a_disabled_mount(node):
     await node.request("update", "sys/mounts/one", type="kv")
-    ended, _ = await asyncio.gather(
+    disable_result, _ = await asyncio.gather(
         node.request("delete", "sys/mounts/one"),
         node.request("update", "sys/mounts/one/tune", description="d"),
         return_exceptions=True,
     )
-    assert ended is None
+    assert disable_result is None
     assert "one/" not in node.core.components.mounts.all()
 
 
-async def test_of_two_changes_of_one_mount_at_once_none_is_lost(node):
+async def test_second_of_two_concurrent_tunes_is_rejected(node):
     await node.request("update", "sys/mounts/one", type="kv")
     results = await asyncio.gather(
         node.request("update", "sys/mounts/one/tune", description="d"),
@@ -170,7 +170,7 @@ async def test_of_two_changes_of_one_mount_at_once_none_is_lost(node):
     assert isinstance(results[1], errors.BadRequest)
 
 
-async def test_a_move_does_not_land_on_a_mount_that_was_made_meanwhile(node):
+async def test_remount_does_not_overwrite_a_concurrently_created_mount(node):
     await node.request("update", "sys/mounts/one", type="kv")
     await asyncio.gather(
         node.request("update", "sys/mounts/two", type="kv"),
@@ -182,7 +182,7 @@ async def test_a_move_does_not_land_on_a_mount_that_was_made_meanwhile(node):
 
 
 @pytest.mark.integration
-async def test_a_method_that_goes_takes_its_lockouts_along(node):
+async def test_disabling_an_auth_method_deletes_its_lockouts(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.request("update", "auth/up/users/ann", password="p")
     for _ in range(5):
@@ -192,15 +192,15 @@ async def test_a_method_that_goes_takes_its_lockouts_along(node):
     assert (await node.request("read", "sys/locked-users")).data["total"] == 0
 
 
-async def test_a_mount_left_half_removed_is_named_at_the_next_unseal_and_can_be_removed(node):
+async def test_tainted_mount_is_logged_at_unseal_and_can_be_disabled(node):
     await node.request("update", "sys/mounts/one", type="kv")
     before = node.core.components.mounts.all()["one/"]
     await node.core.components.mounts.replace(before, msgspec.structs.replace(before, tainted=True))
     await node.core.seal_manager.seal()
     with capture_logs() as logged:
         await node.core.seal_manager.unseal(UnsealBody(key=node.share))
-    warned = [line for line in logged if line["log_level"] == "warning"]
-    assert [(line["path"], line["advice"]) for line in warned] == [("one/", "disable or move it again")]
+    warnings = [line for line in logged if line["log_level"] == "warning"]
+    assert [(line["path"], line["advice"]) for line in warnings] == [("one/", "disable or move it again")]
     assert isinstance(await node.expect_error("read", "one/k"), errors.NotFound)
     await node.request("delete", "sys/mounts/one")
     assert "one/" not in node.core.components.mounts.all()

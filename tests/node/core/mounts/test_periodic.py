@@ -1,4 +1,4 @@
-"""The round through the mounts whose type has something to do by time."""
+"""The periodic hooks of mounted engines."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ from strongroom_storage.errors import NotActive
 
 
 class PeriodicHarness:
-    """Mounts whose engines do what the test says; `visited` tells who was asked."""
+    """Mounts whose periodic hooks the test supplies. `visited` lists the hooks that ran."""
 
     def __init__(self, **works):
         self.visited = []
@@ -47,11 +47,11 @@ class PeriodicHarness:
         return self.visited
 
 
-async def test_only_mounts_in_service_that_have_work_are_visited():
+async def test_hooks_run_only_for_untainted_mounts_that_declare_one():
     assert await PeriodicHarness(one=None, idle=None, tainted=None, two=None).run_hooks() == ["one", "two"]
 
 
-async def test_one_that_fails_does_not_keep_the_others_from_their_work():
+async def test_failing_hook_does_not_block_other_hooks():
     async def broken():
         raise ZeroDivisionError
 
@@ -62,7 +62,7 @@ async def test_one_that_fails_does_not_keep_the_others_from_their_work():
     assert await harness.run_hooks() == ["broken", "standby", "last"]
 
 
-async def test_one_that_takes_long_is_broken_off(monkeypatch):
+async def test_slow_hook_is_cancelled_after_its_timeout(monkeypatch):
     monkeypatch.setattr(periodic_module, "HOOK_TIMEOUT_SECONDS", 0.0)
     cancelled = []
 
@@ -77,7 +77,7 @@ async def test_one_that_takes_long_is_broken_off(monkeypatch):
     assert cancelled == ["slow"]
 
 
-async def test_one_that_takes_long_delays_no_other(monkeypatch):
+async def test_slow_hook_does_not_delay_other_hooks(monkeypatch):
     monkeypatch.setattr(periodic_module, "HOOK_WAIT_SECONDS", 0.0)
     others = asyncio.Event()
 
@@ -90,7 +90,7 @@ async def test_one_that_takes_long_delays_no_other(monkeypatch):
     assert await PeriodicHarness(slow=slow, also_slow=slow, last=last).run_hooks() == ["slow", "also_slow", "last"]
 
 
-async def test_a_mount_may_be_removed_while_another_works():
+async def test_mount_can_be_removed_while_another_hook_runs():
     async def remove():
         harness.table = {}
 
@@ -98,13 +98,13 @@ async def test_a_mount_may_be_removed_while_another_works():
     assert await harness.run_hooks() == ["one"]
 
 
-async def test_the_rounds_are_made_while_the_node_is_unsealed(node):
+async def test_periodic_duty_runs_only_while_unsealed(node):
     assert "periodic" in node.core.duties
     await node.core.seal_manager.seal()
     assert not await node.core.duties.join()
 
 
-async def test_a_mount_that_is_disabled_during_a_round_answers_no_more(node):
+async def test_mount_disabled_during_a_round_is_skipped_and_stays_unrouted(node):
     others, visited = {"one/": "two", "two/": "one"}, []
 
     async def disable_the_other(engine):
@@ -112,10 +112,10 @@ async def test_a_mount_that_is_disabled_during_a_round_answers_no_more(node):
         if len(visited) == 1:
             await node.request("delete", f"sys/mounts/{others[engine.mount.path]}")
 
-    async def answer(_engine, _request):
+    async def handle(_engine, _request):
         return Response(data={})
 
-    paths = (Path("x", read=answer),)
+    paths = (Path("x", read=handle),)
     node.core.components.plugins.register(EngineType("due", "", create=Engine, paths=paths, periodic=disable_the_other))
     for name in others.values():
         await node.request("update", f"sys/mounts/{name}", type="due")

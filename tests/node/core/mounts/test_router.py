@@ -7,28 +7,35 @@ from strongroom_node.sdk.request import Operation, Request
 
 @pytest.fixture
 async def node():
-    async with running_node() as made:
-        yield made
+    async with running_node() as started:
+        yield started
 
 
-async def test_a_request_that_will_write_goes_to_the_active_node_at_once(node):
-    def where(path):
+async def test_request_that_will_write_is_routed_to_the_active_node(node):
+    def select_node(path):
         return node.core.namespaces.boundary.select_node(Request(Operation.UPDATE, path))
 
     await node.request("update", "sys/mounts/transit", type="transit")
-    assert where("transit/encrypt/orders") is Where.USUAL  # encrypting makes the key
+    assert select_node("transit/encrypt/orders") is Where.USUAL  # the first encryption creates the key
     await node.request("update", "transit/keys/orders")
-    assert where("transit/encrypt/orders") is Where.ANY
-    assert where("transit/encrypt/" + "x" * 5000) is Where.ANY  # no such key can be
-    assert where("transit/keys/orders") is Where.USUAL
-    assert where("nowhere/at/all") is Where.USUAL
+    assert select_node("transit/encrypt/orders") is Where.ANY
+    assert select_node("transit/encrypt/" + "x" * 5000) is Where.ANY  # such a key cannot exist
+    assert select_node("transit/keys/orders") is Where.USUAL
+    assert select_node("nowhere/at/all") is Where.USUAL
     await node.request("update", "sys/mounts/pki", type="pki")
     await node.request("update", "pki/roles/kept", allow_any_name=True)
     await node.request("update", "pki/roles/short", allow_any_name=True, no_store=True)
-    assert where("pki/issue/kept") is where("pki/sign/kept") is where("pki/sign-verbatim") is Where.USUAL
-    assert where("pki/issue/short") is where("pki/issuer/default/sign/short") is where("pki/issue/none") is Where.ANY
+    assert (
+        select_node("pki/issue/kept") is select_node("pki/sign/kept") is select_node("pki/sign-verbatim") is Where.USUAL
+    )
+    assert (
+        select_node("pki/issue/short")
+        is select_node("pki/issuer/default/sign/short")
+        is select_node("pki/issue/none")
+        is Where.ANY
+    )
 
 
-def test_only_what_any_node_answers_can_say_that_it_writes():
+def test_writes_predicate_is_rejected_on_a_path_with_a_fixed_node():
     with pytest.raises(ValueError, match="has a fixed node"):
         Path("creds/{role}", writes=lambda _engine, _names: True)

@@ -1,4 +1,4 @@
-"""Whom a new node asks, and what is refused before it asks anybody."""
+"""Validation and resolution of join targets."""
 
 import datetime as dt
 
@@ -14,7 +14,7 @@ from strongroom_storage.crypto.secret import SecretBytes
     "address",
     ["http://a:8200", "https://a", "https://10.0.0.1:1", "https://[::1]:8200", "http://a:8200/"],
 )
-def test_urls(address) -> None:
+def test_valid_url_is_accepted(address) -> None:
     assert JoinTarget(address).validate().api_address == address
 
 
@@ -22,12 +22,12 @@ def test_urls(address) -> None:
     "address",
     ["", "a:8200", "ftp://a", "http://", "http://a:99999", "http://a:0", "http://a\n:1", "file:///etc", "http://[::1"],
 )
-def test_what_is_no_url(address) -> None:
+def test_invalid_url_is_rejected(address) -> None:
     with pytest.raises(BadRequest):
         JoinTarget(address).validate()
 
 
-def test_discovery() -> None:
+def test_dns_discovery_string_is_parsed_and_validated() -> None:
     assert parse_discovery("provider=dns name=vault.example") == ("vault.example", 0)
     assert parse_discovery(" name=v  provider=dns port=99") == ("v", 99)
     for text in (
@@ -46,7 +46,7 @@ def test_discovery() -> None:
         JoinTarget(discovery="provider=dns name=a", scheme="ftp").validate()
 
 
-async def test_addresses_of_a_name() -> None:
+async def test_dns_target_resolves_to_addresses() -> None:
     target = JoinTarget(discovery="provider=dns name=localhost", scheme="http", port=8205).validate()
     assert "http://127.0.0.1:8205" in await target.resolve_addresses()
     assert await JoinTarget(discovery="provider=dns name=127.0.0.1 port=7").resolve_addresses() == [
@@ -57,21 +57,21 @@ async def test_addresses_of_a_name() -> None:
         await JoinTarget(discovery="provider=dns name=no-such-host.invalid").resolve_addresses()
 
 
-def test_certificates() -> None:
-    authority = trustme.CA()
-    issued = authority.issue_cert("client.example", not_after=dt.datetime.now(dt.UTC) + dt.timedelta(days=1))
+def test_tls_certificates_and_key_are_validated() -> None:
+    ca = trustme.CA()
+    issued = ca.issue_cert("client.example", not_after=dt.datetime.now(dt.UTC) + dt.timedelta(days=1))
     key = SecretBytes(issued.private_key_pem.bytes())
     chain = b"".join(blob.bytes() for blob in issued.cert_chain_pems).decode()
     target = JoinTarget(
-        "https://a", ca_certificate=authority.cert_pem.bytes().decode(), client_certificate=chain, client_key=key
+        "https://a", ca_certificate=ca.cert_pem.bytes().decode(), client_certificate=chain, client_key=key
     ).validate()
     assert target.create_tls_context().cert_store_stats()["x509_ca"] == 1
     assert "PRIVATE" not in repr(target)
-    for broken in (
+    for invalid_target in (
         JoinTarget("https://a", ca_certificate="nonsense"),
         JoinTarget("https://a", client_certificate=chain),
         JoinTarget("https://a", client_key=key),
         JoinTarget("https://a", client_certificate=chain, client_key=SecretBytes(b"nonsense")),
     ):
         with pytest.raises(BadRequest):
-            broken.validate()
+            invalid_target.validate()

@@ -70,9 +70,9 @@ async def test_an_upload_is_verified_without_disclosing_a_key_name_or_value(node
     assert (verdict["result"], verdict["secrets"], verdict["versions"]) == ("good", 4, 7)
     (process,) = processes
     assert process.returncode is not None
-    visible = repr((verdict, logs, process.args, process.options["env"]))
+    exposed = repr((verdict, logs, process.args, process.options["env"]))
     secrets = (MARKER, SEAL_KEY, sample.root_key.hex(), base64.b64encode(sample.root_key).decode())
-    assert not [secret for secret in secrets if secret in visible]
+    assert not [secret for secret in secrets if secret in exposed]
 
 
 async def test_a_verdict_before_the_end_of_the_upload_still_reads_the_whole_body(node):
@@ -100,7 +100,7 @@ async def test_one_upload_at_a_time_and_a_killed_process_is_inconclusive(node, p
     assert (verdict["result"], verdict["reason"]) == ("not_verified", "interrupted")
 
 
-async def test_a_cancelled_request_ends_the_process(node, processes):
+async def test_cancelled_request_terminates_the_process(node, processes):
     request = asyncio.create_task(upload(node, b"x", gate=asyncio.Event()))
     await wait_until(lambda: processes)
     request.cancel()
@@ -138,12 +138,12 @@ async def test_every_automatic_snapshot_gets_a_result_and_a_metric(node, monkeyp
     assert (status["verified_result"], status["verified_time"]) == ("", "")
     file = Path(status["last_snapshot_url"].removeprefix("file://"))
     sample = SampleSnapshot(file.read_bytes(), node.store.barrier.keys.root_key())
-    spoiled = sample.rewrite(lambda editor: editor.delete("/versions/"))
-    file.write_bytes(spoiled)
+    corrupt = sample.rewrite(lambda editor: editor.delete("/versions/"))
+    file.write_bytes(corrupt)
     await auto.verify_snapshot("daily")
     status = await read_status()
     assert (status["verified_result"], status["verified_error"]) == ("bad", "1 of 7 KV versions have no data")
-    assert (status["consecutive_errors"], is_overdue(), file.read_bytes()) == (0, True, spoiled)
+    assert (status["consecutive_errors"], is_overdue(), file.read_bytes()) == (0, True, corrupt)
 
     monkeypatch.setattr(staging, "SPARE_BYTES", 1 << 60)
     await auto.verify_snapshot("daily")

@@ -1,4 +1,4 @@
-"""Clients that show certificates, of whatever kind."""
+"""TLS client certificates of any issuer and key type."""
 
 import asyncio
 import math
@@ -18,23 +18,23 @@ from strongroom_node.http.settings import TLSSettings
 
 pytestmark = pytest.mark.integration
 
-AUTHORITY = trustme.CA()
-REFUSED = (ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)
+CA = trustme.CA()
+HANDSHAKE_ERRORS = (ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)
 
 
 @pytest.fixture
 def tls(tmp_path):
-    issued = AUTHORITY.issue_cert("localhost")
+    issued = CA.issue_cert("localhost")
     issued.cert_chain_pems[0].write_to_path(tmp_path / "server.pem")
     issued.private_key_pem.write_to_path(tmp_path / "server.key")
-    AUTHORITY.cert_pem.write_to_path(tmp_path / "ca.pem")
+    CA.cert_pem.write_to_path(tmp_path / "ca.pem")
     return TLSSettings(tmp_path / "server.pem", tmp_path / "server.key")
 
 
-def showing(issued=None, version=ssl.TLSVersion.TLSv1_3):
-    """How a client connects that shows a certificate, or none."""
+def build_client_options(issued=None, version=ssl.TLSVersion.TLSv1_3):
+    """Return the connection options of a client that presents `issued`, or no certificate."""
     context = ssl.create_default_context()
-    AUTHORITY.configure_trust(context)
+    CA.configure_trust(context)
     context.maximum_version = version
     if issued is not None:
         issued.configure_cert(context)
@@ -42,52 +42,56 @@ def showing(issued=None, version=ssl.TLSVersion.TLSv1_3):
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-@pytest.mark.parametrize("asks", [True, False])
-async def test_nobody_needs_one_and_any_is_taken(tls, asks, version):
-    """What it is worth, an auth method decides."""
-    shown = trustme.CA().create_child_ca().issue_cert("client.example")
-    async with edge(tls=replace(tls, asks_client_certificate=asks)) as node:
-        assert await (await node.connect(**showing())).is_alive()
+@pytest.mark.parametrize("is_requested", [True, False])
+async def test_client_certificate_is_optional_and_any_issuer_is_accepted(tls, is_requested, version):
+    """The auth method decides whether to trust it."""
+    certificate = trustme.CA().create_child_ca().issue_cert("client.example")
+    async with edge(tls=replace(tls, asks_client_certificate=is_requested)) as node:
+        assert await (await node.connect(**build_client_options())).is_alive()
         for _ in range(2):
-            client = await node.connect(**showing(shown, version))
+            client = await node.connect(**build_client_options(certificate, version))
             assert await client.is_alive()
         session = client.writer.get_extra_info("ssl_object").session
     first, *others = node.core.requests
     assert (first.client_certificate, first.client_chain) == (b"", ())
-    sent = [ssl.PEM_cert_to_DER_cert(pem.bytes().decode()) for pem in shown.cert_chain_pems] if asks else [b""]
+    sent = (
+        [ssl.PEM_cert_to_DER_cert(pem.bytes().decode()) for pem in certificate.cert_chain_pems]
+        if is_requested
+        else [b""]
+    )
     assert [[other.client_certificate, *other.client_chain] for other in others] == [sent, sent]
-    assert session.has_ticket != asks, "a resumed session would not know the authorities"
+    assert session.has_ticket != is_requested, "a resumed session would not know the authorities"
 
 
-async def test_long_chains_are_refused(tls):
-    shown = AUTHORITY.issue_cert(*(f"{number}.{'x' * 60}.example" for number in range(500)))
+async def test_oversized_certificate_chain_is_rejected(tls):
+    certificate = CA.issue_cert(*(f"{number}.{'x' * 60}.example" for number in range(500)))
     async with edge(tls=tls) as node:
-        with pytest.raises(REFUSED):
-            await (await node.connect(**showing(shown))).get("/v1/a")
+        with pytest.raises(HANDSHAKE_ERRORS):
+            await (await node.connect(**build_client_options(certificate))).get("/v1/a")
         assert not node.core.requests
 
 
-async def test_keys_that_would_keep_the_node_busy_are_refused(tls, tmp_path):
-    """An exponent as long as the modulus makes a signature take a hundred times as long to check."""
-    usual = rsa.generate_private_key(65537, 2048).private_numbers()
-    rest, private = (usual.p - 1) * (usual.q - 1), 65537
-    while math.gcd(private, rest) != 1:
+async def test_rsa_key_with_a_huge_exponent_is_rejected(tls, tmp_path):
+    """With an exponent as long as the modulus, verifying a signature takes a hundred times longer."""
+    normal_key = rsa.generate_private_key(65537, 2048).private_numbers()
+    totient, private = (normal_key.p - 1) * (normal_key.q - 1), 65537
+    while math.gcd(private, totient) != 1:
         private += 2
-    public = rsa.RSAPublicNumbers(pow(private, -1, rest), usual.p * usual.q)
-    crt = (private % (usual.p - 1), private % (usual.q - 1), usual.iqmp)
-    numbers = rsa.RSAPrivateNumbers(usual.p, usual.q, private, *crt, public)
-    shown = Authority(key=numbers.private_key(unsafe_skip_rsa_key_validation=True))
-    (tmp_path / "slow.pem").write_text(shown.pem + shown.key_pem)
-    how = showing()
-    how["ssl"].load_cert_chain(tmp_path / "slow.pem")
+    public = rsa.RSAPublicNumbers(pow(private, -1, totient), normal_key.p * normal_key.q)
+    crt = (private % (normal_key.p - 1), private % (normal_key.q - 1), normal_key.iqmp)
+    numbers = rsa.RSAPrivateNumbers(normal_key.p, normal_key.q, private, *crt, public)
+    certificate = Authority(key=numbers.private_key(unsafe_skip_rsa_key_validation=True))
+    (tmp_path / "slow.pem").write_text(certificate.pem + certificate.key_pem)
+    options = build_client_options()
+    options["ssl"].load_cert_chain(tmp_path / "slow.pem")
     async with edge(tls=tls) as node:
-        with pytest.raises(REFUSED):
-            await (await node.connect(**how)).get("/v1/a")
+        with pytest.raises(HANDSHAKE_ERRORS):
+            await (await node.connect(**options)).get("/v1/a")
         assert not node.core.requests
 
 
 @pytest.mark.parametrize(
-    ("make", "usual"),
+    ("generate_key", "is_cheap"),
     [
         (lambda: ec.generate_private_key(ec.SECP521R1()), True),
         (lambda: ec.generate_private_key(ec.BrainpoolP512R1()), False),
@@ -97,8 +101,8 @@ async def test_keys_that_would_keep_the_node_busy_are_refused(tls, tmp_path):
     ],
     ids=["P-521", "brainpool", "Ed25519", "DSA", "RSA"],
 )
-def test_usual_keys(make, usual):
-    assert client_certificates.has_cheap_public_key(Authority().issue(key=make()).der) is usual
+def test_only_common_key_types_count_as_cheap(generate_key, is_cheap):
+    assert client_certificates.has_cheap_public_key(Authority().issue(key=generate_key()).der) is is_cheap
 
 
 def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
@@ -110,16 +114,16 @@ def test_a_diffie_hellman_key_is_rejected_without_being_loaded(monkeypatch):
     assert not loaded
 
 
-def test_what_cannot_be_read_has_no_usual_key():
-    """An error would go into OpenSSL, which takes it for anything: mostly for a good certificate."""
+def test_unparsable_certificate_does_not_count_as_cheap():
+    """An exception would propagate into OpenSSL's callback, which usually treats it as acceptance."""
     version_3, version_2 = b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x01"
     for der in (b"nonsense", Authority().der.replace(version_3, version_2, 1)):
         assert not client_certificates.has_cheap_public_key(der)
 
 
-async def test_where_openssl_is_out_of_reach_only_known_authorities_are_taken(tls, tmp_path, monkeypatch):
+async def test_without_access_to_openssl_only_certificates_of_configured_cas_are_received(tls, tmp_path, monkeypatch):
     monkeypatch.setattr(client_certificates, "_library", None)
-    for client_ca, shown in ((None, False), (tmp_path / "ca.pem", True)):
+    for client_ca, is_received in ((None, False), (tmp_path / "ca.pem", True)):
         async with edge(tls=replace(tls, client_ca=client_ca)) as node:
-            assert await (await node.connect(**showing(AUTHORITY.issue_cert("client.example")))).is_alive()
-            assert bool(node.core.requests[0].client_certificate) == shown
+            assert await (await node.connect(**build_client_options(CA.issue_cert("client.example")))).is_alive()
+            assert bool(node.core.requests[0].client_certificate) == is_received

@@ -1,4 +1,4 @@
-"""Messages on real connections: order, limits, ends."""
+"""HTTP messages on real connections: ordering, limits, timeouts and disconnects."""
 
 import asyncio
 import socket
@@ -19,7 +19,7 @@ _POST = b"POST /v1/a HTTP/1.1\r\nHost: a\r\n"
 _CHUNKED = _POST + b"Transfer-Encoding: chunked\r\n\r\n"
 
 
-async def test_keep_alive():
+async def test_keep_alive_reuses_the_connection():
     async with edge() as node:
         client = await node.connect()
         for number in range(5):
@@ -27,22 +27,22 @@ async def test_keep_alive():
         assert len(node.listener.connections) == 1
 
 
-async def test_connection_close_is_answered_and_obeyed():
+async def test_connection_close_header_is_echoed_and_honored():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.get("/v1/a", "Connection: close")
-        assert answer["Connection"] == "close"
+        response = await client.get("/v1/a", "Connection: close")
+        assert response["Connection"] == "close"
         assert await client.is_closed()
 
 
-async def test_http_10_closes():
+async def test_http_1_0_connection_is_closed_after_the_response():
     async with edge() as node:
         client = await node.connect()
         assert (await client.request(b"GET /v1/a HTTP/1.0\r\nHost: a\r\n\r\n")).status == 200
         assert await client.is_closed()
 
 
-async def test_pipelined_verbs_are_answered_in_order():
+async def test_pipelined_requests_get_responses_in_order():
     async with edge() as node:
         client = await node.connect()
         client.send(
@@ -62,11 +62,11 @@ async def test_pipelined_verbs_are_answered_in_order():
 @pytest.mark.parametrize(
     "body", [b"LIST /v1/x HTTP/1.1\r\n\r\n", b"GET / HTTP/1.1\r\nHost: a\r\n\r\n", b"\r\n\r\n", b"PROXY TCP4"]
 )
-async def test_body_that_looks_like_a_message(body):
+async def test_body_that_looks_like_a_request_is_not_parsed_as_one(body):
     async with edge() as node:
         client = await node.connect()
-        answer = await client.request(message("POST", "/v1/b", body=body))
-        assert answer.status == 400  # as JSON; the bytes were the body's and nothing else
+        response = await client.request(message("POST", "/v1/b", body=body))
+        assert response.status == 400  # invalid JSON: the bytes were treated only as the body
         assert (await client.get("/v1/after")).data["path"] == "after"
         assert len(node.core.requests) == 1
         chunked = b"POST /v1/b HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n"
@@ -78,9 +78,9 @@ async def test_a_body_reaches_the_core_untouched():
     body = b'{"a": "LIST /v1/x HTTP/1.1"}  '
     async with edge() as node:
         client = await node.connect()
-        for at in range(len(body)):
+        for offset in range(len(body)):
             client.send(b"PUT /v1/b HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n")
-            for part in (body[:at], body[at:]):
+            for part in (body[:offset], body[offset:]):
                 if part:
                     client.send(b"%x;why=not\r\n%b\r\n" % (len(part), part))
             assert (await client.request(b"0\r\nTrailer: x\r\n\r\n")).status == 200
@@ -88,55 +88,55 @@ async def test_a_body_reaches_the_core_untouched():
 
 
 @pytest.mark.integration
-async def test_split_at_every_byte():
-    whole = message("LIST", "/v1/a") + message("POST", "/v1/b", body=b'{"k":1}') + message("GET", "/v1/c")
+async def test_requests_split_at_any_byte_are_parsed():
+    stream = message("LIST", "/v1/a") + message("POST", "/v1/b", body=b'{"k":1}') + message("GET", "/v1/c")
     async with edge() as node:
-        for at in range(1, len(whole)):
+        for offset in range(1, len(stream)):
             client = await node.connect()
-            served = await node.connection()
-            served.data_received(whole[:at])
-            served.data_received(whole[at:])
+            connection = await node.connection()
+            connection.data_received(stream[:offset])
+            connection.data_received(stream[offset:])
             assert [(await client.reply()).data["operation"] for _ in range(3)] == ["list", "update", "read"]
             client.writer.close()
             await node.until(lambda: not node.listener.connections)
 
 
-async def test_byte_by_byte():
-    whole = message("POST", "/v1/b", body=b'{"k":1}') + b"\r\n" + message("GET", "/v1/c")
+async def test_requests_received_byte_by_byte_are_parsed():
+    stream = message("POST", "/v1/b", body=b'{"k":1}') + b"\r\n" + message("GET", "/v1/c")
     async with edge() as node:
         client = await node.connect()
-        served = await node.connection()
-        for byte in whole:
-            served.data_received(bytes([byte]))
+        connection = await node.connection()
+        for byte in stream:
+            connection.data_received(bytes([byte]))
         assert [(await client.reply()).data["operation"] for _ in range(2)] == ["update", "read"]
 
 
 async def test_head_has_no_body_and_keeps_the_connection():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.request(message("HEAD", "/v1/sys/health"), is_head=True)
-        assert answer.status == 200
-        assert int(answer["Content-Length"]) > 10
-        answer = await client.request(message("HEAD", "/v1/secret/a"), is_head=True)
-        assert (answer.status, node.core.requests[0].operation) == (200, "header")
+        response = await client.request(message("HEAD", "/v1/sys/health"), is_head=True)
+        assert response.status == 200
+        assert int(response["Content-Length"]) > 10
+        response = await client.request(message("HEAD", "/v1/secret/a"), is_head=True)
+        assert (response.status, node.core.requests[0].operation) == (200, "header")
         assert await client.is_alive()
 
 
-async def test_options_without_cors():
+async def test_options_without_cors_returns_405():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.request(message("OPTIONS", "/v1/secret/a"))
-        assert (answer.status, answer.json) == (405, {"errors": []})
+        response = await client.request(message("OPTIONS", "/v1/secret/a"))
+        assert (response.status, response.json) == (405, {"errors": []})
         assert await client.is_alive()
 
 
-async def test_slow_heads_and_bodies():
+async def test_incomplete_head_or_body_times_out_with_408():
     async with edge() as node:
         for data in (b"GET /v1/a HTT", _POST + b"Content-Length: 9\r\n\r\n{", _CHUNKED + b"5\r\nab"):
             client = await node.connect()
-            served = await node.connection()
+            connection = await node.connection()
             client.send(data)
-            await node.until(lambda served=served: served.buffered_bytes or served.state is states.BODY)
+            await node.until(lambda connection=connection: connection.buffered_bytes or connection.state is states.BODY)
             node.sweep()
             assert (await client.reply()).status == 408
             assert await client.is_closed()
@@ -148,15 +148,15 @@ async def test_slow_heads_and_bodies():
 async def test_a_trickle_does_not_move_the_deadline():
     async with edge(timeouts=Timeouts(head=5, idle=1000)) as node:
         await node.connect()
-        served = await node.connection()
-        served.data_received(b"G")
-        first = served.deadline
+        connection = await node.connection()
+        connection.data_received(b"G")
+        first = connection.deadline
         for byte in b"ET /v1/a HTTP/1.1\r\nX: ":
-            served.data_received(bytes([byte]))
-        assert served.deadline == first < node.listener.loop.time() + 6
+            connection.data_received(bytes([byte]))
+        assert connection.deadline == first < node.listener.loop.time() + 6
 
 
-async def test_no_timeouts():
+async def test_zero_timeouts_disable_all_deadlines():
     async with edge(timeouts=Timeouts(0, 0, 0, 0), request_seconds_max=0) as node:
         client = await node.connect()
         for data in (b"", message("GET", "/v1/a"), b"GET", b" /v1/a HTTP/1.1\r\nHost: a\r\n\r\n"):
@@ -166,7 +166,7 @@ async def test_no_timeouts():
         assert (await node.connection()).deadline == 0
 
 
-async def test_idle_connections_end():
+async def test_idle_connection_is_closed():
     async with edge() as node:
         client = await node.connect()
         assert (await client.get("/v1/a")).status == 200
@@ -174,17 +174,17 @@ async def test_idle_connections_end():
         assert await client.is_closed()
 
 
-async def test_a_refused_client_that_stays_is_hung_up_on():
+async def test_client_that_stays_connected_after_a_400_is_disconnected():
     async with edge() as node:
         client = await node.connect()
         assert (await client.request(b"nonsense\r\n\r\n")).status == 400
-        served = await node.connection()
+        connection = await node.connection()
         client.send(b"more nonsense\r\n\r\n")
         node.sweep()
-        await node.until(lambda: served.state is states.DISCONNECTED)
+        await node.until(lambda: connection.state is states.DISCONNECTED)
 
 
-async def test_connections_max():
+async def test_connections_above_the_limit_are_closed():
     async with edge(connections_max=2) as node:
         clients = [await node.connect() for _ in range(2)]
         assert all([await client.is_alive() for client in clients])
@@ -195,22 +195,22 @@ async def test_connections_max():
         assert await (await node.connect()).is_alive()
 
 
-def slow_core():
-    """A core whose requests wait until `go` is set."""
+def create_blocking_core():
+    """Create a core whose requests block until `may_finish` is set."""
 
-    async def answer(request):
-        core.begun.set()
-        await core.go.wait()
-        core.ended.append(request.path)
+    async def handle(request):
+        core.started.set()
+        await core.may_finish.wait()
+        core.finished.append(request.path)
         return Response(data={"path": request.path})
 
-    core = FakeCore(answer)
-    core.go, core.begun, core.ended = asyncio.Event(), asyncio.Event(), []
+    core = FakeCore(handle)
+    core.may_finish, core.started, core.finished = asyncio.Event(), asyncio.Event(), []
     return core
 
 
-def leave(client, resets):
-    """Close, or reset, a connection."""
+def disconnect(client, resets):
+    """Close or reset a connection."""
     if resets:
         raw = client.writer.transport.get_extra_info("socket")
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
@@ -218,48 +218,48 @@ def leave(client, resets):
 
 
 @pytest.mark.parametrize("resets", [True, False])
-async def test_a_request_outlives_its_client(resets):
-    async with edge(slow_core()) as node:
+async def test_request_completes_after_its_client_disconnects(resets):
+    async with edge(create_blocking_core()) as node:
         client = await node.connect()
         client.send(message("POST", "/v1/a", body=b"{}"))
-        await node.core.begun.wait()
-        served = await node.connection()
-        leave(client, resets)
-        await node.until(lambda: served.state is states.DISCONNECTED if resets else served.has_ended)
-        assert len(node.listener.connections) == 1  # still counted, still bounded in time
-        node.core.go.set()
+        await node.core.started.wait()
+        connection = await node.connection()
+        disconnect(client, resets)
+        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_ended)
+        assert len(node.listener.connections) == 1  # it still counts toward the limit and still has a deadline
+        node.core.may_finish.set()
         await node.until(lambda: not node.listener.connections)
-        assert node.core.ended == ["a"]
+        assert node.core.finished == ["a"]
 
 
 @pytest.mark.parametrize("resets", [True, False])
 async def test_a_request_without_a_client_still_times_out(resets):
-    async with edge(slow_core()) as node:
+    async with edge(create_blocking_core()) as node:
         client = await node.connect()
         client.send(message("POST", "/v1/a", body=b"{}"))
-        await node.core.begun.wait()
-        served = await node.connection()
-        leave(client, resets)
-        await node.until(lambda: served.state is states.DISCONNECTED if resets else served.has_ended)
+        await node.core.started.wait()
+        connection = await node.connection()
+        disconnect(client, resets)
+        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_ended)
         node.sweep()
         await node.until(lambda: not node.listener.connections)
-        assert node.core.ended == []
+        assert node.core.finished == []
 
 
-async def test_half_close_gets_every_answer():
-    async with edge(slow_core()) as node:
+async def test_half_closed_client_receives_every_response():
+    async with edge(create_blocking_core()) as node:
         client = await node.connect()
         client.send(message("GET", "/v1/a") + message("GET", "/v1/sys/health") + message("GET", "/v1/b"))
         client.writer.write_eof()
-        await node.core.begun.wait()
-        node.core.go.set()
+        await node.core.started.wait()
+        node.core.may_finish.set()
         assert (await client.reply()).data["path"] == "a"
         assert (await client.reply()).json["initialized"]
         assert (await client.reply()).data["path"] == "b"
         assert await client.is_closed()
 
 
-async def test_half_close_amid_a_message():
+async def test_half_close_discards_an_incomplete_request():
     async with edge() as node:
         client = await node.connect()
         client.send(message("GET", "/v1/a") + b"GET /v1/b HT")
@@ -269,120 +269,120 @@ async def test_half_close_amid_a_message():
         assert len(node.core.requests) == 1
 
 
-async def test_a_request_that_takes_too_long():
-    async with edge(slow_core(), request_seconds_max=5) as node:
+async def test_request_over_its_time_limit_is_cancelled_with_503():
+    async with edge(create_blocking_core(), request_seconds_max=5) as node:
         client = await node.connect()
         client.send(message("GET", "/v1/a") + message("GET", "/v1/b"))
-        await node.core.begun.wait()
+        await node.core.started.wait()
         node.sweep()
-        answer = await client.reply()
-        assert answer.status == 503
-        assert "cancelled" in answer.errors[0]
+        response = await client.reply()
+        assert response.status == 503
+        assert "cancelled" in response.errors[0]
         assert await client.is_closed()
         assert [request.path for request in node.core.requests] == ["a"]
 
 
-async def test_a_cancellation_of_the_cores_own_is_an_internal_error():
-    async def answer(_request):
+async def test_cancelled_error_raised_by_the_core_is_an_internal_error():
+    async def handle(_request):
         raise asyncio.CancelledError
 
-    async with edge(FakeCore(answer)) as node:
-        answer = await (await node.connect()).get("/v1/a")
-        assert (answer.status, answer.errors) == (500, ["internal error"])
+    async with edge(FakeCore(handle)) as node:
+        response = await (await node.connect()).get("/v1/a")
+        assert (response.status, response.errors) == (500, ["internal error"])
 
 
 async def test_requests_run_in_a_task():
-    """What engines are built of (time limits, groups of tasks) must work from their first line on."""
+    """Engines use `asyncio.timeout` and `TaskGroup`, which need a current task before the first `await`."""
 
-    async def answer(_request):
+    async def handle(_request):
         async with asyncio.timeout(60), asyncio.TaskGroup() as group:
             group.create_task(asyncio.sleep(0))
         return Response(data={})
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect()
         for method in ("GET", "LIST", "POST"):
             assert (await client.request(message(method, "/v1/a"))).status == 200
 
 
 @pytest.mark.integration
-async def test_a_flood_is_bounded_in_memory():
-    async with edge(slow_core()) as node:
+async def test_pipelined_flood_is_bounded_in_memory():
+    async with edge(create_blocking_core()) as node:
         client = await node.connect()
         client.send(message("GET", "/v1/first"))
-        await node.core.begun.wait()
-        served = await node.connection()
-        one = message("GET", "/v1/sys/health", "X: " + "y" * 1000)
-        client.send(one * 20_000)  # 20 MB
-        await node.until(lambda: not served.transport.is_reading())
-        assert served.buffered_bytes < 1 << 20
-        node.core.go.set()
+        await node.core.started.wait()
+        connection = await node.connection()
+        request = message("GET", "/v1/sys/health", "X: " + "y" * 1000)
+        client.send(request * 20_000)  # 20 MB
+        await node.until(lambda: not connection.transport.is_reading())
+        assert connection.buffered_bytes < 1 << 20
+        node.core.may_finish.set()
         assert (await client.reply()).data["path"] == "first"
         for _ in range(20_000):
             assert (await client.reply()).status == 200
-            assert served.buffered_bytes < 1 << 20
+            assert connection.buffered_bytes < 1 << 20
         assert await client.is_alive()
 
 
-async def test_a_flood_leaves_others_their_turn():
+async def test_pipelined_flood_yields_to_the_event_loop():
     async with edge() as node:
         await node.connect()
-        served = await node.connection()
+        connection = await node.connection()
         flood = message("GET", "/v1/sys/health") * 1000
-        served.data_received(flood)
-        assert served.buffered_bytes > len(flood) * 9 // 10
+        connection.data_received(flood)
+        assert connection.buffered_bytes > len(flood) * 9 // 10
 
 
-async def test_tiny_chunks_leave_others_their_turn():
+async def test_tiny_chunks_yield_to_the_event_loop():
     async with edge() as node:
         client = await node.connect()
-        served = await node.connection()
+        connection = await node.connection()
         chunks = b"1\r\n \r\n" * 10_000
-        served.data_received(_CHUNKED + chunks + b"2\r\n{}\r\n0\r\n\r\n" + message("GET", "/v1/next"))
-        assert served.buffered_bytes > len(chunks) * 3 // 4
+        connection.data_received(_CHUNKED + chunks + b"2\r\n{}\r\n0\r\n\r\n" + message("GET", "/v1/next"))
+        assert connection.buffered_bytes > len(chunks) * 3 // 4
         assert (await client.reply()).data["size"] == 10_002
         assert (await client.reply()).data["path"] == "next"
 
 
-async def test_a_client_that_does_not_read():
-    async def answer(_request):
+async def test_client_that_does_not_read_is_paused_and_disconnected():
+    async def handle(_request):
         return Response(raw=EncodedResponse(200, b"x" * (1 << 20), "text/plain"))
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect(limit=1)
-        served = await node.connection()
+        connection = await node.connection()
         client.send(message("GET", "/v1/a") * 10_000)
-        await node.until(lambda: served.stalled and not served.transport.is_reading())
-        node.sweep()  # whether or not a request has just been answered, the deadline is not lost
+        await node.until(lambda: connection.stalled and not connection.transport.is_reading())
+        node.sweep()  # the deadline is set whether or not a response was just sent
         assert len(node.core.requests) < 50
-        assert served.buffered_bytes < 1 << 20
+        assert connection.buffered_bytes < 1 << 20
         count = len(node.core.requests)
-        await node.until(lambda: not served.is_busy)
+        await node.until(lambda: not connection.is_busy)
         node.sweep()
-        await node.until(lambda: served.state is states.DISCONNECTED)
+        await node.until(lambda: connection.state is states.DISCONNECTED)
         assert len(node.core.requests) == count
 
 
-async def test_a_client_that_reads_late():
-    async def answer(_request):
+async def test_slow_reader_receives_every_response():
+    async def handle(_request):
         return Response(raw=EncodedResponse(200, b"x" * (1 << 20), "text/plain"))
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect(limit=1 << 22)
         client.send(message("GET", "/v1/a") * 30)
-        served = await node.connection()
-        await node.until(lambda: served.stalled)
+        connection = await node.connection()
+        await node.until(lambda: connection.stalled)
         for _ in range(30):
             assert len((await client.reply()).body) == 1 << 20
-        assert await served_is_idle(node, served)
+        assert await wait_until_idle(node, connection)
 
 
-async def served_is_idle(node, served):
-    await node.until(lambda: not served.stalled and not served.is_busy)
-    return not served.buffered_bytes
+async def wait_until_idle(node, connection):
+    await node.until(lambda: not connection.stalled and not connection.is_busy)
+    return not connection.buffered_bytes
 
 
-async def test_the_real_core():
+async def test_kv_requests_and_sealing_work_over_http_with_the_real_core():
     async with running_node() as real, edge(real.core) as node:
         client = await node.connect()
         token = "X-Vault-Token: root"
@@ -402,29 +402,29 @@ async def test_the_real_core():
         for path in ("//", "/v1//secret/data/k", "/v1/" + "a/" * 100, "/v1/secret/data/" + "k" * 600):
             assert (await client.get(path, token)).status in {400, 404}
         await real.core.seal_manager.seal()
-        answer = await client.get("/v1/secret/data/k", token)
-        assert (answer.status, answer.errors) == (503, ["Vault is sealed"])
+        response = await client.get("/v1/secret/data/k", token)
+        assert (response.status, response.errors) == (503, ["Vault is sealed"])
         assert (await client.get("/v1/sys/health")).status == 503
 
 
 @pytest.mark.parametrize("size", [1000, 1 << 24])
-async def test_a_client_that_takes_no_last_answer(size):
-    """Closing waits until everything is written; not for ever."""
+async def test_closing_connection_times_out_if_the_client_does_not_read(size):
+    """Closing waits until everything is written, but only until a deadline."""
 
-    async def answer(_request):
+    async def handle(_request):
         return Response(raw=EncodedResponse(200, b"x" * size, "text/plain"))
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect(limit=1)
         client.writer.transport.pause_reading()
-        served = await node.connection()
+        connection = await node.connection()
         client.send(message("GET", "/v1/a", "Connection: close"))
-        await node.until(lambda: served.state >= states.CLOSING and not served.is_busy)
+        await node.until(lambda: connection.state >= states.CLOSING and not connection.is_busy)
         node.sweep()
-        await node.until(lambda: served.state is states.DISCONNECTED)
+        await node.until(lambda: connection.state is states.DISCONNECTED)
 
 
-async def test_unfinished_bodies_together_are_bounded_before_anybody_is_known(monkeypatch):
+async def test_total_size_of_unauthenticated_partial_bodies_is_bounded(monkeypatch):
     monkeypatch.setattr("strongroom_node.http.server.listener.BODIES_BYTES_MAX", 1 << 18)
     head = b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 150000\r\n\r\n"
     async with edge(FakeCore(), request_bytes_max=200_000) as node:
@@ -440,7 +440,7 @@ async def test_unfinished_bodies_together_are_bounded_before_anybody_is_known(mo
         assert node.listener.body_bytes == 0
 
 
-async def test_what_a_lost_connection_held_is_free_again():
+async def test_body_budget_is_released_on_disconnect():
     chunked = b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1000\r\n"
     async with edge(FakeCore()) as node:
         client = await node.connect()

@@ -1,4 +1,4 @@
-"""A listener that has as many connections as it may: who has said nothing goes first."""
+"""At its connection limit, a listener first evicts connections that have sent nothing."""
 
 import asyncio
 
@@ -8,15 +8,15 @@ from strongroom_node.http.settings import Timeouts
 from strongroom_node.sdk.response import Response
 
 
-async def closed(clients):
-    """Which of some connections the listener ends first."""
+async def wait_for_closed(clients):
+    """Wait until the listener closes a connection, and return the indexes of the closed ones."""
     async with asyncio.timeout(20):
-        while not (ended := [number for number, client in enumerate(clients) if client.reader.at_eof()]):
+        while not (closed_indexes := [number for number, client in enumerate(clients) if client.reader.at_eof()]):
             await asyncio.sleep(0.001)
-    return ended
+    return closed_indexes
 
 
-async def test_silent_connections_keep_nobody_out():
+async def test_silent_connections_are_evicted_for_new_clients():
     async with edge(connections_max=3, timeouts=Timeouts(head=1000, idle=2000)) as node:
         idle = await node.connect()
         assert await idle.is_alive()
@@ -28,17 +28,17 @@ async def test_silent_connections_keep_nobody_out():
         assert await idle.is_alive()
 
 
-async def test_who_has_waited_longest_goes_first():
+async def test_oldest_silent_connection_is_evicted_first():
     async with edge(connections_max=3, timeouts=Timeouts(head=1000)) as node:
         silent = []
         for count in range(1, 4):
             silent.append(await node.connect())
             await node.until(lambda count=count: len(node.listener.connections) == count)
         assert await (await node.connect()).is_alive()
-        assert await closed(silent) == [0]
+        assert await wait_for_closed(silent) == [0]
 
 
-async def test_idle_clients_go_after_a_while():
+async def test_idle_connection_is_evicted_only_after_ten_seconds():
     async with edge(connections_max=1) as node:
         idle = await node.connect()
         assert await idle.is_alive()
@@ -48,19 +48,19 @@ async def test_idle_clients_go_after_a_while():
         assert await idle.is_closed()
 
 
-async def test_who_is_being_answered_stays():
-    go, asked = asyncio.Event(), []
+async def test_connection_with_a_request_in_flight_is_not_evicted():
+    may_finish, requests = asyncio.Event(), []
 
-    async def answer(request):
-        asked.append(request)
-        await go.wait()
+    async def handle(request):
+        requests.append(request)
+        await may_finish.wait()
         return Response(data={})
 
-    async with edge(FakeCore(answer), connections_max=2) as node:
+    async with edge(FakeCore(handle), connections_max=2) as node:
         clients = [await node.connect() for _ in range(2)]
         for client in clients:
             client.send(message("GET", "/v1/a"))
-        await node.until(lambda: len(asked) == 2)
+        await node.until(lambda: len(requests) == 2)
         assert await (await node.connect()).is_closed()
-        go.set()
+        may_finish.set()
         assert [(await client.reply()).status for client in clients] == [200, 200]

@@ -1,4 +1,4 @@
-"""Clients that hang up while their login waits for a thread, or that connect and say nothing."""
+"""Clients that disconnect while their login waits for a thread, or that connect and send nothing."""
 
 import asyncio
 import ssl
@@ -17,39 +17,39 @@ pytestmark = pytest.mark.integration
 LOGIN = message("POST", "/v1/auth/userpass/login/ann", body=b'{"password":"right"}')
 
 
-async def ann(real):
-    """A user who has logged in once, so that she has an entity."""
+async def create_user(real):
+    """Create a user and log in once, so that the user has an entity."""
     await real.request("update", "sys/auth/userpass", type="userpass")
     await real.request("update", "auth/userpass/users/ann", password="right")
     await real.request("update", "auth/userpass/login/ann", "", password="right")
 
 
-def secured(folder):
-    """Settings of a listener with TLS, and what a client needs to trust it."""
-    authority = trustme.CA()
-    certificate = authority.issue_cert("localhost")
-    certificate.cert_chain_pems[0].write_to_path(folder / "server.pem")
-    certificate.private_key_pem.write_to_path(folder / "server.key")
+def create_tls_settings(directory):
+    """Return the settings of a TLS listener, and the options of a client that trusts it."""
+    ca = trustme.CA()
+    certificate = ca.issue_cert("localhost")
+    certificate.cert_chain_pems[0].write_to_path(directory / "server.pem")
+    certificate.private_key_pem.write_to_path(directory / "server.key")
     context = ssl.create_default_context()
-    authority.configure_trust(context)
-    given = {"ssl": context, "server_hostname": "localhost"}
-    return {"tls": TLSSettings(folder / "server.pem", folder / "server.key")}, given
+    ca.configure_trust(context)
+    client_options = {"ssl": context, "server_hostname": "localhost"}
+    return {"tls": TLSSettings(directory / "server.pem", directory / "server.key")}, client_options
 
 
 @pytest.mark.parametrize("has_tls", [False, True])
-async def test_logins_whose_callers_have_gone_hold_up_nobody(monkeypatch, tmp_path, has_tls):
-    settings, given = secured(tmp_path) if has_tls else ({}, {})
+async def test_queued_logins_of_disconnected_clients_are_dropped(monkeypatch, tmp_path, has_tls):
+    settings, client_options = create_tls_settings(tmp_path) if has_tls else ({}, {})
     checked, release = [], threading.Event()
 
-    def is_right(password, _hashed):
+    def check_password(password, _hashed):
         checked.append(password)
         return release.wait(60)
 
     async with running_node() as real, edge(real.core, **settings) as node:
-        await ann(real)
-        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", is_right)
+        await create_user(real)
+        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", check_password)
         work = real.core.components.login_work
-        clients = [await node.connect(**given) for _ in range(40)]
+        clients = [await node.connect(**client_options) for _ in range(40)]
         try:
             for client in clients:
                 client.send(LOGIN)
@@ -57,7 +57,7 @@ async def test_logins_whose_callers_have_gone_hold_up_nobody(monkeypatch, tmp_pa
             for client in clients:
                 client.writer.close()
             await node.until(lambda: work.pool.pending_count <= LOGIN_THREADS)
-            last = await node.connect(**given)
+            last = await node.connect(**client_options)
             last.send(LOGIN)
             await node.until(lambda: work.pool.pending_count == LOGIN_THREADS + 1)
             release.set()
@@ -67,43 +67,44 @@ async def test_logins_whose_callers_have_gone_hold_up_nobody(monkeypatch, tmp_pa
             release.set()
 
 
-async def test_a_login_that_has_begun_answers_a_client_that_half_closes(monkeypatch):
-    begun, release = threading.Event(), threading.Event()
+async def test_running_login_responds_to_a_half_closed_client(monkeypatch):
+    started, release = threading.Event(), threading.Event()
 
-    def is_right(_password, _hashed):
-        begun.set()
+    def check_password(_password, _hashed):
+        started.set()
         return release.wait(60)
 
     async with running_node() as real, edge(real.core) as node:
-        await ann(real)
-        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", is_right)
+        await create_user(real)
+        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", check_password)
         client = await node.connect()
         try:
             client.send(LOGIN)
-            await node.until(begun.is_set)
+            await node.until(started.is_set)
             client.writer.write_eof()
-            served = await node.connection()
-            await node.until(lambda: served.has_ended)
+            connection = await node.connection()
+            await node.until(lambda: connection.has_ended)
             release.set()
             assert (await client.reply()).status == 200
         finally:
             release.set()
 
 
-async def test_the_time_of_a_head_runs_from_the_first_moment_and_after_an_empty_line():
+async def test_head_timeout_starts_at_connect_and_after_an_empty_line():
     async with edge(timeouts=Timeouts(head=5, idle=1000)) as node:
         client = await node.connect()
-        served = await node.connection()
-        soon = node.listener.loop.time() + 6
-        assert 0 < served.deadline < soon
+        connection = await node.connection()
+        head_deadline = node.listener.loop.time() + 6
+        assert 0 < connection.deadline < head_deadline
         assert await client.is_alive()
-        await node.until(lambda: served.deadline > soon)  # it has said something: now it may be idle
+        # After its first request, the idle timeout applies.
+        await node.until(lambda: connection.deadline > head_deadline)
         client.send(b"\r\n")
-        await node.until(lambda: served.deadline < node.listener.loop.time() + 6)
+        await node.until(lambda: connection.deadline < node.listener.loop.time() + 6)
         assert await client.is_alive()
 
 
-async def test_a_connection_that_never_says_anything_is_closed():
+async def test_silent_connection_is_closed_after_the_head_timeout():
     async with edge(timeouts=Timeouts(head=0.05, idle=1000, sweep=0.05)) as node:
         async with asyncio.timeout(60):
             assert await (await node.connect()).reader.read() == b""

@@ -1,4 +1,4 @@
-"""A listener that ends, and clients who have just come: nobody who is connected shall wonder whether he was heard."""
+"""Draining a listener: every client that is already connected gets a response."""
 
 import asyncio
 import socket
@@ -13,61 +13,61 @@ from strongroom_node.http.wire import states
 
 
 @pytest.fixture(params=["plain", "tls"])
-def secured(request, tmp_path):
-    """Settings of a listener, and what a client needs for them."""
+def transport_settings(request, tmp_path):
+    """Return the settings of a listener, and the matching client options."""
     if request.param == "plain":
         return {}, {}
-    authority = trustme.CA()
-    certificate = authority.issue_cert("localhost")
+    ca = trustme.CA()
+    certificate = ca.issue_cert("localhost")
     certificate.cert_chain_pems[0].write_to_path(tmp_path / "server.pem")
     certificate.private_key_pem.write_to_path(tmp_path / "server.key")
     context = ssl.create_default_context()
-    authority.configure_trust(context)
+    ca.configure_trust(context)
     tls = TLSSettings(tmp_path / "server.pem", tmp_path / "server.key")
     return {"tls": tls}, {"ssl": context, "server_hostname": "localhost"}
 
 
-@pytest.mark.parametrize("deal", [None, lambda _client, _peer: False])
-async def test_who_was_connected_before_is_answered(secured, deal):
-    """As by a load balancer that opens a connection for each request, while another node takes over."""
-    settings, given = secured
+@pytest.mark.parametrize("dispatch", [None, lambda _client, _peer: False])
+async def test_client_connected_before_the_drain_gets_a_response(transport_settings, dispatch):
+    """A load balancer that opens one connection per request causes this during a failover."""
+    settings, client_options = transport_settings
     listener = listener_over(FakeCore(), port=0, **settings)
-    await listener.start(deal)
+    await listener.start(dispatch)
     node = Edge(listener.responder.core, listener)
     waiting = [socket.create_connection(("127.0.0.1", listener.port)) for _ in range(5)]
-    draining = asyncio.ensure_future(listener.drain(60, 60))
+    drain_task = asyncio.ensure_future(listener.drain(60, 60))
     await asyncio.sleep(0)
-    for each in waiting:
-        client = Client(*await asyncio.open_connection(sock=each, **given))
-        answer = await client.get("/v1/a")
-        assert (answer.status, answer["Connection"]) == (200, "close")
+    for client_socket in waiting:
+        client = Client(*await asyncio.open_connection(sock=client_socket, **client_options))
+        response = await client.get("/v1/a")
+        assert (response.status, response["Connection"]) == (200, "close")
         assert await client.is_closed()
         client.writer.close()
     await node.until(lambda: not listener.connections)
     assert len(node.core.requests) == 5
-    await asyncio.wait_for(draining, 30)  # nobody can come any more
+    await asyncio.wait_for(drain_task, 30)  # no more clients can connect
 
 
-async def test_a_body_that_is_arriving_has_as_much_time_as_a_request():
+async def test_drain_waits_for_a_body_that_is_arriving():
     async with edge() as node:
         client, other = [await node.connect() for _ in range(2)]
-        for each in (client, other):
-            each.send(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{")
-        await node.until(lambda: [one.state for one in node.listener.connections] == [states.BODY] * 2)
-        draining = asyncio.ensure_future(node.listener.drain(60))
+        for sender in (client, other):
+            sender.send(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{")
+        await node.until(lambda: [connection.state for connection in node.listener.connections] == [states.BODY] * 2)
+        drain_task = asyncio.ensure_future(node.listener.drain(60))
         await asyncio.sleep(0)
         client.send(b"}")
-        answer = await client.reply()
-        assert (answer.status, answer["Connection"]) == (200, "close")
+        response = await client.reply()
+        assert (response.status, response["Connection"]) == (200, "close")
         other.writer.close()
-        await asyncio.wait_for(draining, 30)
+        await asyncio.wait_for(drain_task, 30)
 
 
-async def test_a_body_that_does_not_arrive_holds_up_nobody():
+async def test_stalled_body_does_not_block_the_drain():
     async with edge() as node:
         client = await node.connect()
         client.send(message("POST", "/v1/a", body=b"{}")[:-1])
-        served = await node.connection()
-        await node.until(lambda: served.state is states.BODY)
+        connection = await node.connection()
+        await node.until(lambda: connection.state is states.BODY)
         await asyncio.wait_for(node.listener.drain(0.01), 30)
         assert not node.listener.connections

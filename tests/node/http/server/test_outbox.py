@@ -2,7 +2,7 @@ from strongroom_node.http.server.outbox import Outbox
 
 
 class Loop:
-    """An event loop whose turns a test begins."""
+    """An event loop whose iterations the test runs."""
 
     def __init__(self):
         self.now, self.soon = 0.0, []
@@ -21,7 +21,7 @@ class Loop:
 
 
 class Connection:
-    """Counts what it sends."""
+    """A connection that counts its flushes."""
 
     def __init__(self):
         self.sent = 0
@@ -30,19 +30,19 @@ class Connection:
         self.sent += 1
 
 
-def test_answers_of_one_turn_leave_together():
-    loop, some = Loop(), [Connection() for _ in range(3)]
+def test_responses_of_one_loop_iteration_are_flushed_together():
+    loop, connections = Loop(), [Connection() for _ in range(3)]
     outbox = Outbox(loop)
     for _ in range(3):
-        before = [connection.sent for connection in some]
-        for connection in some:
+        before = [connection.sent for connection in connections]
+        for connection in connections:
             outbox.add(connection)
-        assert [connection.sent for connection in some] == before
+        assert [connection.sent for connection in connections] == before
         loop.turn()
-        assert [connection.sent for connection in some] == [sent + 1 for sent in before]
+        assert [connection.sent for connection in connections] == [sent + 1 for sent in before]
 
 
-def test_answers_that_come_one_by_one_are_sent_at_once():
+def test_single_responses_are_flushed_immediately():
     loop, one, other = Loop(), Connection(), Connection()
     outbox = Outbox(loop)
     outbox.add(one)
@@ -52,7 +52,7 @@ def test_answers_that_come_one_by_one_are_sent_at_once():
         assert one.sent == number
         loop.turn()
     outbox.add(one)
-    outbox.add(other)  # in the same turn, so it may not be the last one
+    outbox.add(other)  # added in the same iteration, so more may follow
     assert (one.sent, other.sent) == (5, 0)
     loop.turn()
     assert other.sent == 1

@@ -1,4 +1,4 @@
-"""Connections that another process answers."""
+"""Connections that are relayed to another process."""
 
 import asyncio
 import socket
@@ -10,7 +10,7 @@ from strongroom_node.http.wire.messages import MessageReader
 
 
 class Connection(asyncio.Protocol):
-    """What a relay needs of one."""
+    """The minimal connection interface that a relay needs."""
 
     def __init__(self) -> None:
         self.deadline = -1.0
@@ -25,59 +25,59 @@ class Connection(asyncio.Protocol):
 
 
 @pytest.fixture
-async def ends():
-    """A client, its connection, and the two ends of what goes to the process that answers."""
-    (client, served), (ours, theirs) = socket.socketpair(), socket.socketpair()
-    for each in (client, served, ours, theirs):
-        each.setblocking(False)
-    with client, theirs:
-        _, connection = await asyncio.get_running_loop().connect_accepted_socket(Connection, served)
-        yield client, connection, ours, theirs
+async def sockets():
+    """Yield a client socket, its connection, and both ends of the socket to the other process."""
+    (client, accepted), (relay_socket, upstream_socket) = socket.socketpair(), socket.socketpair()
+    for sock in (client, accepted, relay_socket, upstream_socket):
+        sock.setblocking(False)
+    with client, upstream_socket:
+        _, connection = await asyncio.get_running_loop().connect_accepted_socket(Connection, accepted)
+        yield client, connection, relay_socket, upstream_socket
 
 
-async def test_a_client_that_takes_nothing_or_stays_has_a_deadline(ends):
-    """The process that answers gives up on it, which nobody would notice here."""
+async def test_client_that_does_not_read_or_close_gets_a_deadline(sockets):
+    """The other process may time the client out, but the relay would not notice that."""
     loop = asyncio.get_running_loop()
-    client, connection, ours, theirs = ends
-    relaying = asyncio.create_task(relay_connection(connection, b"", ours))
-    left = 4 << 20
-    sending = asyncio.create_task(loop.sock_sendall(theirs, bytes(left)))
+    client, connection, relay_socket, upstream_socket = sockets
+    relay_task = asyncio.create_task(relay_connection(connection, b"", relay_socket))
+    remaining = 4 << 20
+    send_task = asyncio.create_task(loop.sock_sendall(upstream_socket, bytes(remaining)))
     async with asyncio.timeout(60):
         await connection.stalled.wait()
-        while left:
-            left -= len(await loop.sock_recv(client, left))
-        await sending
+        while remaining:
+            remaining -= len(await loop.sock_recv(client, remaining))
+        await send_task
         assert not connection.deadline
         connection.stalled.clear()
-        theirs.close()
+        upstream_socket.close()
         assert await loop.sock_recv(client, 1) == b""
         await connection.stalled.wait()
         assert connection.deadline
         client.close()
-        await relaying
+        await relay_task
 
 
-async def test_a_client_that_has_hung_up_already_is_waited_for_by_nobody(ends):
-    """Under TLS the end of a connection may come together with its request."""
+async def test_relay_returns_if_the_client_is_already_disconnected(sockets):
+    """With TLS, the close can arrive together with the request."""
     loop = asyncio.get_running_loop()
-    _, connection, ours, theirs = ends
+    _, connection, relay_socket, upstream_socket = sockets
     connection.transport.abort()
     await asyncio.sleep(0)
     async with asyncio.timeout(20):
-        await relay_connection(connection, b"GET", ours)
-        assert await loop.sock_recv(theirs, 1) == b""
+        await relay_connection(connection, b"GET", relay_socket)
+        assert await loop.sock_recv(upstream_socket, 1) == b""
 
 
 @pytest.mark.parametrize("body", [b"", b"abc"])
 @pytest.mark.parametrize("framing", [b"Content-Length: %d\r\n\r\n%b", b"Transfer-Encoding: chunked\r\n\r\n"])
-def test_a_message_that_is_passed_on_has_its_body(body, framing):
-    """The other process would wait for it, and take the next message for it."""
+def test_relayed_request_includes_its_body(body, framing):
+    """Otherwise the other process would read the next request as this one's body."""
     start = b"GET /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: a\r\n"
     chunks = b"2\r\nab\r\n1\r\nc\r\n" if body else b""
     sent = start + (framing % (len(body), body) if b"%" in framing else framing + chunks + b"0\r\n\r\n")
-    near, far = MessageReader(), MessageReader()
-    near.add(sent)
-    head = near.read_message(1000, 1000)
-    far.add(serialize_request(head, near.body))
-    assert far.read_message(1000, 1000).method == "GET"
-    assert (far.body, far.waiting) == (body, 0)
+    local_reader, remote_reader = MessageReader(), MessageReader()
+    local_reader.add(sent)
+    head = local_reader.read_message(1000, 1000)
+    remote_reader.add(serialize_request(head, local_reader.body))
+    assert remote_reader.read_message(1000, 1000).method == "GET"
+    assert (remote_reader.body, remote_reader.waiting) == (body, 0)

@@ -1,4 +1,4 @@
-"""Unix sockets: mode, owner, and files that others left."""
+"""Unix sockets: mode, owner and stale files. TCP sockets: dual-stack binding."""
 
 import asyncio
 import contextlib
@@ -15,11 +15,11 @@ from strongroom_node.http.settings import ProxyProtocol
 STS = "max-age=31536000; includeSubDomains"
 
 
-@pytest.mark.parametrize(("mode", "shown"), [(None, 0o600), (0o660, 0o660)])
-async def test_unix_socket(tmp_path, mode, shown):
+@pytest.mark.parametrize(("mode", "expected_mode"), [(None, 0o600), (0o660, 0o660)])
+async def test_unix_socket_gets_its_mode_and_is_removed_on_close(tmp_path, mode, expected_mode):
     path = tmp_path / "s"
     async with edge(path=path, socket_mode=mode, socket_user=str(os.getuid()), socket_group=str(os.getgid())) as node:
-        assert stat.S_IMODE(path.stat().st_mode) == shown
+        assert stat.S_IMODE(path.stat().st_mode) == expected_mode
         assert node.listener.port == 0
         client = await node.connect()
         assert await client.is_alive()
@@ -30,15 +30,15 @@ async def test_unix_socket(tmp_path, mode, shown):
     assert not path.exists()
 
 
-async def test_stale_socket_file(tmp_path):
+async def test_stale_socket_file_is_replaced(tmp_path):
     path = tmp_path / "s"
-    with socket.socket(socket.AF_UNIX) as left:
-        left.bind(str(path))
+    with socket.socket(socket.AF_UNIX) as stale:
+        stale.bind(str(path))
     async with edge(path=path) as node:
         assert await (await node.connect()).is_alive()
 
 
-async def test_socket_of_a_live_server(tmp_path):
+async def test_socket_of_a_running_server_is_not_replaced(tmp_path):
     path = tmp_path / "s"
     async with edge(path=path) as node:
         with pytest.raises(OSError, match="another server"):
@@ -46,7 +46,7 @@ async def test_socket_of_a_live_server(tmp_path):
         assert await (await node.connect()).is_alive()
 
 
-async def test_a_successors_socket_stays(tmp_path):
+async def test_socket_file_of_a_successor_is_not_removed(tmp_path):
     path = tmp_path / "s"
     async with edge(path=path):
         path.rename(tmp_path / "old")
@@ -55,11 +55,11 @@ async def test_a_successors_socket_stays(tmp_path):
     assert path.exists()
 
 
-@pytest.mark.parametrize("more", [{"socket_user": "nobody-of-that-name"}, {"socket_group": "no-such-group"}])
-async def test_unix_socket_that_cannot_be(tmp_path, more):
+@pytest.mark.parametrize("settings", [{"socket_user": "nobody-of-that-name"}, {"socket_group": "no-such-group"}])
+async def test_unknown_owner_or_existing_file_prevents_binding(tmp_path, settings):
     path = tmp_path / "s"
     with pytest.raises(OSError, match="unknown"):
-        await listener_over(path=path, **more).start()
+        await listener_over(path=path, **settings).start()
     assert not path.exists()
     path.write_text("mine")
     with pytest.raises(OSError, match="in use"):
@@ -68,18 +68,18 @@ async def test_unix_socket_that_cannot_be(tmp_path, more):
 
 
 @pytest.mark.parametrize("host", ["::", ""])
-@pytest.mark.parametrize("more", [{}, {"proxy_protocol": ProxyProtocol("allow_authorized")}])
-async def test_every_address_means_both_families(host, more):
-    """As in Go: Vault's Helm chart listens on `[::]:8200`, and its probes come by IPv4."""
+@pytest.mark.parametrize("settings", [{}, {"proxy_protocol": ProxyProtocol("allow_authorized")}])
+async def test_wildcard_address_listens_on_ipv4_and_ipv6(host, settings):
+    """As in Go: Vault's Helm chart listens on `[::]:8200`, and its probes use IPv4."""
     core = FakeCore()
-    async with edge(core, host=host, **more) as node:
+    async with edge(core, host=host, **settings) as node:
         port = node.listener.port
-        wanted = ["127.0.0.1", *(["::1"] if has_ipv6_loopback() else [])]
-        for address in wanted:
+        addresses = ["127.0.0.1", *(["::1"] if has_ipv6_loopback() else [])]
+        for address in addresses:
             reader, writer = await asyncio.open_connection(address, port)
             assert await Client(reader, writer).is_alive()
             writer.close()
-        assert [request.remote_address for request in core.requests] == wanted
+        assert [request.remote_address for request in core.requests] == addresses
 
 
 def has_ipv6_loopback():
@@ -89,11 +89,11 @@ def has_ipv6_loopback():
     return False
 
 
-def test_a_port_that_one_family_has_not_free_is_refused_whole():
+def test_port_in_use_on_one_address_family_binds_neither():
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        with pytest.raises(OSError, match="in use") as caught:
+        with pytest.raises(OSError, match="in use") as raised:
             bind_tcp("::", port)
-        assert caught.value.filename == f"0.0.0.0:{port}"
+        assert raised.value.filename == f"0.0.0.0:{port}"
         if has_ipv6_loopback():
             socket.create_server(("::1", port), family=socket.AF_INET6).close()  # nothing was left bound

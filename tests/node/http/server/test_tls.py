@@ -1,4 +1,4 @@
-"""Certificates that change while a listener runs."""
+"""Loading and reloading a listener's TLS certificates."""
 
 import ssl
 
@@ -13,23 +13,23 @@ EC, RSA = trustme.KeyType.ECDSA, trustme.KeyType.RSA
 
 
 @pytest.fixture(scope="module")
-def authority():
+def ca():
     return trustme.CA()
 
 
-def write(certificate, folder):
-    certificate.cert_chain_pems[0].write_to_path(folder / "server.pem")
-    certificate.private_key_pem.write_to_path(folder / "server.key")
+def write_certificate(certificate, directory):
+    certificate.cert_chain_pems[0].write_to_path(directory / "server.pem")
+    certificate.private_key_pem.write_to_path(directory / "server.key")
 
 
-def settings(folder, **more):
-    return TLSSettings(folder / "server.pem", folder / "server.key", **more)
+def build_settings(directory, **options):
+    return TLSSettings(directory / "server.pem", directory / "server.key", **options)
 
 
-async def answers(node, authority, *, name="localhost", ciphers=None, certificate=None):
-    """The key type of the certificate shown to a client, and whether the client was served."""
+async def connect_and_probe(node, ca, *, name="localhost", ciphers=None, certificate=None):
+    """Return the serial number of the server's certificate, and whether the client was served."""
     context = ssl.create_default_context()
-    authority.configure_trust(context)
+    ca.configure_trust(context)
     if ciphers is not None:
         context.maximum_version = ssl.TLSVersion.TLSv1_2
         context.set_ciphers(ciphers)
@@ -44,54 +44,68 @@ async def answers(node, authority, *, name="localhost", ciphers=None, certificat
 @pytest.mark.integration
 @pytest.mark.parametrize(("before", "after"), [(EC, RSA), (RSA, EC)])
 @pytest.mark.parametrize("name", ["localhost", None])
-async def test_a_certificate_with_another_kind_of_key_replaces_the_old_one(tmp_path, authority, before, after, name):
-    """OpenSSL keeps one certificate for each kind of key: the old one must not live on beside the new."""
-    either = "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256"
-    only_before = "ECDHE-ECDSA-AES128-GCM-SHA256" if before is EC else "ECDHE-RSA-AES128-GCM-SHA256"
-    write(authority.issue_cert("localhost", key_type=before), tmp_path)
-    async with edge(tls=settings(tmp_path)) as node:
-        first, _ = await answers(node, authority, name=name)
-        write(authority.issue_cert("localhost", key_type=after), tmp_path)
+async def test_certificate_with_another_key_type_replaces_the_old_one(tmp_path, ca, before, after, name):
+    """OpenSSL keeps one certificate per key type, so the old one must be removed explicitly."""
+    both_ciphers = "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256"
+    old_cipher = "ECDHE-ECDSA-AES128-GCM-SHA256" if before is EC else "ECDHE-RSA-AES128-GCM-SHA256"
+    write_certificate(ca.issue_cert("localhost", key_type=before), tmp_path)
+    async with edge(tls=build_settings(tmp_path)) as node:
+        first, _ = await connect_and_probe(node, ca, name=name)
+        write_certificate(ca.issue_cert("localhost", key_type=after), tmp_path)
         node.listener.reload_certificates()
-        shown = {(await answers(node, authority, name=name, ciphers=ciphers))[0] for ciphers in (None, either)}
-        assert len(shown) == 1
-        assert first not in shown
+        serials = {
+            (await connect_and_probe(node, ca, name=name, ciphers=ciphers))[0] for ciphers in (None, both_ciphers)
+        }
+        assert len(serials) == 1
+        assert first not in serials
         with pytest.raises((ssl.SSLError, ConnectionError)):
-            await answers(node, authority, name=name, ciphers=only_before)
+            await connect_and_probe(node, ca, name=name, ciphers=old_cipher)
 
 
 @pytest.mark.integration
-async def test_a_client_authority_is_taken_up_and_the_old_one_dropped(tmp_path, authority):
+async def test_reload_replaces_the_client_ca(tmp_path, ca):
     other = trustme.CA()
-    write(authority.issue_cert("localhost"), tmp_path)
-    authority.cert_pem.write_to_path(tmp_path / "clients.pem")
-    tls = settings(tmp_path, client_ca=tmp_path / "clients.pem", requires_client_certificate=True)
-    ours, theirs = authority.issue_cert("one.example"), other.issue_cert("two.example")
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
+    ca.cert_pem.write_to_path(tmp_path / "clients.pem")
+    tls = build_settings(tmp_path, client_ca=tmp_path / "clients.pem", requires_client_certificate=True)
+    old_ca_client, new_ca_client = ca.issue_cert("one.example"), other.issue_cert("two.example")
 
     async def is_served(certificate):
         try:
-            return (await answers(node, authority, certificate=certificate))[1]
+            return (await connect_and_probe(node, ca, certificate=certificate))[1]
         except (ssl.SSLError, ConnectionError, EOFError):
             return False
 
     async with edge(tls=tls) as node:
-        assert [await is_served(one) for one in (ours, theirs, None)] == [True, False, False]
+        assert [await is_served(client_certificate) for client_certificate in (old_ca_client, new_ca_client, None)] == [
+            True,
+            False,
+            False,
+        ]
         (tmp_path / "clients.pem").write_bytes(other.cert_pem.bytes())
         node.listener.reload_certificates()
-        assert [await is_served(one) for one in (ours, theirs, None)] == [False, True, False]
+        assert [await is_served(client_certificate) for client_certificate in (old_ca_client, new_ca_client, None)] == [
+            False,
+            True,
+            False,
+        ]
         (tmp_path / "clients.pem").write_text("not a certificate")
         with pytest.raises(TLSInvalid, match=r"clients\.pem"):
             node.listener.reload_certificates()
-        assert [await is_served(one) for one in (ours, theirs, None)] == [False, True, False]
+        assert [await is_served(client_certificate) for client_certificate in (old_ca_client, new_ca_client, None)] == [
+            False,
+            True,
+            False,
+        ]
 
 
 @pytest.mark.integration
-async def test_a_client_may_say_goodbye_with_its_request(tmp_path, authority):
-    """Once the listener has read that, TLS takes no answer any more."""
-    write(authority.issue_cert("localhost"), tmp_path)
+async def test_request_sent_together_with_close_notify_gets_a_response(tmp_path, ca):
+    """Once the listener has processed `close_notify`, TLS accepts no more writes."""
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
     context = ssl.create_default_context()
-    authority.configure_trust(context)
-    async with edge(tls=settings(tmp_path)) as node:
+    ca.configure_trust(context)
+    async with edge(tls=build_settings(tmp_path)) as node:
         client = await node.connect()
         received, sent = ssl.MemoryBIO(), ssl.MemoryBIO()
         tls = context.wrap_bio(received, sent, server_hostname="localhost")
@@ -123,46 +137,46 @@ async def test_a_client_may_say_goodbye_with_its_request(tmp_path, authority):
         ("clients.pem", b"hello", "clients.pem: no certificate in PEM: no line begins with"),
     ],
 )
-def test_the_file_at_fault_is_named_with_the_reason(tmp_path, authority, name, content, reason):
-    write(authority.issue_cert("localhost"), tmp_path)
+def test_invalid_tls_file_is_reported_with_path_and_reason(tmp_path, ca, name, content, reason):
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
     pem = (tmp_path / "server.pem").read_bytes()
     (tmp_path / "clients.pem").write_bytes(pem)
-    made = {
-        "key of another": authority.issue_cert("localhost").private_key_pem.bytes(),
+    contents = {
+        "key of another": ca.issue_cert("localhost").private_key_pem.bytes(),
         "certificate": pem,
         "utf-16": pem.decode().encode("utf-16"),
     }
     (tmp_path / name).unlink()
     if content is not None:
-        (tmp_path / name).write_bytes(made.get(content, content))
-    with pytest.raises(TLSInvalid) as caught:
-        create_tls_context(settings(tmp_path, client_ca=tmp_path / "clients.pem"))
-    assert str(caught.value).startswith(f"{tmp_path}/{reason}")
+        (tmp_path / name).write_bytes(contents.get(content, content))
+    with pytest.raises(TLSInvalid) as raised:
+        create_tls_context(build_settings(tmp_path, client_ca=tmp_path / "clients.pem"))
+    assert str(raised.value).startswith(f"{tmp_path}/{reason}")
 
 
 @pytest.mark.parametrize("change", [lambda pem: b"\xef\xbb\xbf" + pem, lambda pem: pem.replace(b"\n", b"\r\n")])
-def test_files_from_windows_are_taken(tmp_path, authority, change):
-    write(authority.issue_cert("localhost"), tmp_path)
+def test_pem_files_with_a_byte_order_mark_or_crlf_are_accepted(tmp_path, ca, change):
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
     for name in ("server.pem", "server.key"):
         (tmp_path / name).write_bytes(change((tmp_path / name).read_bytes()))
-    assert create_tls_context(settings(tmp_path, client_ca=tmp_path / "server.pem"))
+    assert create_tls_context(build_settings(tmp_path, client_ca=tmp_path / "server.pem"))
 
 
-def test_a_foreign_context_is_refused(tmp_path):
-    """It would go on showing what it has, and nobody would notice."""
+def test_reloading_a_foreign_ssl_context_raises_type_error(tmp_path):
+    """Otherwise it would silently keep serving its old certificate."""
     with pytest.raises(TypeError):
-        load_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), settings(tmp_path))
+        load_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), build_settings(tmp_path))
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("line_end", [b"\r", b"\r\n"])
-async def test_pem_files_may_have_any_line_endings(tmp_path, authority, line_end):
-    write(authority.issue_cert("localhost"), tmp_path)
-    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+async def test_pem_files_may_have_any_line_endings(tmp_path, ca, line_end):
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
     for file in tmp_path.iterdir():
         file.write_bytes((b"comment\n" + file.read_bytes()).replace(b"\n", line_end))
-    tls = settings(tmp_path, client_ca=tmp_path / "ca.pem", requires_client_certificate=True)
+    tls = build_settings(tmp_path, client_ca=tmp_path / "ca.pem", requires_client_certificate=True)
     assert create_tls_context(tls).life is not None
     async with edge(tls=tls) as node:
-        _, is_served = await answers(node, authority, certificate=authority.issue_cert("client"))
+        _, is_served = await connect_and_probe(node, ca, certificate=ca.issue_cert("client"))
     assert is_served

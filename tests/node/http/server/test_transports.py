@@ -19,39 +19,39 @@ from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderI
 
 
 @pytest.fixture(scope="module")
-def authority():
+def ca():
     return trustme.CA()
 
 
-def write(certificate, folder, name="server"):
-    certificate.cert_chain_pems[0].write_to_path(folder / f"{name}.pem")
-    certificate.private_key_pem.write_to_path(folder / f"{name}.key")
+def write_certificate(certificate, directory, name="server"):
+    certificate.cert_chain_pems[0].write_to_path(directory / f"{name}.pem")
+    certificate.private_key_pem.write_to_path(directory / f"{name}.key")
 
 
 @pytest.fixture
-def tls(authority, tmp_path):
-    """A listener's TLS settings, and what a client trusts."""
-    write(authority.issue_cert("127.0.0.1", "localhost"), tmp_path)
-    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+def tls(ca, tmp_path):
+    """Return a listener's TLS settings, and write the CA certificate for clients."""
+    write_certificate(ca.issue_cert("127.0.0.1", "localhost"), tmp_path)
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
     return TLSSettings(tmp_path / "server.pem", tmp_path / "server.key")
 
 
-def trusting(authority, **more):
+def create_client_context(ca, **options):
     context = ssl.create_default_context()
-    authority.configure_trust(context)
-    for name, value in more.items():
+    ca.configure_trust(context)
+    for name, value in options.items():
         setattr(context, name, value)
     return context
 
 
-def tls_client(context):
+def build_client_options(context):
     return {"ssl": context, "server_hostname": "localhost"}
 
 
 @pytest.mark.integration
-async def test_tls(authority, tls):
+async def test_tls_listener_serves_requests_over_tls_1_3(ca, tls):
     async with edge(tls=tls) as node:
-        client = await node.connect(**tls_client(trusting(authority)))
+        client = await node.connect(**build_client_options(create_client_context(ca)))
         assert await client.is_alive()
         assert client.writer.get_extra_info("ssl_object").version() == "TLSv1.3"
         client.send(message("POST", "/v1/a", body=b'{"a":"' + b"x" * (1 << 20) + b'"}') + message("LIST", "/v1/b"))
@@ -63,26 +63,28 @@ async def test_tls(authority, tls):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("low", "high", "offered", "agreed"),
+    ("version_min", "version_max", "offered", "negotiated"),
     [
         ("tls12", "tls13", ssl.TLSVersion.TLSv1_2, "TLSv1.2"),
         ("tls13", "tls13", ssl.TLSVersion.TLSv1_2, None),
         ("tls12", "tls12", ssl.TLSVersion.TLSv1_3, "TLSv1.2"),
     ],
 )
-async def test_versions(authority, tls, low, high, offered, agreed):
-    async with edge(tls=replace(tls, version_min=low, version_max=high)) as node:
-        context = trusting(authority, maximum_version=offered)
-        if agreed is None:
+async def test_tls_version_is_negotiated_within_the_configured_range(
+    ca, tls, version_min, version_max, offered, negotiated
+):
+    async with edge(tls=replace(tls, version_min=version_min, version_max=version_max)) as node:
+        context = create_client_context(ca, maximum_version=offered)
+        if negotiated is None:
             with pytest.raises((ssl.SSLError, ConnectionError)):
-                await node.connect(**tls_client(context))
+                await node.connect(**build_client_options(context))
             return
-        client = await node.connect(**tls_client(context))
-        assert client.writer.get_extra_info("ssl_object").version() == agreed
+        client = await node.connect(**build_client_options(context))
+        assert client.writer.get_extra_info("ssl_object").version() == negotiated
         assert await client.is_alive()
 
 
-async def test_plain_text_on_a_tls_port(tls):
+async def test_plaintext_request_on_a_tls_port_is_not_served(tls):
     async with edge(tls=tls) as node:
         client = await node.connect()
         client.send(message("GET", "/v1/a"))
@@ -91,51 +93,52 @@ async def test_plain_text_on_a_tls_port(tls):
 
 
 @pytest.mark.integration
-async def test_required_client_certificates(authority, tls, tmp_path):
-    own = authority.issue_cert("client.example")
-    strange = trustme.CA().issue_cert("client.example")
+async def test_required_client_certificate_must_come_from_the_configured_ca(ca, tls, tmp_path):
+    trusted = ca.issue_cert("client.example")
+    untrusted = trustme.CA().issue_cert("client.example")
     settings = replace(tls, client_ca=tmp_path / "ca.pem", requires_client_certificate=True)
     async with edge(tls=settings) as node:
-        context = trusting(authority)
-        own.configure_cert(context)
-        client = await node.connect(**tls_client(context))
+        context = create_client_context(ca)
+        trusted.configure_cert(context)
+        client = await node.connect(**build_client_options(context))
         assert await client.is_alive()
         assert node.core.requests[0].client_certificate
-        for certificate in (None, strange):
-            context = trusting(authority)
+        for certificate in (None, untrusted):
+            context = create_client_context(ca)
             if certificate is not None:
                 certificate.configure_cert(context)
             with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
-                await (await node.connect(**tls_client(context))).get("/v1/a")
+                await (await node.connect(**build_client_options(context))).get("/v1/a")
         assert len(node.core.requests) == 1
 
 
 @pytest.mark.integration
-async def test_reload(authority, tls, tmp_path):
+async def test_reload_serves_the_new_certificate_and_keeps_it_after_a_failed_reload(ca, tls, tmp_path):
     async with edge(tls=tls) as node:
 
-        async def serial():
-            client = await node.connect(**tls_client(trusting(authority)))
+        async def connect_and_read_serial():
+            client = await node.connect(**build_client_options(create_client_context(ca)))
             assert await client.is_alive()
             return client, client.writer.get_extra_info("ssl_object").getpeercert()["serialNumber"]
 
-        before, first = await serial()
-        write(authority.issue_cert("localhost"), tmp_path)
+        old_client, first = await connect_and_read_serial()
+        write_certificate(ca.issue_cert("localhost"), tmp_path)
         node.listener.reload_certificates()
-        _, second = await serial()
+        _, second = await connect_and_read_serial()
         assert first != second
-        assert await before.is_alive()
+        assert await old_client.is_alive()
         (tmp_path / "server.key").write_text("not a key")
         with pytest.raises(TLSInvalid, match=r"server\.key"):
             node.listener.reload_certificates()
-        _, third = await serial()
+        _, third = await connect_and_read_serial()
         assert third == second
-        write(trustme.CA().issue_cert("localhost"), tmp_path, "other")  # a key that does not belong to the certificate
+        # A key that does not belong to the certificate.
+        write_certificate(trustme.CA().issue_cert("localhost"), tmp_path, "other")
         (tmp_path / "server.key").write_bytes((tmp_path / "other.key").read_bytes())
         with pytest.raises(TLSInvalid):
             node.listener.reload_certificates()
-        assert (await serial())[1] == second
-        assert await before.is_alive()
+        assert (await connect_and_read_serial())[1] == second
+        assert await old_client.is_alive()
 
 
 @pytest.mark.parametrize(
@@ -150,24 +153,24 @@ async def test_reload(authority, tls, tmp_path):
         {"key": "/nonexistent"},
     ],
 )
-def test_refused_settings(tls, change):
+def test_invalid_tls_settings_are_rejected(tls, change):
     with pytest.raises(TLSInvalid):
         create_tls_context(replace(tls, **change))
 
 
-def test_encrypted_keys_are_refused_without_a_prompt(tls, tmp_path):
+def test_encrypted_key_is_rejected_without_a_prompt(tls, tmp_path):
     from cryptography.hazmat.primitives import serialization as keys
 
     loaded = keys.load_pem_private_key(tls.key.read_bytes(), None)
-    locked = loaded.private_bytes(
+    encrypted = loaded.private_bytes(
         keys.Encoding.PEM, keys.PrivateFormat.PKCS8, keys.BestAvailableEncryption(b"password")
     )
-    tls.key.write_bytes(locked)
+    tls.key.write_bytes(encrypted)
     with pytest.raises(TLSInvalid, match="encrypted"):
         create_tls_context(tls)
 
 
-def test_ciphers(tls):
+def test_cipher_suites_restrict_tls_1_2(tls):
     context = create_tls_context(
         replace(tls, cipher_suites=("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256"))
     )
@@ -176,42 +179,42 @@ def test_ciphers(tls):
 
 
 @pytest.mark.integration
-async def test_half_close_under_tls(authority, tls):
+async def test_closed_tls_connection_is_released(ca, tls):
     async with edge(tls=tls) as node:
-        client = await node.connect(**tls_client(trusting(authority)))
+        client = await node.connect(**build_client_options(create_client_context(ca)))
         assert await client.is_alive()
         client.writer.close()
         await node.until(lambda: not node.listener.connections)
 
 
-async def test_a_last_answer_under_tls_has_as_much_time_as_any_other(tls):
-    """A farewell begins with what the client has not taken: when it is over, that is lost."""
+async def test_tls_shutdown_timeout_equals_the_write_timeout(tls):
+    """The shutdown first flushes unsent data, which is lost when the timeout expires."""
     async with edge(tls=tls, timeouts=Timeouts(write=7)) as node:
         assert node.listener.tls_timeouts == (10, 7)
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("deal", [None, lambda _client, _peer: False])
-async def test_clients_that_never_shake_hands_take_few_descriptors_and_keep_nobody_out(authority, tls, deal):
+@pytest.mark.parametrize("dispatch", [None, lambda _client, _peer: False])
+async def test_clients_without_a_handshake_use_bounded_descriptors_and_block_no_one(ca, tls, dispatch):
     listener = listener_over(port=0, tls=tls, connections_max=8, timeouts=Timeouts(tls_handshake=1000))
-    await listener.start(deal)
+    await listener.start(dispatch)
     node = Edge(listener.responder.core, listener)
     before = len(os.listdir("/proc/self/fd"))
     silent = []
     for _ in range(300):
         silent.append(socket.create_connection(("127.0.0.1", listener.port)))
         await asyncio.sleep(0)
-    assert await (await node.connect(**tls_client(trusting(authority)))).is_alive()
+    assert await (await node.connect(**build_client_options(create_client_context(ca)))).is_alive()
     await node.until(lambda: len(os.listdir("/proc/self/fd")) < before + len(silent) + 140)
-    for one in silent:
-        one.close()
+    for client_socket in silent:
+        client_socket.close()
     node.clients[0].writer.close()
     await listener.drain(0)
 
 
-async def test_unix_socket_with_tls(authority, tls, tmp_path):
+async def test_unix_socket_supports_tls(ca, tls, tmp_path):
     async with edge(path=tmp_path / "s", tls=tls) as node:
-        assert await (await node.connect(**tls_client(trusting(authority)))).is_alive()
+        assert await (await node.connect(**build_client_options(create_client_context(ca)))).is_alive()
 
 
 # --- PROXY protocol --------------------------------------------------------------------------------------
@@ -222,7 +225,7 @@ ELSEWHERE = (ip_network("192.0.2.0/24"),)
 V2 = b"\r\n\r\n\x00\r\nQUIT\n"
 
 
-def v2(command=0x21, family=0x11, body=None):
+def build_v2_header(command=0x21, family=0x11, body=None):
     if body is None:
         body = bytes([9, 8, 7, 6, 127, 0, 0, 1]) + (4711).to_bytes(2, "big") + (8200).to_bytes(2, "big")
     return V2 + bytes([command, family]) + len(body).to_bytes(2, "big") + body
@@ -237,30 +240,32 @@ V6 = bytes(15) + b"\x01" + bytes(16) + (4711).to_bytes(2, "big") + bytes(2)
     [
         (V1, ("9.8.7.6", 4711)),
         (b"PROXY TCP6 2001:db8::1 ::1 4711 8200\r\n", ("2001:db8::1", 4711)),
-        (v2(), ("9.8.7.6", 4711)),
-        (v2(family=0x21, body=V6), ("::1", 4711)),
-        (v2(body=v2()[16:] + b"\x04\x00\x03abc"), ("9.8.7.6", 4711)),  # with a further field
+        (build_v2_header(), ("9.8.7.6", 4711)),
+        (build_v2_header(family=0x21, body=V6), ("::1", 4711)),
+        # With an extra TLV field.
+        (build_v2_header(body=build_v2_header()[16:] + b"\x04\x00\x03abc"), ("9.8.7.6", 4711)),
         (b"PROXY UNKNOWN\r\n", None),
         (b"PROXY UNKNOWN 1.1.1.1 2.2.2.2 1 2\r\n", None),
-        (v2(command=0x20, family=0, body=b""), None),
-        (v2(command=0x20), None),
-        (v2(family=0x31, body=bytes(216)), None),
+        (build_v2_header(command=0x20, family=0, body=b""), None),
+        (build_v2_header(command=0x20), None),
+        (build_v2_header(family=0x31, body=bytes(216)), None),
         (b"", None),
     ],
 )
-async def test_sources(header, source):
+async def test_proxy_header_sets_the_remote_address(header, source):
     async with edge(proxy_protocol=ALWAYS) as node:
         client = await node.connect()
         assert (await client.request(header + message("GET", "/v1/a"))).status == 200
         request = node.core.requests[0]
         assert source is None or (request.remote_address, request.remote_port) == source
         assert source is not None or request.remote_address == "127.0.0.1"
-        assert (await client.request(V1 + message("GET", "/v1/b"))).status in {400, 405}  # only ever at the beginning
+        # a header is valid only at the start
+        assert (await client.request(V1 + message("GET", "/v1/b"))).status in {400, 405}
         assert len(node.core.requests) == 1
 
 
-@pytest.mark.parametrize("header", [V1, v2()])
-async def test_headers_in_pieces(header):
+@pytest.mark.parametrize("header", [V1, build_v2_header()])
+async def test_proxy_header_received_byte_by_byte_is_parsed(header):
     async with edge(proxy_protocol=ALWAYS) as node:
         client = await node.connect()
         client.writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -285,44 +290,44 @@ async def test_headers_in_pieces(header):
         b"PROXY  TCP4 9.8.7.6 127.0.0.1 1 1\r\n",
         b"PROXY TCP4 9.8.7.6 127.0.0.1 1 1 " + b"a" * 200,
         b"PROXY TCP4 \xff 127.0.0.1 1 1\r\n",
-        v2(command=0x11),
-        v2(command=0x22),
-        v2(body=b"short"),
-        v2(family=0x21),
+        build_v2_header(command=0x11),
+        build_v2_header(command=0x22),
+        build_v2_header(body=b"short"),
+        build_v2_header(family=0x21),
         V2 + b"\x21\x11\xff\xff",
     ],
 )
-async def test_broken_headers(header):
+async def test_malformed_proxy_header_closes_the_connection(header):
     async with edge(proxy_protocol=ALWAYS) as node:
         client = await node.connect()
         client.send(header + message("GET", "/v1/a"))
-        await until_ended(client)
+        await wait_until_closed(client)
         assert not node.core.requests
         assert await (await node.connect()).is_alive()
 
 
-async def until_ended(client):
+async def wait_until_closed(client):
     try:
         assert await client.rest() == b""
     except ConnectionResetError:
         return
 
 
-@pytest.mark.parametrize("part", [V1[:20], v2()[:14], V2[:3], b"P"])
-async def test_truncated_headers(part):
+@pytest.mark.parametrize("part", [V1[:20], build_v2_header()[:14], V2[:3], b"P"])
+async def test_truncated_proxy_header_closes_the_connection(part):
     async with edge(proxy_protocol=ALWAYS) as node:
         client = await node.connect()
         client.send(part)
         client.writer.write_eof()
-        await until_ended(client)
+        await wait_until_closed(client)
 
 
-async def test_headers_that_do_not_come():
+async def test_missing_proxy_header_times_out():
     async with edge(proxy_protocol=ALWAYS, timeouts=Timeouts(proxy_header=0.01)) as node:
         for part in (b"", V1[:9]):
             client = await node.connect()
             client.send(part)
-            await until_ended(client)
+            await wait_until_closed(client)
 
 
 @pytest.mark.parametrize(
@@ -334,32 +339,32 @@ async def test_headers_that_do_not_come():
         (ProxyProtocol("deny_unauthorized", ELSEWHERE), None),
     ],
 )
-@pytest.mark.parametrize("header", [V1, v2()])
-async def test_trust(rule, address, header):
+@pytest.mark.parametrize("header", [V1, build_v2_header()])
+async def test_proxy_header_is_trusted_only_from_authorized_addresses(rule, address, header):
     async with edge(proxy_protocol=rule) as node:
         client = await node.connect()
         client.send(header + message("GET", "/v1/a"))
         if address is None:
-            await until_ended(client)
+            await wait_until_closed(client)
             assert not node.core.requests
         else:
             assert (await client.reply()).status == 200
             assert node.core.requests[0].remote_address == address
 
 
-async def test_without_the_protocol_its_header_is_nonsense():
+async def test_proxy_header_is_rejected_if_the_protocol_is_disabled():
     async with edge() as node:
-        for header in (V1, v2()):
+        for header in (V1, build_v2_header()):
             assert (await (await node.connect()).request(header + message("GET", "/v1/a"))).status in {400, 405}
         assert not node.core.requests
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("header", [V1, v2(), b""])
-async def test_tls_in_the_same_packet(authority, tls, header):
+@pytest.mark.parametrize("header", [V1, build_v2_header(), b""])
+async def test_tls_client_hello_in_the_same_packet_as_the_proxy_header_is_processed(ca, tls, header):
     async with edge(proxy_protocol=ALWAYS, tls=tls) as node:
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        session = trusting(authority).wrap_bio(incoming, outgoing, server_hostname="localhost")
+        session = create_client_context(ca).wrap_bio(incoming, outgoing, server_hostname="localhost")
         plain = await node.connect()
         with pytest.raises(ssl.SSLWantReadError):
             session.do_handshake()
@@ -377,22 +382,22 @@ async def test_tls_in_the_same_packet(authority, tls, header):
         assert node.core.requests[0].remote_address == ("9.8.7.6" if header else "127.0.0.1")
 
 
-async def test_drain_behind_a_proxy():
+async def test_drain_closes_connections_that_await_a_proxy_header():
     async with edge(proxy_protocol=ALWAYS) as node:
         waiting, idle = await node.connect(), await node.connect()
         waiting.send(b"PRO")
         assert (await idle.request(V1 + message("GET", "/v1/a"))).status == 200
         await asyncio.wait_for(node.listener.drain(60), 30)
-        await until_ended(waiting)
-        await until_ended(idle)
+        await wait_until_closed(waiting)
+        await wait_until_closed(idle)
 
 
-async def test_connections_max_behind_a_proxy():
+async def test_connection_limit_applies_with_the_proxy_protocol():
     async with edge(proxy_protocol=ALWAYS, connections_max=1) as node:
         assert (await (await node.connect()).request(V1 + message("GET", "/v1/a"))).status == 200
         other = await node.connect()
         other.send(V1 + message("GET", "/v1/b"))
-        await until_ended(other)
+        await wait_until_closed(other)
         assert isinstance(other, Client)
         assert len(node.core.requests) == 1
 
@@ -402,9 +407,9 @@ async def test_connections_max_behind_a_proxy():
     | st.binary(max_size=40).map(lambda rest: V2 + rest)
     | st.binary(max_size=99).map(lambda rest: b"PROXY " + rest)
 )
-def test_any_header(data):
+def test_arbitrary_bytes_parse_or_raise_a_proxy_header_error(data):
     try:
-        found = parse_proxy_header(data)
+        parsed = parse_proxy_header(data)
     except (NoProxyHeader, ProxyHeaderInvalid):
         return
-    assert found is None or 0 < found[1] <= len(data)
+    assert parsed is None or 0 < parsed[1] <= len(data)

@@ -1,4 +1,4 @@
-"""Heads and bodies as bytes: what two readers could read in two ways is refused."""
+"""Parsing of request heads and framing: anything that two parsers could interpret differently is rejected."""
 
 import asyncio
 import re
@@ -17,20 +17,20 @@ SMALL = {"request_bytes_max": 1000}
 
 
 @pytest.mark.parametrize("verb", ["TRACE", "CONNECT", "BREW", "PROPFIND", "M-SEARCH", "get", "Get", "GETT", "X" * 30])
-async def test_unknown_verbs(verb):
+async def test_unknown_method_is_rejected(verb):
     async with edge() as node:
         client = await node.connect()
-        answer = await client.request(message(verb, "/v1/a"))
-        assert answer.status in {400, 405}
-        assert answer["Connection"] == "close"
+        response = await client.request(message(verb, "/v1/a"))
+        assert response.status in {400, 405}
+        assert response["Connection"] == "close"
         assert await client.is_closed()
         assert not node.core.requests
 
 
-def test_a_header_that_cannot_be_read_is_named():
-    with pytest.raises(WireError) as refused:
+def test_non_utf8_vault_header_is_reported_by_name():
+    with pytest.raises(WireError) as raised:
         HeadParser(10).parse(b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-Vault-Token: \xff\r\n\r\n")
-    assert refused.value.messages == ("the header x-vault-token is not UTF-8",)
+    assert raised.value.messages == ("the header x-vault-token is not UTF-8",)
 
 
 _POST = b"POST /v1/a HTTP/1.1\r\nHost: a\r\n"
@@ -101,62 +101,62 @@ _CHUNKED = _POST + b"Transfer-Encoding: chunked\r\n\r\n"
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ],
 )
-async def test_smuggling(data):
-    """Whatever two readers could read in two ways ends the connection, and nothing behind it is a request."""
+async def test_request_smuggling_attempt_is_rejected(data):
+    """Ambiguous framing closes the connection, and nothing after it is parsed as a request."""
     async with edge() as node:
         client = await node.connect()
         client.send(data + message("GET", "/v1/smuggled"))
-        answer = await client.reply()
-        assert answer.status in {400, 405, 413, 501, 505}
-        assert answer["Connection"] == "close"
+        response = await client.reply()
+        assert response.status in {400, 405, 413, 501, 505}
+        assert response["Connection"] == "close"
         assert await client.is_closed()
         assert not node.core.requests
 
 
-async def test_http_2_is_not_spoken():
+async def test_http_2_is_rejected_with_505():
     async with edge() as node:
         client = await node.connect()
         assert (await client.request(b"GET /v1/a HTTP/2.0\r\nHost: a\r\n\r\n")).status == 505
 
 
-async def test_later_versions_are_answered_as_the_latest_that_is_known():
+async def test_later_http_1_minor_version_is_treated_as_1_1():
     async with edge() as node:
         client = await node.connect()
         assert (await client.request(b"GET /v1/a HTTP/1.2\r\nHost: a\r\n\r\n")).status == 200
         assert await client.is_alive()
 
 
-async def test_headers_of_others_may_be_in_any_encoding():
+async def test_non_utf8_header_of_a_third_party_is_dropped():
     """A proxy that adds a name with an umlaut breaks no request (RFC 9110, section 5.5)."""
     async with edge() as node:
         client = await node.connect()
-        answer = await client.request(
+        response = await client.request(
             b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-User: J\xfcrgen\r\nX-Other: J\xc3\xbcrgen\r\n\r\n"
         )
-        assert answer.status == 200
+        assert response.status == 200
         assert "X-User" not in node.core.requests[0].headers
         assert node.core.requests[0].headers["X-Other"] == "Jürgen"
         assert await client.is_alive()
 
 
-async def test_unknown_transfer_codings_are_named():
+async def test_unknown_transfer_coding_is_rejected_with_501():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.request(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n")
-        assert answer.status == 501
-        assert b"chunked" in answer.body
+        response = await client.request(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n")
+        assert response.status == 501
+        assert b"chunked" in response.body
 
 
-async def test_an_upgrade_is_not_taken_up():
+async def test_upgrade_header_is_ignored():
     async with edge() as node:
         client = await node.connect()
-        answer = await client.get("/v1/a", "Connection: upgrade", "Upgrade: websocket")
-        assert answer.status == 200
+        response = await client.get("/v1/a", "Connection: upgrade", "Upgrade: websocket")
+        assert response.status == 200
         assert await client.is_alive()
 
 
 @pytest.mark.parametrize("target", ["http://node:8200/v1/a?x=1", "HTTPS://node/v1/a?x=1"])
-async def test_absolute_form(target):
+async def test_absolute_form_target_is_accepted_for_http_and_https(target):
     async with edge() as node:
         client = await node.connect()
         assert (await client.get(target)).data["path"] == "a"
@@ -166,30 +166,30 @@ async def test_absolute_form(target):
 
 
 @pytest.mark.parametrize("path", ["/v1/sys/storage/raft/snapshot", "/v1/a?x=http://b/c", "//v1/a", "/"])
-async def test_an_absolute_target_is_its_path_for_everybody(path):
-    """For those who look for uploads, and for the address of another node that a client is sent to."""
+async def test_absolute_form_target_is_reduced_to_its_path(path):
+    """Upload detection and redirects to other nodes both rely on the reduced target."""
     for authority in (b"", b"http://node:8200", b"HTTPS://node"):
         data = b"POST " + authority + path.encode() + b" HTTP/1.1\r\nHost: a\r\n\r\n"
         assert HeadParser(10).parse(data).target == path
 
 
-async def test_a_client_is_sent_to_another_node_by_an_address():
-    async def answer(_request):
+async def test_redirect_location_combines_the_active_address_and_the_path():
+    async def handle(_request):
         raise RedirectToActive("https://other:8200")
 
-    async with edge(FakeCore(answer)) as node:
+    async with edge(FakeCore(handle)) as node:
         client = await node.connect()
         for target in ("/v1/a?x=1", "http://node:8200/v1/a?x=1"):
             assert (await client.get(target))["Location"] == "https://other:8200/v1/a?x=1"
 
 
-async def test_expect_continue():
+async def test_expect_100_continue_is_honored_and_other_expectations_are_rejected():
     async with edge() as node:
         client = await node.connect()
         head = _POST + b"Content-Length: 2\r\nExpect: 100-continue\r\n\r\n"
         assert (await client.request(head)).status == 100
         assert (await client.request(b"{}")).status == 200
-        assert (await client.request(head + b"{}")).status == 200  # nobody waits: no 100
+        assert (await client.request(head + b"{}")).status == 200  # the body has already arrived, so no 100 is sent
         assert (
             await client.request(_POST + b"Content-Length: 9999999999\r\nExpect: 100-continue\r\n\r\n")
         ).status == 413
@@ -197,7 +197,7 @@ async def test_expect_continue():
         assert (await other.request(_POST + b"Content-Length: 2\r\nExpect: tea\r\n\r\n")).status == 417
 
 
-async def test_oversized_heads():
+async def test_oversized_head_is_rejected_with_431():
     async with edge(head_bytes_max=2000) as node:
         for data in (b"GET /v1/" + b"a" * 3000, message("GET", "/v1/a", "X: " + "b" * 3000)):
             client = await node.connect()
@@ -205,7 +205,7 @@ async def test_oversized_heads():
             assert await client.is_closed()
 
 
-async def test_many_headers():
+async def test_too_many_headers_are_rejected():
     async with edge() as node:
         client = await node.connect()
         assert (await client.get("/v1/a", *(f"X-{n}: a" for n in range(120)))).status == 200
@@ -222,29 +222,29 @@ async def test_many_headers():
         _CHUNKED + b"3e8\r\n" + b" " * 1000 + b"\r\n1\r\n",
     ],
 )
-async def test_oversized_bodies(data):
+async def test_oversized_body_is_rejected_with_413(data):
     async with edge(**SMALL) as node:
         client = await node.connect()
-        answer = await client.request(data)
-        assert (answer.status, answer.errors) == (413, ["http: request body too large"])
-        client.send(b" " * 100_000)  # what is still on its way does not reset the answer away
+        response = await client.request(data)
+        assert (response.status, response.errors) == (413, ["http: request body too large"])
+        client.send(b" " * 100_000)  # the remaining body must not cause a reset that loses the response
         assert await client.is_closed()
 
 
-async def test_bodies_at_the_limit():
+async def test_body_at_the_size_limit_is_accepted():
     async with edge(**SMALL) as node:
         client = await node.connect()
         assert (await client.request(message("POST", "/v1/a", body=b"{}" + b" " * 998))).data["size"] == 1000
         assert (await client.request(_CHUNKED + b"3e8\r\n{}" + b" " * 998 + b"\r\n0\r\n\r\n")).data["size"] == 1000
 
 
-async def test_no_limit_for_bodies():
+async def test_zero_size_limit_disables_the_body_limit():
     async with edge(request_bytes_max=0) as node:
         client = await node.connect()
         assert (await client.request(_CHUNKED + b"2\r\n{}\r\n0\r\n\r\n")).status == 200
 
 
-# --- a second reader ------------------------------------------------------------------------------
+# --- comparison with aiohttp's parser
 
 TARGETS = [
     b"/v1/a",
@@ -273,8 +273,8 @@ HEADS = st.tuples(
 ).map(lambda parts: b"".join(parts) + b"\r\n\r\n")
 
 
-def as_read_by_another(data):
-    """Target, headers and whether the connection goes on; None for what is refused."""
+def parse_with_aiohttp(data):
+    """Return the target, the headers and the keep-alive flag, or None if aiohttp rejects the head."""
     with asyncio.Runner() as runner:
         parser = HttpRequestParser(asyncio.Protocol(), runner.get_loop(), 1 << 16, auto_decompress=False)
         try:
@@ -287,8 +287,8 @@ def as_read_by_another(data):
 @pytest.mark.integration
 @settings(max_examples=300, deadline=None)
 @given(st.lists(HEADS, min_size=1, max_size=4))
-def test_another_reader_understands_every_head_that_is_taken_alike(heads):
-    """Who stands in front of the node may have such a reader. One connection's parser sees head after head."""
+def test_every_accepted_head_is_parsed_identically_by_aiohttp(heads):
+    """A proxy in front of the node may use such a parser. One parser instance handles all heads of a connection."""
     parser = HeadParser(headers_max=128)
     for text in heads:
         data = text[: text.index(b"\r\n\r\n") + 4]
@@ -296,7 +296,7 @@ def test_another_reader_understands_every_head_that_is_taken_alike(heads):
             head = parser.parse(data)
         except WireError:
             continue
-        target, headers, keeps_alive = as_read_by_another(data.replace(b"HTTP/1.2", b"HTTP/1.1"))
+        target, headers, keeps_alive = parse_with_aiohttp(data.replace(b"HTTP/1.2", b"HTTP/1.1"))
         path = re.sub(r"\Ahttps?://[^/?#]+(?=/)", "", target)
         assert (head.target, head.keeps_alive) == (path, keeps_alive)
         assert [(name.lower(), value) for name, value in head.headers.items()] == [

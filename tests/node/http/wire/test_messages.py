@@ -1,4 +1,4 @@
-"""Cutting a stream of bytes into messages, without a connection."""
+"""Splitting a byte stream into messages, without a connection."""
 
 import pytest
 from hypothesis import given
@@ -19,27 +19,27 @@ STREAM = (
 )
 
 
-def read(messages, head_bytes_max=1000, body_bytes_max=1000):
-    """Method and body of all messages that are there."""
-    found = []
+def read_all(messages, head_bytes_max=1000, body_bytes_max=1000):
+    """Return the method and body of every complete message."""
+    parsed = []
     while (head := messages.read_message(head_bytes_max, body_bytes_max)) is not None:
-        found.append((head.method, messages.body))
-    return found
+        parsed.append((head.method, messages.body))
+    return parsed
 
 
 @pytest.mark.integration
 @given(st.lists(st.integers(0, len(STREAM)), max_size=8))
-def test_any_pieces_give_the_same_messages(cuts):
-    messages, found, at = MessageReader(), [], 0
+def test_any_segmentation_gives_the_same_messages(cuts):
+    messages, parsed, offset = MessageReader(), [], 0
     for cut in [*sorted(cuts), len(STREAM)]:
-        messages.add(STREAM[at:cut])
-        found += read(messages)
-        at = cut
-    assert found == [("LIST", b""), ("POST", b"GET / HTTP/1.1\r\n\r\n"), ("POST", b"abcd"), ("GET", b"")]
+        messages.add(STREAM[offset:cut])
+        parsed += read_all(messages)
+        offset = cut
+    assert parsed == [("LIST", b""), ("POST", b"GET / HTTP/1.1\r\n\r\n"), ("POST", b"abcd"), ("GET", b"")]
     assert messages.waiting == messages.kept == 0
 
 
-def test_what_is_known_of_a_message_that_has_not_come_whole():
+def test_reader_exposes_the_state_of_an_incomplete_message():
     messages = MessageReader()
     assert messages.read_message(1000, 1000) is None
     assert not messages.has_begun
@@ -54,7 +54,7 @@ def test_what_is_known_of_a_message_that_has_not_come_whole():
     assert messages.read_message(1000, 1000) is None
     assert messages.kept == 3
     messages.add(b"dGET")
-    assert read(messages) == [("POST", b"abcd")]
+    assert read_all(messages) == [("POST", b"abcd")]
     assert (messages.head, messages.kept, messages.clear(), messages.waiting) == (None, 0, b"GET", 0)
 
 
@@ -69,26 +69,26 @@ def test_what_is_known_of_a_message_that_has_not_come_whole():
         (CHUNKED + b"x\r\n", 400),
     ],
 )
-def test_refusals(data, status):
+def test_invalid_or_oversized_message_is_rejected_with_its_status(data, status):
     messages = MessageReader()
     messages.add(data)
-    with pytest.raises(WireError) as refused:
+    with pytest.raises(WireError) as raised:
         messages.read_message(150, 100)
-    assert refused.value.status == status
+    assert raised.value.status == status
 
 
-def test_a_body_in_tiny_chunks_is_read_in_turns():
+def test_body_of_tiny_chunks_is_read_in_several_steps():
     messages = MessageReader()
     messages.add(CHUNKED + b"1\r\nx\r\n" * 10_000 + b"0\r\n\r\n")
-    turns = 1
+    step_count = 1
     while messages.read_message(1000, 20_000) is None:
         assert messages.waiting
-        turns += 1
+        step_count += 1
     assert messages.body == b"x" * 10_000
-    assert turns > 4
+    assert step_count > 4
 
 
-def test_an_upload_is_given_before_its_body():
+def test_upload_head_is_returned_before_its_body():
     messages = MessageReader()
     messages.add(b"PUT /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nab")
     assert messages.read_message(1000, 1).length == 5
@@ -97,11 +97,11 @@ def test_an_upload_is_given_before_its_body():
 
 
 def test_request_that_arrives_byte_by_byte_is_not_rejected():
-    messages, found = MessageReader(), []
+    messages, parsed = MessageReader(), []
     for byte in STREAM:
         messages.add(bytes([byte]))
-        found += read(messages)
-    assert [method for method, _ in found] == ["LIST", "POST", "POST", "GET"]
+        parsed += read_all(messages)
+    assert [method for method, _ in parsed] == ["LIST", "POST", "POST", "GET"]
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_request_that_arrives_byte_by_byte_is_not_rejected():
 def test_bytes_that_cannot_become_a_head_are_rejected_without_waiting_for_more(data, status, text):
     messages = MessageReader()
     messages.add(data)
-    with pytest.raises(WireError) as caught:
-        read(messages)
-    assert caught.value.status == status
-    assert text in str(caught.value)
+    with pytest.raises(WireError) as raised:
+        read_all(messages)
+    assert raised.value.status == status
+    assert text in str(raised.value)

@@ -1,4 +1,4 @@
-"""The protocol of a connection, walked through without one."""
+"""The state machine of an HTTP connection, without a connection."""
 
 import pytest
 from hypothesis import given
@@ -10,26 +10,31 @@ from strongroom_node.http.wire.states import ConnectionState
 EVENTS = [value for name, value in vars(states).items() if name.isupper() and isinstance(value, dict)]
 
 
-def walk(*events):
-    """The state after some events, from the beginning."""
+def apply_events(*events):
+    """Return the state after applying the events to the initial state."""
     state = states.HEAD
     for event in events:
         state = event[state]
     return state
 
 
-def test_messages_follow_each_other():
-    assert walk(states.RESPONSE_SENT) is states.HEAD
-    assert walk(states.REQUEST_STARTED, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
-    assert walk(states.BODY_EXPECTED, states.REQUEST_STARTED, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
-    assert walk(states.UPLOAD_STARTED, states.UPLOAD_READ, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
+def test_completed_request_returns_to_the_head_state():
+    assert apply_events(states.RESPONSE_SENT) is states.HEAD
+    assert apply_events(states.REQUEST_STARTED, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
+    assert (
+        apply_events(states.BODY_EXPECTED, states.REQUEST_STARTED, states.RESPONSE_SENT, states.TASK_ENDED)
+        is states.HEAD
+    )
+    assert (
+        apply_events(states.UPLOAD_STARTED, states.UPLOAD_READ, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
+    )
 
 
 @pytest.mark.parametrize(
     "events",
     [
         (states.UPLOAD_STARTED, states.RESPONSE_SENT),  # the rest of the body would be read as a message
-        (states.REQUEST_STARTED, states.REQUEST_STARTED),  # answers would overtake each other
+        (states.REQUEST_STARTED, states.REQUEST_STARTED),  # responses could be reordered
         (states.REQUEST_STARTED, states.BODY_EXPECTED),
         (states.REQUEST_STARTED, states.RESPONSE_SENT, states.REQUEST_STARTED),
         (states.REQUEST_STARTED, states.RESPONSE_SENT, states.RESPONSE_SENT),
@@ -37,15 +42,15 @@ def test_messages_follow_each_other():
         (states.REQUEST_REJECTED, states.REQUEST_STARTED),
     ],
 )
-def test_what_cannot_happen(events):
-    assert walk(*events[:-1]) in ConnectionState
+def test_invalid_transition_raises(events):
+    assert apply_events(*events[:-1]) in ConnectionState
     with pytest.raises(KeyError):
-        walk(*events)
+        apply_events(*events)
 
 
 @pytest.mark.integration
 @given(st.lists(st.sampled_from(EVENTS), max_size=12))
-def test_nothing_leads_back_from_the_end(events):
+def test_closing_states_never_return_to_reading(events):
     state = states.HEAD
     for event in events:
         after = event.get(state, state)
@@ -54,7 +59,7 @@ def test_nothing_leads_back_from_the_end(events):
         state = after
 
 
-def test_any_state_may_be_the_last():
+def test_connection_can_close_in_any_state():
     for state in ConnectionState:
         assert states.LOST[state] is states.DISCONNECTED
         assert states.CLOSED[state] in {states.CLOSING, states.DISCONNECTED}

@@ -1,4 +1,4 @@
-"""`operator diagnose` names planted faults, and what to do about each."""
+"""`operator diagnose` reports injected faults, each with its remedy."""
 
 import io
 import json
@@ -17,14 +17,14 @@ from strongroom_node.server.diagnosis import diagnose
 from strongroom_node.server.diagnosis.machine import check_ownership, find_file_system_type
 from strongroom_node.storages.membership import VOTER_FILE
 
-RENEWED_BY_ITSELF = "Start the server and unseal it: it requests a new one automatically."
+AUTOMATIC_RENEWAL_ADVICE = "Start the server and unseal it: it requests a new one automatically."
 
 
-class Place:
-    """A folder with a configuration in which everything is right, until a test plants something."""
+class Installation:
+    """A directory with a correct configuration, into which a test can inject a fault."""
 
-    def __init__(self, folder):
-        self.folder, self.port, self.cluster_port = folder, free_port(), free_port()
+    def __init__(self, directory):
+        self.directory, self.port, self.cluster_port = directory, free_port(), free_port()
         self.issue(days=90)
         self.listener = ""
         self.storage = ""
@@ -32,24 +32,24 @@ class Place:
             f'api_addr = "https://localhost:{self.port}"\ncluster_addr = "https://localhost:{self.cluster_port}"\n'
         )
 
-    def issue(self, days, name="localhost", begins=0):
-        authority = Authority(now=time.time() + begins * DAY.total_seconds() - 60, days=400)
-        issued = authority.issue(name, names=[x509.DNSName(name)], usages=(SERVER,), days=days)
-        (self.folder / "crt.pem").write_text(issued.pem)
-        (self.folder / "key.pem").write_text(issued.key_pem)
+    def issue(self, days, name="localhost", start_days=0):
+        ca = Authority(now=time.time() + start_days * DAY.total_seconds() - 60, days=400)
+        issued = ca.issue(name, names=[x509.DNSName(name)], usages=(SERVER,), days=days)
+        (self.directory / "crt.pem").write_text(issued.pem)
+        (self.directory / "key.pem").write_text(issued.key_pem)
 
     def diagnose(self, **environment):
-        file = self.folder / "server.hcl"
+        file = self.directory / "server.hcl"
         file.write_text(f"""
 storage "raft" {{
-  path = "{self.folder}/data"
+  path = "{self.directory}/data"
   {self.storage}
 }}
 listener "tcp" {{
   address         = "127.0.0.1:{self.port}"
   cluster_address = "127.0.0.1:{self.cluster_port}"
-  tls_cert_file   = "{self.folder}/crt.pem"
-  tls_key_file    = "{self.folder}/key.pem"
+  tls_cert_file   = "{self.directory}/crt.pem"
+  tls_key_file    = "{self.directory}/key.pem"
   {self.listener}
 }}
 {self.rest}
@@ -58,166 +58,175 @@ listener "tcp" {{
 
 
 @pytest.fixture
-def place(tmp_path):
-    return Place(tmp_path)
+def installation(tmp_path):
+    return Installation(tmp_path)
 
 
-def misspell(place):
-    place.listener = "tls_min_versoin = 1"
+def misspell_setting(installation):
+    installation.listener = "tls_min_versoin = 1"
 
 
-def break_syntax(place):
-    place.rest = "api_addr = "
+def break_syntax(installation):
+    installation.rest = "api_addr = "
 
 
-def end_certificate(place):
-    place.issue(days=-1)
+def expire_certificate(installation):
+    installation.issue(days=-1)
 
 
-def end_certificate_soon(place):
-    place.issue(days=5)
+def expire_certificate_soon(installation):
+    installation.issue(days=5)
 
 
-def begin_certificate_later(place):
-    place.issue(days=9, begins=3)
+def postdate_certificate(installation):
+    installation.issue(days=9, start_days=3)
 
 
-def name_somebody_else(place):
-    place.issue(days=90, name="vault.example.com")
+def issue_for_another_name(installation):
+    installation.issue(days=90, name="vault.example.com")
 
 
-def mix_keys(place):
-    key = (place.folder / "key.pem").read_text()
-    place.issue(days=90)
-    (place.folder / "key.pem").write_text(key)
+def mismatch_key(installation):
+    key = (installation.directory / "key.pem").read_text()
+    installation.issue(days=90)
+    (installation.directory / "key.pem").write_text(key)
 
 
-def put_file_in_place_of_folder(place):
-    (place.folder / "data").write_text("")
+def put_file_in_place_of_directory(installation):
+    (installation.directory / "data").write_text("")
 
 
-def name_wildcard(place):
-    place.rest = place.rest.replace("https://localhost", "https://0.0.0.0", 1)
+def advertise_wildcard_address(installation):
+    installation.rest = installation.rest.replace("https://localhost", "https://0.0.0.0", 1)
 
 
-def take_the_data_of_another(place):
-    place.storage = 'node_id = "two"'
-    (place.folder / "data").mkdir()
-    (place.folder / "data" / VOTER_FILE).write_text("one")
-    (place.folder / "data/ballot").touch()
+def use_data_of_another_node(installation):
+    installation.storage = 'node_id = "two"'
+    (installation.directory / "data").mkdir()
+    (installation.directory / "data" / VOTER_FILE).write_text("one")
+    (installation.directory / "data/ballot").touch()
 
 
-def lose_log_folder(place):
-    place.rest += f'log_file = "{place.folder}/nowhere/server.log"\n'
+def use_missing_log_directory(installation):
+    installation.rest += f'log_file = "{installation.directory}/nowhere/server.log"\n'
 
 
-def lose_member(place):
-    place.storage = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
+def join_unreachable_member(installation):
+    installation.storage = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
 
 
-def break_seal(place):
-    place.rest += f'seal "transit" {{ address = "http://127.0.0.1:{free_port()}" token = "hvs.x" key_name = "k" mount_path = "transit/" disable_renewal = "true" }}\n'
+def break_seal(installation):
+    installation.rest += f'seal "transit" {{ address = "http://127.0.0.1:{free_port()}" token = "hvs.x" key_name = "k" mount_path = "transit/" disable_renewal = "true" }}\n'
 
 
 @pytest.mark.parametrize(
-    ("plant", "status", "about", "text", "repair"),
+    ("inject_fault", "status", "about", "text", "repair"),
     [
-        (misspell, "warning", "configuration", "did you mean tls_min_version?", ""),
+        (misspell_setting, "warning", "configuration", "did you mean tls_min_version?", ""),
         (break_syntax, "failure", "configuration", "server.hcl:1", "Correct"),
-        (end_certificate, "failure", "listener", "its certificate expired on", "SIGHUP"),
-        (end_certificate_soon, "warning", "listener", "its certificate expires on", "SIGHUP"),
-        (begin_certificate_later, "failure", "listener", "its certificate is not valid before", "clock"),
-        (name_somebody_else, "warning", "listener", "does not name localhost", "api_addr"),
-        (mix_keys, "failure", "listener", "does not belong to the certificate", "files"),
-        (put_file_in_place_of_folder, "failure", "storage", "is a file, not a directory", "another path"),
-        (take_the_data_of_another, "failure", "storage", 'has the data of the node "one"', "another machine"),
-        (name_wildcard, "warning", "address", "no address that anybody can call", "Set api_addr"),
-        (lose_log_folder, "failure", "log", "nowhere does not exist", "install -d"),
-        (lose_member, "warning", "member", "Connection refused", "Start that node"),
+        (expire_certificate, "failure", "listener", "its certificate expired on", "SIGHUP"),
+        (expire_certificate_soon, "warning", "listener", "its certificate expires on", "SIGHUP"),
+        (postdate_certificate, "failure", "listener", "its certificate is not valid before", "clock"),
+        (issue_for_another_name, "warning", "listener", "does not name localhost", "api_addr"),
+        (mismatch_key, "failure", "listener", "does not belong to the certificate", "files"),
+        (put_file_in_place_of_directory, "failure", "storage", "is a file, not a directory", "another path"),
+        (use_data_of_another_node, "failure", "storage", 'has the data of the node "one"', "another machine"),
+        (advertise_wildcard_address, "warning", "address", "no address that anybody can call", "Set api_addr"),
+        (use_missing_log_directory, "failure", "log", "nowhere does not exist", "install -d"),
+        (join_unreachable_member, "warning", "member", "Connection refused", "Start that node"),
         (break_seal, "failure", "seal", '"transit" does not work', "key service"),
     ],
 )
-def test_a_planted_fault_is_named(place, plant, status, about, text, repair):
-    plant(place)
-    found = [each for each in place.diagnose() if each.status != "success" and text in each.text]
-    assert [(each.status, each.about.split()[0]) for each in found] == [(status, about)], found
-    assert repair in found[0].repair
+def test_injected_fault_is_reported_with_its_remedy(installation, inject_fault, status, about, text, repair):
+    inject_fault(installation)
+    findings = [finding for finding in installation.diagnose() if finding.status != "success" and text in finding.text]
+    assert [(finding.status, finding.about.split()[0]) for finding in findings] == [(status, about)], findings
+    assert repair in findings[0].repair
 
 
-def test_files_of_a_server_that_root_has_started_once_are_given_back(tmp_path):
+def test_unreadable_data_file_is_reported_with_a_chown_command(tmp_path):
     for name in ("journal/1.log", "lost+found/x", "store/data.mdb"):
         (tmp_path / name).parent.mkdir()
         (tmp_path / name).touch()
     assert check_ownership(tmp_path) is None
     assert check_ownership(tmp_path, lambda path: path.name != "lost+found") is None
-    found = check_ownership(tmp_path, lambda path: path.name != "data.mdb")
-    assert f"{tmp_path}/store/data.mdb cannot be read" in found.text
-    assert found.repair.endswith(f"chown -R USER_OF_THE_SERVER {tmp_path}")
+    finding = check_ownership(tmp_path, lambda path: path.name != "data.mdb")
+    assert f"{tmp_path}/store/data.mdb cannot be read" in finding.text
+    assert finding.repair.endswith(f"chown -R USER_OF_THE_SERVER {tmp_path}")
 
 
-def test_a_database_that_is_away_is_named_without_its_password(place):
+def test_unreachable_database_is_reported_without_its_password(installation):
     port = free_port()
     url = f"postgres://vault:hunter2@127.0.0.1:{port}/vault"
-    place.diagnose()
-    file = place.folder / "server.hcl"
+    installation.diagnose()
+    file = installation.directory / "server.hcl"
     text = file.read_text().replace('storage "raft" {', f'storage "postgresql" {{ connection_url = "{url}"')
     file.write_text(text)
-    (found,) = [each for each in diagnose([str(file)], {}, ["machine"]) if each.status == "failure"]
-    assert (found.about, "grants.sql" in found.repair) == ("database", True)
-    assert str(port) in found.text
-    assert "hunter2" not in str(found)
+    (failure,) = [finding for finding in diagnose([str(file)], {}, ["machine"]) if finding.status == "failure"]
+    assert (failure.about, "grants.sql" in failure.repair) == ("database", True)
+    assert str(port) in failure.text
+    assert "hunter2" not in str(failure)
 
 
-def test_an_address_in_use_is_perhaps_the_running_server(place):
-    with socket.create_server(("127.0.0.1", place.port)):
-        (found,) = [each for each in place.diagnose() if each.status != "success"]
-    assert (found.about, found.status) == (f"listener 127.0.0.1:{place.port}", "warning")
-    assert f"ss -ltnp 'sport = :{place.port}'" in found.repair
+def test_address_in_use_is_only_a_warning(installation):
+    with socket.create_server(("127.0.0.1", installation.port)):
+        (warning,) = [finding for finding in installation.diagnose() if finding.status != "success"]
+    assert (warning.about, warning.status) == (f"listener 127.0.0.1:{installation.port}", "warning")
+    assert f"ss -ltnp 'sport = :{installation.port}'" in warning.repair
 
 
 @pytest.mark.parametrize("days", [None, 0, 5, 90, -1])
-def test_a_certificate_that_the_node_asks_for_itself_ends_soon_by_nature(place, days):
-    """None: there is no file yet; 0: a damaged one."""
+def test_self_renewed_certificate_is_reported_only_once_expired(installation, days):
+    """`days` is None for a missing file, and 0 for a corrupt one."""
     if days:
-        place.issue(days=days)
-    place.diagnose()
-    file, kept = place.folder / "server.hcl", place.folder / "data" / f"listener-127.0.0.1-{place.port}.pem"
-    kept.parent.mkdir()
+        installation.issue(days=days)
+    installation.diagnose()
+    file, pem_file = (
+        installation.directory / "server.hcl",
+        installation.directory / "data" / f"listener-127.0.0.1-{installation.port}.pem",
+    )
+    pem_file.parent.mkdir()
     if days is not None:
-        pair = "".join((place.folder / name).read_text() for name in ("key.pem", "crt.pem"))
-        kept.write_text(pair if days else "?")
-    text = file.read_text().replace(f'tls_key_file    = "{place.folder}/key.pem"', 'tls_pki_names = ["localhost"]')
-    file.write_text(text.replace(f'tls_cert_file   = "{place.folder}/crt.pem"', 'tls_pki_path = "pki/sign/node"'))
-    found = [each for each in diagnose([str(file)], {}, ["machine"]) if each.status != "success"]
-    assert [each.repair for each in found] == ([] if days != -1 else [RENEWED_BY_ITSELF])
+        pair = "".join((installation.directory / name).read_text() for name in ("key.pem", "crt.pem"))
+        pem_file.write_text(pair if days else "?")
+    text = file.read_text().replace(
+        f'tls_key_file    = "{installation.directory}/key.pem"', 'tls_pki_names = ["localhost"]'
+    )
+    file.write_text(
+        text.replace(f'tls_cert_file   = "{installation.directory}/crt.pem"', 'tls_pki_path = "pki/sign/node"')
+    )
+    findings = [finding for finding in diagnose([str(file)], {}, ["machine"]) if finding.status != "success"]
+    assert [finding.repair for finding in findings] == ([] if days != -1 else [AUTOMATIC_RENEWAL_ADVICE])
 
 
-def test_nothing_is_found_where_nothing_is_wrong_and_nothing_is_changed(place):
-    before = sorted(place.folder.iterdir())
-    assert {each.status for each in place.diagnose()} == {"success"}
-    assert set(place.folder.iterdir()) - set(before) == {place.folder / "server.hcl"}
+def test_correct_configuration_passes_and_is_not_modified(installation):
+    before = sorted(installation.directory.iterdir())
+    assert {finding.status for finding in installation.diagnose()} == {"success"}
+    assert set(installation.directory.iterdir()) - set(before) == {installation.directory / "server.hcl"}
 
 
-def test_the_command_shows_repairs_and_ends_with_the_worst(place):
-    place.diagnose()
+def test_diagnose_command_prints_remedies_and_exits_with_the_worst_status(installation):
+    installation.diagnose()
 
-    def command(*words):
+    def run_diagnose(*words):
         out = io.StringIO()
-        named = ["operator", "diagnose", f"-config={place.folder}/server.hcl", "-skip=machine", *words]
-        return run(named, {}, Streams(io.BytesIO(), out, out), "vault"), out.getvalue()
+        arguments = ["operator", "diagnose", f"-config={installation.directory}/server.hcl", "-skip=machine", *words]
+        return run(arguments, {}, Streams(io.BytesIO(), out, out), "vault"), out.getvalue()
 
-    assert command()[0] == 0
-    assert 'No check is called "clocks"' in command("-skip=clocks")[1]
-    end_certificate_soon(place)
-    assert command()[0] == 2
-    end_certificate(place)
-    status, text = command()
+    assert run_diagnose()[0] == 0
+    assert 'No check is called "clocks"' in run_diagnose("-skip=clocks")[1]
+    expire_certificate_soon(installation)
+    assert run_diagnose()[0] == 2
+    expire_certificate(installation)
+    status, text = run_diagnose()
     assert status == 1
-    assert f"\n              Renew {place.folder}/crt.pem" in text
-    status, text = command("-format=json")
+    assert f"\n              Renew {installation.directory}/crt.pem" in text
+    status, text = run_diagnose("-format=json")
     assert status == 1
-    found = json.loads(text)
-    assert [each["about"] for each in found if each["status"] == "failure"] == [f"listener 127.0.0.1:{place.port}"]
+    findings = json.loads(text)
+    assert [finding["about"] for finding in findings if finding["status"] == "failure"] == [
+        f"listener 127.0.0.1:{installation.port}"
+    ]
 
 
 MOUNTS = """\
@@ -231,5 +240,5 @@ MOUNTS = """\
 @pytest.mark.parametrize(
     ("path", "kind"), [("/opt/x", "ext4"), ("/var/lib", "xfs"), ("/var/lib data/raft", "nfs4"), ("/variable", "ext4")]
 )
-def test_the_file_system_of_a_folder_is_that_of_the_deepest_mount(path, kind):
+def test_file_system_type_is_that_of_the_deepest_mount(path, kind):
     assert find_file_system_type(Path(path), MOUNTS) == kind

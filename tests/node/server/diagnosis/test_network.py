@@ -1,4 +1,4 @@
-"""Addresses as operators mistype them."""
+"""Diagnosis of misconfigured addresses."""
 
 import pytest
 
@@ -9,26 +9,26 @@ from strongroom_node.server.diagnosis.network import check_addresses
 
 
 @pytest.mark.parametrize("address", ["https://[::1", "https://one:port", "https://:8200", "https://0.0.0.0:8200"])
-def test_an_address_that_nobody_can_call_is_named(address):
-    (found,) = check_addresses(ServerConfig(api_addr=address, cluster_addr="one:8201"))
-    assert found.text == f"api_addr is {address}, which is no address that anybody can call"
+def test_uncallable_api_addr_is_reported(address):
+    (finding,) = check_addresses(ServerConfig(api_addr=address, cluster_addr="one:8201"))
+    assert finding.text == f"api_addr is {address}, which is no address that anybody can call"
 
 
 @pytest.mark.parametrize(
     ("cluster_addr", "ports"),
     [("https://one:8201", None), ("one", None), ("https://one:9201", ("9201", "8201"))],
 )
-def test_a_cluster_port_where_the_node_does_not_listen_is_named(cluster_addr, ports):
+def test_cluster_addr_with_another_port_than_the_listener_is_reported(cluster_addr, ports):
     listener = ListenerConfig(address="0.0.0.0:8200", cluster_address="0.0.0.0:8201")
     storage = StorageConfig("raft")
     config = ServerConfig(
         api_addr="https://one:8200", cluster_addr=cluster_addr, listeners=(listener,), storage=storage
     )
-    found = [finding.text for finding in check_addresses(config)]
+    texts = [finding.text for finding in check_addresses(config)]
     if ports is None:
-        assert found == []
+        assert texts == []
     else:
-        assert found == [f"cluster_addr sends other nodes to port {ports[0]}, and this node awaits them at {ports[1]}"]
+        assert texts == [f"cluster_addr sends other nodes to port {ports[0]}, and this node awaits them at {ports[1]}"]
 
 
 @pytest.mark.parametrize(
